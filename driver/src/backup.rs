@@ -46,6 +46,7 @@
 //! the time of the restore in microseconds since 1970. That exceeds every earlier index, provided that
 //! the clock is right and a previously restored cluster averaged under a million writes per second.
 
+pub(crate) mod confirmation;
 mod dir_reader;
 pub(crate) mod error;
 pub(crate) mod file;

@@ -1,29 +1,29 @@
 //! `mosaik backup` and `mosaik restore`.
 
+mod coverage;
+
 use std::{collections::BTreeSet, future::ready, io::Write, path::Path, time::Duration};
 
 use chrono::{DateTime, Utc};
 use mosaik_driver::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
-    groups::control::{Findings, GroupState, Operation, Response},
+    groups::control::Operation,
     internal::{
-        audit::NOT_SAVED,
         backup::{ErrorExt as _, RestoreOptionsExt as _, Saving},
-        control::Scope,
         data_dir::RestoreMark,
         repair,
     },
 };
 use mosaik_proto::Short;
 
+use self::coverage::Coverage;
 use super::{
     console::{Console, ask},
     failure::{Failure, Fallible},
     format::{self, title},
-    missing_groups,
     output::{self, Pipe},
     select,
-    session::{Session, plan},
+    session::Session,
     target::{self, Target},
 };
 
@@ -81,38 +81,13 @@ pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
     allow_stale: bool,
     save: impl FnMut() -> F,
 ) -> Fallible<Manifest> {
-    let console = session.console;
-    let running = if allow_stale { survey(session).await } else { barrier(session).await? };
-    let has_barrier = running.is_some() && !allow_stale;
-    if running.is_none() {
-        console.err(
-            "note: no running node was asked, so other nodes may have groups that this backup lacks",
-        );
-    }
-    let (open, findings) = running.unwrap_or_default();
+    let coverage = if allow_stale {
+        Coverage::survey(session).await
+    } else {
+        Coverage::confirm(session).await?
+    };
     let manifest = save_repairing(session, save).await?;
-    for group in &manifest.groups {
-        let confirmed = has_barrier && open.iter().any(|open| open.id == group.id);
-        let caveat = if confirmed { "" } else { " (other members may have later writes)" };
-        console.out(&format!("{}{caveat}", describe(group)));
-        if !confirmed && has_barrier && !group.eventual && !group.last.is_zero() {
-            let name = title(&target::closed(group));
-            console.err(&format!(
-                "{name}: warning: it is not open, so no quorum has confirmed this copy. To be sure \
-                 of its last writes, open it on its voters and repeat the backup"
-            ));
-        }
-    }
-    for group in &open {
-        if !manifest.groups.iter().any(|saved| saved.id == group.id) {
-            console.err(&format!("{}: {NOT_SAVED}", title(group)));
-        }
-    }
-    for risk in &findings.risks {
-        let name = title(&target::named(risk.id, risk.name.clone(), false));
-        console.err(&format!("{name}: {}", format::clean(&risk.reason)));
-    }
-    missing_groups::warn(console, &findings);
+    coverage.report(session.console, &manifest);
     Ok(manifest)
 }
 
@@ -157,37 +132,6 @@ pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::E
             }
         }
     }
-}
-
-/// Waits until a running node has every acknowledged write on disk, and returns its open groups
-/// and what the backup lacks. Returns `None` for a stopped node.
-async fn barrier(session: &Session<'_>) -> Fallible<Option<(Vec<GroupState>, Findings)>> {
-    const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
-    let Some(node) = session.connect()? else {
-        session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
-        return Ok(None);
-    };
-    let groups = {
-        let _waiting = session.console.waiting("the node");
-        node.groups().await.map_err(|why| format!("{why}. {ADVICE}"))?
-    };
-    let node = node.auditing(Scope::Backup);
-    let Response { results, findings, .. } =
-        session.request(&node, &plan(groups.clone(), &Operation::Sync)).await?;
-    for (group, result) in groups.iter().zip(results) {
-        result.map_err(|why| format!("{}: {}. {ADVICE}", title(group), format::clean(&why)))?;
-    }
-    Ok(Some((groups, findings.unwrap_or_default())))
-}
-
-/// Like [`barrier`], without a quorum. Returns `None` also for a node that does not respond.
-async fn survey(session: &Session<'_>) -> Option<(Vec<GroupState>, Findings)> {
-    // The node waits for nothing, and a hung one must not hold up its backup.
-    let target = &Target { timeout: Duration::ZERO, ..session.target.clone() };
-    let node = Session { target, ..*session }.connect().ok()??.auditing(Scope::Backup);
-    let _waiting = session.console.waiting("the node");
-    let Response { groups, findings, .. } = node.call(Vec::new()).await.ok()?;
-    Some((groups, findings.unwrap_or_default()))
 }
 
 /// Verifies a backup and lists its contents. With a `dir`, also checks that it can be restored there.

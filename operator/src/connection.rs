@@ -51,6 +51,11 @@ impl<'a> Connection<'a> {
         Self { retires_node: true, ..self }
     }
 
+    /// Sets the time that each operation of the following calls may take.
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
     /// Makes the node check its closed stores with each of the following calls.
     pub(super) fn auditing(self, scope: Scope) -> Self {
         Self { audit: Some(scope), ..self }

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The time between two checks of a state that a command waits for.
-const POLL: Duration = Duration::from_millis(100);
+pub(super) const POLL: Duration = Duration::from_millis(100);
 
 /// The groups that a command changes, each with the operation to run on it.
 pub(super) type Plan = Vec<(GroupState, Operation)>;

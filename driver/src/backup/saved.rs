@@ -10,10 +10,10 @@ use super::manifest::Manifest;
 pub struct Saved {
     /// The contents of the backup.
     pub manifest: Manifest,
-    /// Groups in the backup that may lack acknowledged writes, because no quorum answered in time or
-    /// the node does not have them open.
+    /// Groups in the backup that may lack acknowledged writes, because no quorum answered in time, they
+    /// wait for their founders or are in a split brain, or the node does not have these files open.
     pub unconfirmed: Vec<GroupId>,
-    /// Open groups that are not in the backup, because they are kept in memory or outside the data directory.
+    /// Groups of this node that are not in the backup, because they are kept in memory or outside the data directory.
     pub skipped: Vec<GroupId>,
     /// Fellow voters and other nodes with a data directory that have groups or eventual collections,
     /// open or closed, which this node does not have, so that the backup lacks them. `mosaik groups` on

@@ -99,6 +99,12 @@ impl<'a> Audit<'a> {
         this
     }
 
+    /// Returns the open groups, and the closed ones that have writes.
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        let open = self.open.iter().map(|group| group.id);
+        open.chain(self.closed.iter().map(|store| store.id)).collect()
+    }
+
     /// Returns the closed stores that need this node.
     pub(super) fn of_closed_stores(&self) -> Vec<DataAtRisk> {
         let mut risks = Vec::from_iter(self.failure.clone());
@@ -153,7 +159,13 @@ impl<'a> Audit<'a> {
             let reason = "its latest writes are not saved, because the disk is full or has failed";
             risks.push(DataAtRisk::of_open(group, reason.into()));
         }
-        for store in self.closed.iter().filter(|store| !store.summary.is_in_data_dir) {
+        let is_absent = |id| !self.on_disk.contains(id);
+        for group in self.open.iter().filter(|group| is_absent(&group.id)) {
+            let is_eventual = flushed.iter().any(|(id, _)| *id == group.id);
+            risks.extend(is_eventual.then(|| DataAtRisk::of_open(group, NOT_SAVED.into())));
+        }
+        for store in self.closed.iter().filter(|it| !it.summary.is_in_data_dir || is_absent(&it.id))
+        {
             let name = store.summary.name.clone();
             risks.push(DataAtRisk { id: store.id, name, reason: NOT_SAVED.into() });
         }

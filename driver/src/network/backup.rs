@@ -36,23 +36,22 @@ impl Network {
         let (registry, file) = (&self.groups().registry, file.as_ref().to_owned());
         registry.shared.budget.proceed_if_stopping().await;
         let dir = registry.shared.data_dir.as_ref().ok_or(Error::NoDataDir)?.dir().to_owned();
-        let durable =
-            registry.members().into_iter().map(|member| (*member.id(), member.settings.durable));
-        let mut open: Vec<_> = durable.collect();
-        let mut failed = registry.backup_barrier().await;
-        if !failed.is_empty() {
-            tracing::warn!(groups = ?failed, "no quorum: the backup may lack acknowledged writes");
-        }
-        for (id, flushed) in self.eventual().flush().await {
-            open.push((id, flushed.is_some()));
-            failed.extend((flushed == Some(false)).then_some(id));
-        }
+        let confirmations = registry.backup_barrier().await;
+        let flushed = self.eventual().flush().await;
+        // The audit comes first, because a group that is opened during the backup may not be in it.
+        let audit = self.audit().await;
+        let elsewhere = Vec::from_iter(audit.elsewhere(Peers::WithData).into_keys());
+        let mut skipped = audit.groups();
         let manifest = self.save_repairing(&dir, &file).await?;
-        let mut unconfirmed: Vec<_> = manifest.groups.iter().map(|group| group.id).collect();
-        let skipped =
-            open.iter().map(|(id, _)| *id).filter(|id| !unconfirmed.contains(id)).collect();
-        unconfirmed.retain(|id| failed.contains(id) || !open.contains(&(*id, true)));
-        let elsewhere = Vec::from_iter(self.audit().await.elsewhere(Peers::WithData).into_keys());
+        skipped.retain(|id| !manifest.groups.iter().any(|saved| saved.id == *id));
+        let unconfirmed = manifest.groups.iter().filter(|saved| {
+            !flushed.contains(&(saved.id, Some(true)))
+                && !confirmations.iter().any(|it| it.is_met_by(saved))
+        });
+        let unconfirmed: Vec<_> = unconfirmed.map(|saved| saved.id).collect();
+        if !unconfirmed.is_empty() {
+            tracing::warn!(groups = ?unconfirmed, "no quorum has confirmed these groups: the backup may lack acknowledged writes");
+        }
         if !elsewhere.is_empty() {
             tracing::warn!(nodes = ?elsewhere, "the backup lacks groups that other nodes have; back those up too");
         }

@@ -1,12 +1,16 @@
-//! A backup names what it lacks (STORE-94).
+//! A backup names what it lacks (STORE-94), and says if it may be stale (STORE-24).
 
 use mosaik::{
     collections::{CollectionConfig, Map, eventual},
+    groups::{Blocked, Role},
     proto::Short,
 };
+use mosaik_sim::HostId;
 
 use super::hosts::{Command, Numbers, SETTLE, Site};
 use crate::common::simulated_nodes::Nodes;
+
+const STALE: &str = "warning: this backup may be stale";
 
 #[test]
 fn store_94_groups_that_are_open_only_on_other_nodes_are_named() {
@@ -37,4 +41,66 @@ fn store_94_groups_that_are_open_only_on_other_nodes_are_named() {
     let node = site.node(2);
     let saved = site.cluster.wait(node.backup("/backup/file")).unwrap();
     assert_eq!(saved.elsewhere.len(), 3);
+}
+
+#[test]
+fn store_24_a_group_without_its_founders_is_not_confirmed() {
+    let mut site = Site::new(2);
+    let _stock = site.filled("stock");
+    let added = site.open("added", &[0]).remove(0);
+    site.cluster.wait_until(|| added.admin().status().blocked == Some(Blocked::Founders));
+    assert_only_unconfirmed(&mut site, &added);
+}
+
+#[test]
+fn store_24_a_copy_that_has_lost_its_last_write_is_not_confirmed() {
+    let mut site = Site::new(4);
+    let _stock = site.filled("stock");
+    let prices = site.filled("prices");
+    let volume = site.cluster.world().volume(HostId(0));
+    let id = prices[0].group_id().to_string();
+    let mut files = volume.files();
+    files.retain(|path| path.to_string_lossy().contains(&id));
+    let earlier: Vec<_> = files.iter().map(|path| volume.read(path).unwrap()).collect();
+    site.cluster.wait(prices[0].insert(2, 2)).unwrap();
+    site.cluster.pass(SETTLE);
+    for (path, bytes) in files.iter().zip(earlier) {
+        volume.write(path, bytes).unwrap();
+    }
+    assert_only_unconfirmed(&mut site, &prices[0]);
+}
+
+#[test]
+fn store_24_a_member_that_asks_no_quorum_says_that_it_may_be_stale() {
+    let mut site = Site::new(5);
+    let _stock = site.filled("stock");
+    site.expect(0, Command::BackupStale, 0, &[STALE]);
+    site.expect(0, Command::Retire, 0, &[]);
+    site.expect(0, Command::Backup, 0, &[STALE]);
+    site.cluster.stop(HostId(0));
+    site.expect(0, Command::Backup, 0, &[STALE]);
+    site.restart(1);
+    site.cluster.pass(SETTLE);
+    site.expect(1, Command::Backup, 0, &[STALE]);
+}
+
+#[test]
+fn store_24_a_backup_waits_until_an_unused_group_has_replaced_its_voter() {
+    let mut site = Site::new(6);
+    let _stock = site.filled("stock");
+    let unused = site.open("unused", &[0, 1, 2]);
+    site.cluster.wait_until(|| unused.iter().all(Map::is_online));
+    let voter = unused.iter().position(|map| map.admin().status().role == Role::Leader).unwrap();
+    site.cluster.crash(HostId(voter));
+    site.expect((voter + 1) % 3, Command::Backup, 0, &["stock#", "unused#"]);
+}
+
+/// Checks that the command and the library report this group of the first host, and no other.
+fn assert_only_unconfirmed(site: &mut Site, map: &Numbers) {
+    let warning = format!("#{:.6}: warning: no quorum has confirmed", map.group_id().to_string());
+    let output = site.expect(0, Command::Backup, 0, &[&warning]);
+    assert_eq!(output.text.matches("warning").count(), 1, "{output:?}");
+    let node = site.node(0);
+    let saved = site.cluster.wait(node.backup("/backup/file")).unwrap();
+    assert_eq!(saved.unconfirmed, [*map.group_id()]);
 }

@@ -27,17 +27,22 @@ pub enum SyncError {
 
 /// Like [`sync`], for an operation that may treat a new group as empty while it lacks its founders.
 pub(crate) async fn sync_unless_new(client: &Client) -> Result<(), SyncError> {
+    index_unless_new(client).await.map(drop)
+}
+
+/// Like [`sync`], but returns `None` for a group without commands that lacks its founders.
+pub(crate) async fn index_unless_new(client: &Client) -> Result<Option<Index>, SyncError> {
     let view = &client.published.view;
     if view.read(|view| !view.status.online && may_lack_founders(client, &view.status)) {
-        return Ok(());
+        return Ok(None);
     }
     match sync(client).await {
         Err(SyncError::Unavailable(_))
             if view.read(|view| may_lack_founders(client, &view.status)) =>
         {
-            Ok(())
+            Ok(None)
         }
-        synced => synced.map(drop),
+        synced => synced.map(Some),
     }
 }
 

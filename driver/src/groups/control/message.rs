@@ -12,10 +12,13 @@ use mosaik_proto::{
 use serde::{Deserialize, Serialize};
 
 use super::explanation;
-use crate::groups::{
-    admin::Admin,
-    audit::{DataAtRisk, Elsewhere},
-    member::view::View,
+use crate::{
+    backup::confirmation::Confirmation,
+    groups::{
+        admin::Admin,
+        audit::{DataAtRisk, Elsewhere},
+        member::view::View,
+    },
 };
 
 /// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
@@ -108,6 +111,9 @@ pub struct Response {
     /// The addresses of the members that the node sees. An older node reports none.
     #[serde(default)]
     pub addresses: Addresses,
+    /// What quorums have confirmed for [`Operation::Sync`], which an older node does not report.
+    #[serde(default)]
+    pub confirmations: Option<Vec<Confirmation>>,
 }
 
 /// A member's view of its group.

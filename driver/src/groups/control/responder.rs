@@ -15,6 +15,7 @@ use mosaik_storage::internal::Background;
 
 use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};
 use crate::{
+    backup::confirmation::Confirmation,
     functions::suspension::Suspension,
     groups::{
         admin::Admin,
@@ -80,7 +81,9 @@ impl Responder {
                 Either::Right(_) => Err(late.to_owned()),
             }
         });
-        let mut results = join_all(results).await;
+        let results = join_all(results).await;
+        let confirmations = Some(results.iter().flatten().flatten().copied().collect());
+        let mut results: Vec<_> = results.into_iter().map(|result| result.map(drop)).collect();
         let is_done = results.iter().all(Result::is_ok);
         results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);
         let findings = match audit {
@@ -93,7 +96,7 @@ impl Responder {
         }
         let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
         let groups = join_all(groups).await;
-        Response { results, addresses: self.addresses(&groups), groups, findings }
+        Response { results, addresses: self.addresses(&groups), groups, findings, confirmations }
     }
 
     /// Resolves when the node begins to shut down.
@@ -151,7 +154,19 @@ impl Responder {
         member.callers.check_redundancy().await.map_err(|error| error.to_string())
     }
 
-    async fn execute(&self, group: GroupId, operation: Operation) -> Result<(), String> {
+    async fn execute(
+        &self,
+        group: GroupId,
+        operation: Operation,
+    ) -> Result<Option<Confirmation>, String> {
+        if operation != Operation::Sync {
+            return self.change(group, operation).await.map(|()| None);
+        }
+        let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
+        member.flush().await.map_err(|error| error.to_string())
+    }
+
+    async fn change(&self, group: GroupId, operation: Operation) -> Result<(), String> {
         if operation == Operation::Repair {
             return self.registry.shared.repairs.repair(group).await;
         }
@@ -167,16 +182,8 @@ impl Responder {
         }
         let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
         let admin = Admin { member };
-        if operation != Operation::Sync {
-            tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
-        }
+        tracing::info!(group = %admin, ?operation, "received an operator request from the CLI");
         let done = match operation {
-            Operation::Sync => {
-                let synced = !admin.member.settings.durable || admin.member.flush().await;
-                return synced.then_some(()).ok_or_else(|| {
-                    "cannot sync the log: no quorum, a lost split brain, or a full or failed disk".into()
-                });
-            }
             Operation::Retire => return admin.retire().await.map_err(|error| error.to_string()),
             Operation::Delete(_) if admin.member.settings.retires_on_leave => {
                 return Err("a singleton has no data to delete; nothing was changed".into());
@@ -195,6 +202,7 @@ impl Responder {
             Operation::Yield(lineage) => admin.yield_to(lineage),
             Operation::Transfer(to) => admin.transfer(to),
             Operation::Compact => admin.compact(),
+            Operation::Sync => unreachable!("a sync changes nothing"),
             Operation::Repair => unreachable!("a repair needs no member"),
         };
         done.await.map_err(|error| error.to_string())

@@ -4,14 +4,16 @@ use std::pin::pin;
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{
-    groups::{Index, Notice, Output},
-    ids::GroupId,
+    groups::{Blocked, Index, Notice, Output, Status},
     internal::admission::Account,
     limits,
 };
 
 use super::LocalMember;
-use crate::groups::{admin::Admin, client::read_barrier, registry::Registry};
+use crate::{
+    backup::confirmation::Confirmation,
+    groups::{admin::Admin, client::read_barrier, registry::Registry},
+};
 
 impl LocalMember {
     /// Raises [`Notice::Restored`] if the store that was just loaded comes from a backup or a copy.
@@ -21,16 +23,24 @@ impl LocalMember {
         }
     }
 
-    /// Waits until every write acknowledged so far, by any member, is on this member's disk. A new
-    /// group that lacks its founders counts as empty (STORE-24).
-    pub(crate) async fn flush(&self) -> bool {
+    /// STORE-24: waits until every write acknowledged so far, by any member, is on this member's disk.
+    /// Returns `None` if it is not durable, or if another cluster of the group may have writes.
+    pub(crate) async fn flush(&self) -> Result<Option<Confirmation>, NotFlushed> {
+        if !self.settings.durable {
+            return Ok(None);
+        }
         if let Some(registration) = &self.store.registration {
             registration.repair_files().await;
         }
+        let index = read_barrier::index_unless_new(&self.callers).await.map_err(|_| NotFlushed)?;
         // A member may apply entries that only the others have written yet.
-        read_barrier::sync_unless_new(&self.callers).await.is_ok()
-            && !self.store.space.read(Account::is_postponing)
-            && self.store.flushed().await
+        if self.store.space.read(Account::is_postponing) || !self.store.flushed().await {
+            return Err(NotFlushed);
+        }
+        Ok(self.published.view.read(|view| {
+            let index = index.filter(|_| !suspects_other_cluster(&view.status))?;
+            Some(Confirmation { id: *self.id(), lineage: view.status.lineage, index: index.0 })
+        }))
     }
 }
 
@@ -49,18 +59,33 @@ impl AdminRestore for Admin {
 }
 
 impl Registry {
-    /// STORE-24: brings the stores of all groups up to date. Returns the groups for which that failed.
-    pub(crate) async fn backup_barrier(&self) -> Vec<GroupId> {
-        let mut flushes = Vec::new();
-        for member in self.members().into_iter().filter(|member| member.settings.durable) {
-            let id = *member.id();
+    /// STORE-24: brings the stores of all groups up to date, and returns what their quorums confirmed.
+    pub(crate) async fn backup_barrier(&self) -> Vec<Confirmation> {
+        let flushes = self.members().into_iter().map(|member| async move {
             let timed_out = self.shared.background.sleep(limits::BACKUP_BARRIER);
-            flushes.push(async move {
-                let flush = pin!(member.flush());
-                let flushed = matches!(select(flush, timed_out).await, Either::Left((true, _)));
-                (!flushed).then_some(id)
-            });
-        }
+            match select(pin!(member.flush()), timed_out).await {
+                Either::Left((flushed, _)) => flushed.ok().flatten(),
+                Either::Right(_) => None,
+            }
+        });
         join_all(flushes).await.into_iter().flatten().collect()
     }
+}
+
+/// A member's disk may lack acknowledged writes.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot sync the log: no quorum, a lost split brain, or a full or failed disk")]
+pub(crate) struct NotFlushed;
+
+const fn suspects_other_cluster(status: &Status) -> bool {
+    matches!(
+        status.blocked,
+        Some(
+            Blocked::Conflict(_)
+                | Blocked::Undecided { .. }
+                | Blocked::AwaitingSeeds(_)
+                | Blocked::AwaitingStores { .. }
+                | Blocked::AwaitingMembers(_)
+        )
+    )
 }
