@@ -11,6 +11,7 @@
 
 mod action;
 mod administration;
+mod backup_check;
 mod builder;
 mod clean_stop;
 mod command;
@@ -204,6 +205,11 @@ impl Cluster {
     /// Draws faults that aim at an operation. Some continue during the next steps.
     pub(crate) fn inject_targeted_faults(&mut self, rng: Rng) -> Result<(), Failure> {
         self.proceed(|deployment, _| targeted_faults::inject(deployment, rng))
+    }
+
+    /// Makes the operator also back up servers that are starting, retired or removed.
+    pub(crate) const fn enable_untimely_backups(&mut self) {
+        self.deployment.has_untimely_backups = true;
     }
 
     /// Checks that no incident has cost a server a store, except the damage of a file.

@@ -100,6 +100,7 @@ impl Product {
         };
         let builder = Cluster::builder(self.seed);
         let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
+        cluster.enable_untimely_backups();
         cluster.inject_targeted_faults(seeded(self.seed, "targeted faults"))?;
         cluster.swarm(Action::ALL, self.time)?;
         cluster.verify()?;

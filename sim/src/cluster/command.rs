@@ -3,14 +3,14 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use futures_util::future::BoxFuture;
 use mosaik_driver::{
     Network,
-    backup::{Progress, RestoreOptions},
+    backup::{Manifest, Progress, RestoreOptions},
     groups::control::GroupState,
 };
 use mosaik_operator::internal::{
@@ -37,11 +37,21 @@ pub(super) enum Command {
     RemoveMember(String),
     Recover,
     RecoverGroup(String),
-    Backup(PathBuf),
+    Backup { file: PathBuf, timeout: Duration, receipt: ReceiptSlot },
     Restore(PathBuf),
     CheckGroup { file: PathBuf, group: String },
     RestoreGroup { file: PathBuf, group: String, replace: bool },
     Delete(Collection),
+}
+
+/// Where a backup that succeeds leaves its result.
+pub(super) type ReceiptSlot = Arc<Mutex<Option<Receipt>>>;
+
+/// What a backup contains, and its error output. A scheduled job discards the other output.
+#[derive(Debug)]
+pub(super) struct Receipt {
+    pub(super) manifest: Manifest,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Where a remote command comes from, and where it goes.
@@ -56,11 +66,12 @@ pub(super) struct Route {
 struct Terminal {
     host: Host,
     rng: Mutex<Rng>,
+    errors: Mutex<Vec<String>>,
 }
 
 impl Command {
     pub(super) async fn run(self, host: Host, rng: Rng) -> Output {
-        let console = &Terminal { host, rng: Mutex::new(rng) };
+        let console = &Terminal::new(host, rng);
         let dir = Path::new(DATA_DIR);
         let mut target = Target { dir: dir.to_owned(), group: None, timeout: TIMEOUT };
         match self {
@@ -74,9 +85,11 @@ impl Command {
                 target.group = Some(group);
                 operator::recover(console, &target).await?;
             }
-            Self::Backup(file) => {
-                operator::backup(console, dir, &file, false, TIMEOUT).await?;
-                operator::check_backup(console, &file, None, &RestoreOptions::default())?;
+            Self::Backup { file, timeout, receipt } => {
+                operator::backup(console, dir, &file, false, timeout).await?;
+                let manifest =
+                    operator::check_backup(console, &file, None, &RestoreOptions::default())?;
+                console.fill(&receipt, manifest);
             }
             Self::Restore(file) => {
                 operator::restore(console, &file, dir, &RestoreOptions::default()).await?;
@@ -98,7 +111,7 @@ impl Command {
     }
 
     pub(super) const fn can_be_remote(&self) -> bool {
-        matches!(self, Self::Groups(_) | Self::RemoveMember(_) | Self::Backup(_))
+        matches!(self, Self::Groups(_) | Self::RemoveMember(_) | Self::Backup { .. })
     }
 
     /// Runs the command with `--remote`. Returns its output, and the node that was asked or has
@@ -109,7 +122,7 @@ impl Command {
         rng: Rng,
         route: Route,
     ) -> (Output, Option<PeerId>) {
-        let console = &Terminal { host, rng: Mutex::new(rng) };
+        let console = &Terminal::new(host, rng);
         let Route { network, node, timeout } = route;
         let members = Predicate::everybody();
         let mut remote = Remote { console, network: &network, node, members, group: None, timeout };
@@ -117,7 +130,13 @@ impl Command {
             Self::Groups(None) => remote.members().await.map(|listing| listing.groups),
             Self::Groups(goal) => remote.groups(goal).await,
             Self::RemoveMember(peer) => remote.remove_member(&peer).await.map(|()| Vec::new()),
-            Self::Backup(file) => remote.backup(&file, false).await.map(|_| Vec::new()),
+            Self::Backup { file, timeout, receipt } => {
+                remote.timeout = timeout;
+                remote.backup(&file, false).await.map(|manifest| {
+                    console.fill(&receipt, manifest);
+                    Vec::new()
+                })
+            }
             _ => unreachable!("{self} has no remote form"),
         };
         let output = result.map_err(|error| match error {
@@ -141,7 +160,7 @@ impl fmt::Display for Command {
             Self::RemoveMember(_) => f.write_str("remove-member"),
             Self::Recover => f.write_str("recover"),
             Self::RecoverGroup(group) => write!(f, "recover --group {group:?}"),
-            Self::Backup(_) => f.write_str("backup"),
+            Self::Backup { .. } => f.write_str("backup"),
             Self::Restore(_) => f.write_str("restore"),
             Self::CheckGroup { group, .. } => write!(f, "restore --check --group {group:?}"),
             Self::RestoreGroup { group, .. } => write!(f, "restore --group {group:?}"),
@@ -151,6 +170,16 @@ impl fmt::Display for Command {
             }
         }?;
         f.write_str("`")
+    }
+}
+
+impl Terminal {
+    const fn new(host: Host, rng: Rng) -> Self {
+        Self { host, rng: Mutex::new(rng), errors: Mutex::new(Vec::new()) }
+    }
+
+    fn fill(&self, slot: &ReceiptSlot, manifest: Manifest) {
+        *lock(slot) = Some(Receipt { manifest, warnings: lock(&self.errors).clone() });
     }
 }
 
@@ -173,6 +202,7 @@ impl Console for Terminal {
     }
 
     fn err(&self, line: &str) {
+        lock(&self.errors).push(line.to_owned());
         self.out(line);
     }
 

@@ -47,6 +47,8 @@ pub(super) struct Deployment {
     /// The program of the servers.
     pub(super) program: Program,
     pub(super) journal: Journal,
+    /// True if the operator also backs up servers that are starting, retired or removed.
+    pub(super) has_untimely_backups: bool,
     /// The violation of a workload that has just failed the run.
     pub(super) last_violation: Option<Violation>,
 }
@@ -72,6 +74,7 @@ impl Deployment {
             workloads,
             program,
             journal: Journal::default(),
+            has_untimely_backups: false,
             last_violation: None,
         }
     }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_collections::{CollectionConfig, LockGuard};
+use mosaik_collections::{CollectionConfig, LockGuard, Version};
 use mosaik_driver::Network;
 use mosaik_proto::{rng::Rng, tickets::Zone, time::Instant};
 
@@ -288,6 +288,12 @@ impl Write {
     #[must_use]
     pub const fn id(&self) -> u64 {
         self.id
+    }
+
+    /// Records a version that includes the write, which later backups need if it is acknowledged.
+    pub(crate) fn note_version(&self, version: Version) {
+        self.node.shared.lock().ledger.histories[self.node.workload]
+            .set_index(self.id, version.0.0);
     }
 
     /// Records the outcome, such as `&map.insert(..).await`, `&group.execute(..).await` or the

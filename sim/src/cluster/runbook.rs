@@ -9,6 +9,7 @@ mod hosts;
 mod remote;
 mod secrets;
 mod single_restore;
+mod untimely_backups;
 
 use std::time::Duration;
 
@@ -127,7 +128,7 @@ fn deploy(operator: &mut Operator<'_>, pace: Pace) -> Flow {
         // A failed transfer only costs an election.
         drop(operator.run(server, &Command::Transfer)?);
         operator.stop_cleanly(server)?;
-        operator.start(server);
+        untimely_backups::start_and_attempt(operator, server)?;
         operator.wait_until_up(server)?;
         if pace == Pace::Readiness {
             operator.wait_until_ready(server)?;

@@ -104,6 +104,7 @@ async fn append(node: &Node, log: &Log<u64>, count: u64) {
     let result = log.extend(ids).await;
     let outcome = outcome(node, &result);
     for write in writes {
+        write.note_version(log.version());
         write.finish(outcome);
     }
     if let Ok(offsets) = result {

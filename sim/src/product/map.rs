@@ -135,6 +135,7 @@ impl MapUsers {
         let request = node.begin_read();
         let last = node.begin_write();
         let result = map.insert(last.id(), value).await;
+        last.note_version(map.version());
         last.finish(outcome(node, &result));
         if let Ok(version) = result {
             request.check_token(version.0.0);

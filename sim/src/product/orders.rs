@@ -210,6 +210,7 @@ impl Orders {
         }
         let last = shop.node.begin_write();
         let result = shop.jobs.push(job(last.id())).await;
+        last.note_version(shop.jobs.version());
         last.finish(outcome(&shop.node, &result));
         if result.is_ok() {
             for write in earlier {

@@ -35,12 +35,14 @@ pub(crate) struct Operation {
 #[derive(Debug)]
 struct Item {
     write: Operation,
+    /// The index in its group that the write had reached at its result, or zero if that is unknown.
+    index: u64,
     removals: Vec<Operation>,
 }
 
 impl History {
     pub(crate) fn begin_write(&mut self, id: u64, now: Moment) {
-        self.items.insert(id, Item { write: Operation::new(now), removals: Vec::new() });
+        self.items.insert(id, Item { write: Operation::new(now), index: 0, removals: Vec::new() });
     }
 
     /// Returns the number of the removal, or `None` if there was no such write.
@@ -74,6 +76,18 @@ impl History {
         self.items.values().filter(|item| item.write.outcome == Outcome::Acknowledged).count()
     }
 
+    pub(crate) fn set_index(&mut self, id: u64, index: u64) {
+        self.items.get_mut(&id).expect("the write has begun").index = index;
+    }
+
+    /// Returns the index that a copy of the group needs for the writes acknowledged before `since`.
+    pub(crate) fn last_index(&self, since: Moment) -> Option<u64> {
+        let kept = self.items.values().filter(|Item { write, .. }| {
+            write.is_done_by(since) && !self.deletions.iter().any(|it| it.may_follow(write))
+        });
+        kept.map(|item| item.index).max()
+    }
+
     /// Checks a read of the items in `range` that must reflect every operation that ended before
     /// `since`.
     pub(crate) fn check_read(
@@ -97,7 +111,7 @@ impl History {
             return Err(format!("found item {id}, which was never written to this name").into());
         }
         let mut missing = Vec::new();
-        for (id, Item { write, removals }) in self.items.range(range) {
+        for (id, Item { write, removals, .. }) in self.items.range(range) {
             let mut removals = removals.iter().chain(&self.deletions);
             if !ids.contains(id) {
                 if write.is_done_by(since) && !removals.any(|removal| removal.may_follow(write)) {

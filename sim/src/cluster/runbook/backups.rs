@@ -7,7 +7,8 @@ use mosaik_operator::internal::Goal;
 use super::{closed, hosts::start_empty};
 use crate::{
     cluster::{
-        command::Command,
+        backup_check,
+        command::{Command, TIMEOUT},
         deployment::Flow,
         journal::Event,
         ledger::{Moment, Restore},
@@ -50,10 +51,9 @@ fn back_up_and_close(
         operator.wait_until_up(server)?;
         let begun = operator.deployment.moment();
         let file = new_file(operator);
-        let command = Command::Backup(file.clone());
-        match operator.run(server, &command)? {
+        match backup_check::run(operator, server, file.clone(), TIMEOUT)? {
             Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(None),
-            Err(failure) => operator.retry(&mut attempts, server, &command, &failure)?,
+            Err(failure) => operator.retry(&mut attempts, server, "`mosaik backup`", &failure)?,
             Ok(_) => {
                 closed::close_again(operator, opened);
                 let keeper = operator.administrator.unwrap_or(server);

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use mosaik_driver::groups::control::{Condition, GroupState};
 use mosaik_operator::internal::{Failure, Goal};
+use mosaik_proto::PeerId;
 
-use super::{closed, open_everywhere, restart_clients, wait_for_servers};
+use super::{closed, open_everywhere, restart_clients, untimely_backups, wait_for_servers};
 use crate::{
     cluster::{
         command::Command,
@@ -30,12 +31,15 @@ pub(super) fn replace(operator: &mut Operator<'_>) -> Flow {
         let survivor = members.servers[other];
         // Only a host that stores a closed collection can check it.
         wait_for_servers(operator)?;
+        if position == first && untimely_backups::is_due(operator) {
+            back_up_removed(operator, old, survivor)?;
+        }
         take_out(operator, old, survivor)?;
         if operator.deployment.members.seed == position {
             operator.deployment.members.seed = other;
         }
         let new = add_server(operator, position);
-        operator.start(new);
+        untimely_backups::start_and_attempt(operator, new)?;
         operator.wait_until_redundant(new)?;
     }
     wait_for_servers(operator)?;
@@ -84,7 +88,7 @@ pub(super) fn recover(operator: &mut Operator<'_>, survivor: HostId) -> Flow {
 /// while the server with the data is unreachable (`docs/reference/guarantees.md#durability`).
 pub(super) fn start_empty(operator: &mut Operator<'_>, servers: &[HostId]) -> Flow {
     for server in servers {
-        operator.start(*server);
+        untimely_backups::start_and_attempt(operator, *server)?;
         operator.wait_until(*server, Goal::Online)?;
     }
     wait_for_servers(operator)
@@ -95,12 +99,34 @@ fn take_out(operator: &mut Operator<'_>, old: HostId, survivor: HostId) -> Flow 
     operator.wait_until_up(old)?;
     let peer = operator.deployment.hosts.network(old).map(|network| network.local().id());
     if operator.rng.chance(500_000) && retire(operator, old)? {
+        if untimely_backups::is_due(operator) {
+            untimely_backups::attempt(operator, old, "retired")?;
+        }
         operator.stop(&[old])?;
+        if untimely_backups::is_due(operator) {
+            untimely_backups::attempt(operator, old, "retired and stopped")?;
+        }
         operator.destroy(old);
         return Ok(());
     }
     operator.destroy(old);
+    peer.map_or(Ok(()), |peer| remove(operator, peer, survivor))
+}
+
+/// Removes a server that has crashed, and backs it up before and after it unexpectedly returns.
+fn back_up_removed(operator: &mut Operator<'_>, server: HostId, survivor: HostId) -> Flow {
+    let peer = operator.deployment.hosts.network(server).map(|network| network.local().id());
     let Some(peer) = peer else { return Ok(()) };
+    operator.destroy(server);
+    remove(operator, peer, survivor)?;
+    untimely_backups::attempt(operator, server, "removed and stopped")?;
+    operator.start(server);
+    operator.wait_until_up(server)?;
+    untimely_backups::attempt(operator, server, "removed")?;
+    wait_for_servers(operator)
+}
+
+fn remove(operator: &mut Operator<'_>, peer: PeerId, survivor: HostId) -> Flow {
     let command = Command::RemoveMember(peer.to_string());
     let mut attempts = operator.attempts();
     loop {

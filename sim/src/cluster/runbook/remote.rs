@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cluster::{
     action::Action,
-    command::Command,
+    command::{Command, ReceiptSlot},
     deployment::Flow,
     environment::Factor,
     journal::Event,
@@ -44,7 +44,11 @@ fn intrude(operator: &mut Operator<'_>) -> Flow {
     let Some(intruder) = operator.choose(&intruders) else { return Ok(()) };
     let command = match operator.rng.below(3) {
         0 => Command::Groups(None),
-        1 => Command::Backup("/backup/stolen.backup".into()),
+        1 => Command::Backup {
+            file: "/backup/stolen.backup".into(),
+            timeout: INTRUDER_TIMEOUT,
+            receipt: ReceiptSlot::default(),
+        },
         _ => Command::RemoveMember("0000".into()),
     };
     let (_, Some(node)) = operator.run_from(intruder, None, &command, INTRUDER_TIMEOUT)? else {
