@@ -281,11 +281,7 @@ impl LoopHandler {
                 member(group)?.published.view.change(|view| view.is_changing_voters = is_pending);
             }
             Report::SchemaMismatch { group, why, withdrawn } => {
-                let member = member(group)?;
-                member.status_log.on_mismatch(&why);
-                if withdrawn {
-                    self.registry.withdraw(member);
-                }
+                self.on_mismatch(member(group)?, &why, withdrawn);
             }
             Report::Committed { group, point } => member(group)?.store.save_commit(point),
             Report::ReadLog { group, read, from, to, bytes } => {
@@ -321,10 +317,10 @@ impl LoopHandler {
                 member(group)?.published.probes.on_report(&peer, silence);
             }
             Report::ReplicaDeleted { group, is_current } => {
-                member(group)?.deleted_locks.on_replica_deleted(is_current)
+                member(group)?.deleted_locks.on_replica_deleted(is_current);
             }
             Report::WithheldLocks { group, leases } => {
-                member(group)?.deleted_locks.withheld.change(|it| *it = leases)
+                member(group)?.deleted_locks.withheld.change(|it| *it = leases);
             }
             Report::Deleted { group, tombstone, closes } => {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
@@ -341,6 +337,13 @@ impl LoopHandler {
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
+    }
+
+    fn on_mismatch(&self, member: &Arc<LocalMember>, why: &str, is_withdrawn: bool) {
+        member.status_log.on_mismatch(why);
+        if is_withdrawn {
+            self.registry.withdraw(member);
+        }
     }
 
     pub(crate) fn output(&mut self, group: GroupId, output: Output) {
