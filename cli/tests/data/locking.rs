@@ -71,6 +71,20 @@ fn others_wait_until_a_signal_has_ended_the_command_and_its_children() {
 }
 
 #[test]
+fn the_lock_is_kept_until_the_child_of_a_failed_command_has_ended() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let script = r#"trap "" TERM; exec 3<&0; cat <&3 & echo $$; exit 7"#;
+    let mut holder = Process::start("holder", &mut lock(&host, "--ttl 1h", script));
+    let command = holder.next_line();
+    eventually(|| running(&command) == 0);
+    run(&host, "--wait 200ms", "true").fails(1, &["taken"]);
+    holder.close_stdin();
+    assert_eq!(holder.finish().code, 7);
+    run(&host, "--wait 0", "true").success();
+}
+
+#[test]
 fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
     let host = Host::new();
     let service = Service::start(&host, "a");

@@ -7,8 +7,11 @@ use std::{collections::BTreeSet, time::Duration};
 use libc::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use serde::{Deserialize, Serialize};
 
-/// The time after which a message lists the remaining processes of an interrupted command.
+/// The time after which a message lists the remaining processes of the command.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
+/// How long the processes that a failed command leaves may run before they get SIGTERM. A `tee` is still
+/// writing the error, and the children of `timeout` have had a signal already.
+const FAILURE_GRACE: Duration = Duration::from_secs(5);
 
 /// The supervision of one command. Its times are uptimes of the host.
 pub(super) struct Supervision {
@@ -28,13 +31,14 @@ enum State {
     /// The command has ended. A signal to the process group may have ended it before `mosaik lock` could
     /// report that signal.
     Ended(Exit),
-    /// The command was interrupted, and the lock is kept until its descendants have ended too.
+    /// The command has failed or was interrupted, and the lock is kept until its descendants have ended too.
     Draining {
         command: Exit,
+        terminate_at: Duration,
         explain_at: Option<Duration>,
     },
-    /// The lease is ending, and all processes have got SIGTERM.
-    Stopping,
+    /// The lease is ending, and all processes have got SIGTERM. Holds the result to report.
+    Stopping(Exit),
     Finished,
 }
 
@@ -136,14 +140,16 @@ impl Supervision {
             (Event::AllEnded, State::Draining { command, .. }) => {
                 self.finish(self.exit_after(command), out);
             }
-            (Event::AllEnded, State::Stopping) => self.finish(Exit::LockLost, out),
+            (Event::AllEnded, State::Stopping(exit)) => self.finish(exit, out),
             (Event::CommandEnded(_) | Event::AllEnded, _) => {}
-            (Event::Tick, State::Stopping) => self.stop(now, out),
+            (Event::Tick, State::Stopping(_)) => self.stop(now, out),
             (Event::Tick, _) if self.is_time_to_terminate(now) => self.stop(now, out),
-            (Event::Tick, State::Draining { command, explain_at }) => {
-                out.push(Action::TerminateOrphans);
+            (Event::Tick, State::Draining { command, terminate_at, explain_at }) => {
+                if terminate_at <= now || self.is_interrupted(command) {
+                    out.push(Action::TerminateOrphans);
+                }
                 if explain_at.is_some_and(|time| time <= now) {
-                    self.state = State::Draining { command, explain_at: None };
+                    self.state = State::Draining { command, terminate_at, explain_at: None };
                     out.push(Action::ExplainWait);
                 }
             }
@@ -153,19 +159,23 @@ impl Supervision {
 
     /// Returns true if [`Event::AllEnded`] is awaited.
     pub(super) const fn awaits_descendants(&self) -> bool {
-        matches!(self.state, State::Draining { .. } | State::Stopping)
+        matches!(self.state, State::Draining { .. } | State::Stopping(_))
     }
 
     fn finish_or_drain(&mut self, now: Duration, out: &mut Vec<Action>) {
         let State::Ended(command) = self.state else { return };
-        let was_asked_to_stop = self.signals.iter().copied().any(is_request_to_stop);
-        if was_asked_to_stop || matches!(command, Exit::Signal(_)) {
-            self.state = State::Draining { command, explain_at: Some(now + EXPLAIN_AFTER) };
+        if self.is_interrupted(command) {
             out.push(Action::TerminateOrphans);
-        } else {
-            // A command that ends by itself may leave a daemon behind on purpose.
-            self.finish(self.exit_after(command), out);
+        } else if command == Exit::Code(0) {
+            // A command that succeeds may leave a daemon behind on purpose.
+            return self.finish(command, out);
         }
+        let explain_at = Some(now + EXPLAIN_AFTER);
+        self.state = State::Draining { command, terminate_at: now + FAILURE_GRACE, explain_at };
+    }
+
+    fn is_interrupted(&self, command: Exit) -> bool {
+        matches!(command, Exit::Signal(_)) || self.signals.iter().copied().any(is_request_to_stop)
     }
 
     /// A shell continues its script unless its child has died of the signal that both have got.
@@ -185,10 +195,16 @@ impl Supervision {
     fn stop(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.finish_or_drain(now, out);
         if matches!(self.state, State::Running | State::Draining { .. }) {
-            self.state = State::Stopping;
+            self.state = State::Stopping(match self.state {
+                // The command had failed while it had the lock, so its own code says more.
+                State::Draining { command, .. } if !self.is_interrupted(command) => {
+                    self.exit_after(command)
+                }
+                _ => Exit::LockLost,
+            });
             out.push(Action::TerminateAll);
         }
-        if matches!(self.state, State::Stopping) && now + self.ttl / 10 >= self.until {
+        if matches!(self.state, State::Stopping(_)) && now + self.ttl / 10 >= self.until {
             out.push(Action::KillAll);
         }
     }
@@ -307,12 +323,33 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_has_ended_by_itself_keeps_its_code_and_its_daemon() {
+    fn a_command_that_has_succeeded_keeps_its_code_and_its_daemon() {
         for (second, last) in
             [(0, ANSWER), (0, Event::Instruction(Instruction::Stop)), (59, Event::Tick)]
         {
-            let actions = at(&mut start(), second, &[Event::CommandEnded(Exit::Code(3)), last]);
-            assert_eq!(actions, [Action::AskForSignals, Action::Finish(Exit::Code(3))]);
+            let actions = at(&mut start(), second, &[Event::CommandEnded(Exit::Code(0)), last]);
+            assert_eq!(actions, [Action::AskForSignals, Action::Finish(Exit::Code(0))]);
+        }
+    }
+
+    #[test]
+    fn a_failed_command_keeps_its_code_and_the_lock_until_its_children_have_ended() {
+        let failed = Event::CommandEnded(Exit::Code(3));
+        for is_lock_lost in [false, true] {
+            let mut supervision = start();
+            assert_eq!(at(&mut supervision, 0, &[failed, ANSWER]), [Action::AskForSignals]);
+            assert_eq!(at(&mut supervision, 4, &[Event::Tick]), []);
+            assert_eq!(at(&mut supervision, 5, &[Event::Tick]), [Action::TerminateOrphans]);
+            if is_lock_lost {
+                assert_eq!(
+                    at(&mut supervision, 54, &[Event::Tick]),
+                    [Action::TerminateAll, Action::KillAll]
+                );
+            }
+            assert_eq!(
+                at(&mut supervision, 54, &[Event::AllEnded]),
+                [Action::Finish(Exit::Code(3))]
+            );
         }
     }
 
