@@ -175,8 +175,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     }
 
     /// Returns the value of a key with its version, for [`Transaction::when_version`]. The version is
-    /// `None` if the map has none, as an eventual map does. A Raft map gets versions at the first
-    /// request of a client that may write.
+    /// `None` if the map has none, as an eventual map does. The first call turns on the versions of a
+    /// Raft map whose writer handle is exposed, also if this client may only read.
     pub async fn get_versioned<Q: Serialize + ?Sized>(
         &self,
         key: &Q,
@@ -189,7 +189,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
             value: V,
             version: Option<u64>,
         }
-        let entry = found(self.0.send(Verb::Get, Object::of("key", key)).await)?;
+        let line = self.0.versioned_entry(Object::of("key", key), Object::of("key", key)).await;
+        let entry = found(line.and_then(|line| parse(&line)))?;
         Ok(entry.map(|Versioned { value, version }| (value, version)))
     }
 
@@ -430,6 +431,24 @@ impl Target {
 
     async fn write(&self, verb: Verb, arguments: Object) -> Result<()> {
         self.send::<IgnoredAny>(verb, arguments).await.map(drop)
+    }
+
+    /// Returns the line of a map's entry. Both objects have its key.
+    async fn versioned_entry(&self, first: Object, second: Object) -> Result<String> {
+        #[derive(Deserialize)]
+        struct Entry {
+            version: Option<u64>,
+        }
+        let plain = self.client.send(&self.name, Verb::Get, &text(first)?).await?;
+        if parse::<Entry>(&plain)?.version.is_some() {
+            return Ok(plain);
+        }
+        // JSON-22: eventual maps and earlier releases refuse the argument, so it is sent only if needed.
+        let arguments = text(second.with("with_version", &true))?;
+        match self.client.send(&self.name, Verb::Get, &arguments).await {
+            Err(error) if error.kind() == ErrorKind::Invalid => Ok(plain),
+            line => line,
+        }
     }
 
     async fn get<T: DeserializeOwned>(&self, arguments: Object) -> Result<Option<T>> {

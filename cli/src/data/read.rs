@@ -23,7 +23,7 @@ use super::{
 use crate::{
     connect::Stay,
     format,
-    process::{self, Failure, Fallible, PROBLEM},
+    process::{self, FAILED, Failure, Fallible, PROBLEM},
 };
 
 /// The number of bytes that are collected for one write, if more lines are ready.
@@ -127,12 +127,15 @@ impl Get {
             );
         }
         let target = self.nodes.find(&self.name, Stay::Brief)?;
-        let arguments = Arguments::default()
-            .keys(self.key.as_deref(), self.prefix)
-            .string("from_text", self.from.as_deref())
-            .json("limit", self.limit)
-            .flag("stale", self.stale)
-            .to_string();
+        let arguments = |with_version| {
+            Arguments::default()
+                .keys(self.key.as_deref(), self.prefix)
+                .string("from_text", self.from.as_deref())
+                .json("limit", self.limit)
+                .flag("stale", self.stale)
+                .flag("with_version", with_version)
+                .to_string()
+        };
         let verbs: &[_] = match self.key {
             Some(_) if self.prefix => &[Verb::List],
             Some(_) => &[Verb::Get],
@@ -141,9 +144,16 @@ impl Get {
         };
         let verb = target.choose(verbs)?;
         if verb.streams() {
-            return print_response(&target, verb, &arguments);
+            return print_response(&target, verb, &arguments(false));
         }
-        let response = target.request(verb, &arguments)?;
+        let with_version = self.with_version && target.kind == Kind::Map;
+        let response = match target.request(verb, &arguments(with_version)) {
+            // Earlier releases refuse the argument, and give the version if the map has one.
+            Err(refusal) if with_version && refusal.code == FAILED => {
+                target.request(verb, &arguments(false))?
+            }
+            response => response?,
+        };
         let prints_value = verb == Verb::Get && !self.with_version;
         Ok(print::line(if prints_value { print::value_of(&response)? } else { &response })?)
     }

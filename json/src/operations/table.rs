@@ -42,7 +42,7 @@ macro_rules! operations {
 
 kinds! {
     Map:
-        MapRead { Get: GET, List: LIST_FROM, Watch: KEY_WATCH, Ttl: TTL },
+        MapRead { Get: MAP_GET, List: LIST_FROM, Watch: KEY_WATCH, Ttl: TTL },
         MapWrite { Put: MAP_PUT, Del: MAP_DEL, DelPrefix: DEL_PREFIX, Touch: MAP_TOUCH, Clear: CLEAR },
         StoreWrite { Txn: TXN };
     Set:
@@ -109,6 +109,7 @@ kinds! {
 
 operations! {
     GET = Get(key: Json, key_text: String, stale: Bool) "Reads the value of a key.";
+    MAP_GET = Get(key: Json, key_text: String, stale: Bool, with_version: Bool) "Reads the value of a key.";
     LIST = List(limit: Unsigned, stale: Bool) "Reads a snapshot of the entries.";
     LIST_FROM = List(from: Json, from_text: String, prefix: String, limit: Unsigned, stale: Bool)
         "Reads a snapshot of the entries, in key order.";

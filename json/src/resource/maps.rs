@@ -66,6 +66,7 @@ fn get<K: Key + Json, V: Value + Json, const W: bool>(
 ) -> Result<Response> {
     let arguments = &request.arguments;
     let key = arguments.key()?;
+    let wants_version = arguments.flag("with_version")?;
     let value = match map.get_versioned(&key) {
         Ok(entry) => return Response::one(with_version(&entry.ok_or_else(no_key)?)),
         Err(VersionError::NotEnabled) => map.try_get(&key),
@@ -73,9 +74,10 @@ fn get<K: Key + Json, V: Value + Json, const W: bool>(
         Err(error) => return Err(Error::new(ErrorKind::Unconvertible, error)),
     };
     // JSON-22: a writer needs the version for a compare-and-swap. Enabling versions is a write that
-    // cannot be undone, so a caller that may only read must not cause it.
+    // cannot be undone, so a caller that may only read has to ask for it.
     let is_stale = arguments.flag("stale")?;
-    let may_enable = || !is_stale && request.context.writers.includes(request.caller);
+    let may_enable =
+        || !is_stale && (wants_version || request.context.writers.includes(request.caller));
     let Some(map) = map.as_writer().filter(|_| may_enable()) else {
         return Response::value(value, NO_KEY);
     };

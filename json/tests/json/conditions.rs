@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use mosaik::{
     CollectionConfig,
-    collections::{Map, Store},
+    collections::{Map, Store, eventual},
     json::{Audience, Document},
 };
 use serde::{Deserialize, Serialize};
@@ -91,7 +91,7 @@ fn json_22_an_exposed_map_gets_versions_and_keeps_its_entries() {
 }
 
 #[test]
-fn json_22_only_a_client_that_may_write_enables_versions() {
+fn json_22_the_plain_get_of_a_reader_writes_nothing() {
     simulate(|[service, reader, writer]| async move {
         let map = Map::<u8, u8>::new(&service.network, "map");
         map.when().online().await;
@@ -108,5 +108,34 @@ fn json_22_only_a_client_that_may_write_enables_versions() {
         assert_eq!(read.get_versioned(&1).await.unwrap(), Some((1, version)));
         let put = format!(r#"map put {{"key":1,"value":2,"if_version":{}}}"#, version.unwrap());
         script(&writer.client(), &format!("{put} => {{\"version\":_}}\n{put} => Conflict")).await;
+    });
+}
+
+#[test]
+fn json_22_a_reader_that_asks_for_a_version_gets_one() {
+    simulate(|[service, reader]| async move {
+        let [typed, raw] = ["typed", "raw"].map(|name| Map::<u8, u8>::new(&service.network, name));
+        for map in [&typed, &raw] {
+            map.when().online().await;
+            map.insert(1, 1).await.unwrap();
+        }
+        let loose = eventual::Map::<u8, u8>::new(&service.network, "loose");
+        loose.insert(1, 1).await.unwrap();
+        let api = service.api().writers(Audience::nobody());
+        service.serve(api.with("typed", typed.clone()).with("raw", raw).with("loose", loose));
+
+        let client = reader.client();
+        let version =
+            async |name| client.map::<u8, u8>(name).get_versioned(&1).await.unwrap().unwrap().1;
+        let first = version("typed").await.unwrap();
+        typed.insert(2, 2).await.unwrap();
+        assert_eq!(version("typed").await, Some(first));
+        typed.insert(1, 2).await.unwrap();
+        assert!(version("typed").await > Some(first));
+        assert_eq!(version("loose").await, None);
+        let steps = r#"raw get {"key":1,"with_version":true,"stale":true} => {"value":1}
+            raw get {"key":1,"with_version":true} => {"value":1,"version":_}
+            raw put {"key":1,"value":2} => NotPermitted"#;
+        script(&client, steps).await;
     });
 }
