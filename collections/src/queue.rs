@@ -5,6 +5,7 @@ pub(crate) mod job;
 mod new_job;
 mod reports;
 pub(crate) mod scan;
+mod schedule;
 mod steering;
 mod worker;
 

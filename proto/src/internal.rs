@@ -75,6 +75,11 @@ pub mod invariants {
     pub use crate::support::invariants::*;
 }
 
+/// The runs of periodic jobs.
+pub mod schedule {
+    pub use crate::collections::queue::schedule::*;
+}
+
 /// Maps, sets and sorting that compile to little code.
 pub mod sorted {
     pub use crate::support::sorted::*;

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, try_join_all};
 use mosaik::collections::{JobId, JobState, Queue};
 use mosaik_sim::{
     Action, CheckError, Cluster, Environment, Factor, HostId, Node, Role, Rule, Workload,
@@ -21,15 +21,11 @@ const PERIOD: Duration = Duration::from_secs(4);
 
 #[rustfmt::skip]
 mod reports {
-    use mosaik::collections::{NewJob, Queue};
+    use mosaik::collections::Queue;
     use std::time::Duration;
 
     pub(super) async fn seed(reports: &Queue<()>, period: Duration) -> anyhow::Result<()> {
-        reports.sync().await?; // a replica that is behind could look empty
-        if reports.is_empty() {
-            let next = NewJob::new(()).after(period).once("report").ordered_by("report");
-            reports.clone().with_dedup_window(period).push(next).await?; // one host's push counts
-        }
+        reports.schedule("report", (), period).await?;
         Ok(())
     }
 
@@ -148,6 +144,55 @@ fn seeds_keep_exactly_one_run_in_every_state() {
         let third = site.seed_for(PERIOD + SECOND);
         assert!(third.len() == 1 && third > second, "{third:?}");
     }
+}
+
+#[test]
+fn que_52_a_changed_period_takes_effect() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    for is_purged in [false, true] {
+        let mut cluster = modelled(1);
+        let hosts = [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_founders(3)));
+        let Seeders { mut cluster, queues, .. } = Seeders::start(cluster, hosts, DAY);
+        let mut worker = queues[0].worker(1);
+        // Each step lasts 10 s, and gives the period of each host and the number of runs.
+        for (periods, expected) in [
+            ([DAY; 3], 0),
+            // Without a purge, the first run is overdue.
+            ([PERIOD; 3], if is_purged { 2 } else { 3 }),
+            ([DAY; 3], usize::from(!is_purged)),
+            ([DAY, DAY, PERIOD], if is_purged { 2 } else { 3 }),
+        ] {
+            if is_purged {
+                cluster.wait(queues[0].purge(None)).expect("purged");
+            }
+            let start = cluster.now();
+            let mut runs = 0;
+            while cluster.now().since(start) < PERIOD * 5 / 2 {
+                let seeds =
+                    queues.iter().zip(periods).map(|(it, period)| reports::seed(it, period));
+                cluster.wait(try_join_all(seeds)).expect("seeded");
+                assert!(queues[0].len() <= 1, "{:?}", queues[0].stats());
+                if let Some(job) = cluster.within(SECOND / 2, worker.next()).flatten() {
+                    cluster.wait(job.confirm()).expect("confirmed");
+                    runs += 1;
+                }
+            }
+            assert_eq!(runs, expected, "{periods:?}, purged: {is_purged}");
+        }
+    }
+}
+
+#[test]
+fn que_52_a_shorter_period_changes_neither_a_retry_nor_another_job() {
+    let mut cluster = modelled(1);
+    let hosts = [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_founders(3)));
+    let mut site = Seeders::start(cluster, hosts, PERIOD);
+    site.cluster.wait(site.queues[0].schedule("other", (), 100 * PERIOD)).expect("added");
+    let jobs = site.seed_for(SECOND);
+    let job = site.cluster.wait(site.queues[0].worker(1).next()).expect("a job");
+    site.cluster.wait(job.retry_after(100 * PERIOD)).expect("released");
+    assert_eq!(site.seed_for(2 * PERIOD), jobs);
+    assert_eq!(site.queues[0].stats().delayed, 2);
 }
 
 /// Runs the recipe on every host, and records each run that a host sees.

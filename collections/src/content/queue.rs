@@ -51,6 +51,10 @@ impl<T> Jobs<T> {
         self.leases.session()
     }
 
+    pub(crate) const fn timers(&self) -> &Expiry {
+        &self.leases.expiry
+    }
+
     fn report_at(&self, now: UnixMillis) -> JobQueue {
         let counts = self.queue.counts();
         let mut report = JobQueue::default();

@@ -11,6 +11,7 @@ mod invariants;
 mod jobs;
 mod leases;
 mod reports;
+pub(crate) mod schedule;
 mod snapshot;
 #[cfg(test)]
 mod tests;

@@ -181,6 +181,11 @@ impl Jobs {
         })
     }
 
+    /// Returns the oldest job with this order key that is not dead.
+    pub(super) fn first_in_order(&self, key: &Blob) -> Option<JobId> {
+        self.index.first_with(key)
+    }
+
     pub(super) fn next_regular(&self) -> Option<JobId> {
         self.index.ready.first().copied()
     }

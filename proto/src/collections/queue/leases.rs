@@ -126,6 +126,10 @@ fn key(kind: u8, id: u64) -> Blob {
     Blob::from(&key[..])
 }
 
+pub(super) fn job_key(id: JobId) -> Blob {
+    key(JOB, id.0)
+}
+
 fn once_key(key: &[u8]) -> Blob {
     [&[ONCE], key].concat().into()
 }
