@@ -90,7 +90,8 @@ impl WatchedFile {
     /// Returns [`FileError`] if the file cannot be read or does not hold a complete JWT, or if the
     /// node's peer record is full.
     pub fn ticket(path: impl AsRef<Path>, network: &Network) -> Result<Self, FileError> {
-        let (discovery, me) = (network.discovery().clone(), network.local().id());
+        let discovery = network.discovery().clone();
+        let me = mosaik_proto::internal::delegation::authorized_id(&discovery.me());
         Self::open(path.as_ref(), OwnTicket::new(discovery, me))
     }
 

@@ -6,7 +6,7 @@ pub use crate::{
         ClientExt,
         import::{ClientImports, Import},
         lines::LinesExt,
-        scope::members_are_limited,
+        scope::{delegates_are_unknown, members_are_limited},
     },
     operations::{Class, Verb},
     wire::MAX_BATCH_BYTES,

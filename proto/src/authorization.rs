@@ -34,6 +34,11 @@ impl Requirements<'_> {
         resources: &mut Resources,
         now: Now,
     ) -> Decision {
+        // LINK-46: connections and calls check the record of the principal. Nothing else is open to a
+        // delegate, or one key could be several members.
+        if subject.entry.is_delegate() {
+            return Decision { outcome: Err(Denial::Predicate), recheck: None };
+        }
         // A predicate may read state that changes without an event.
         let tick =
             self.predicate.can_refuse().then(|| now.mono.next_multiple_of(limits::TICKET_LOOK));

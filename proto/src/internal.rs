@@ -39,6 +39,8 @@ pub mod abilities {
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// The node keeps the lease on a deleted lock.
     pub const DELETED_LOCKS: Abilities = Abilities::DELETED_LOCKS;
+    /// The node authorizes a delegate as its principal.
+    pub const DELEGATES: Abilities = Abilities::DELEGATES;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The node reads the details of a member's announcement, and proofs of death.
@@ -68,6 +70,11 @@ pub mod admission {
 /// When obsolete data is worth a snapshot.
 pub mod compaction {
     pub use crate::compaction::*;
+}
+
+/// Guests that call functions on behalf of another key.
+pub mod delegation {
+    pub use crate::discovery::entry::delegation::{authorized_id, delegate};
 }
 
 /// The checks of invariants.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::{Network, NetworkId, driver::book::HostBook};
+use mosaik::{Network, NetworkId, PeerId, driver::book::HostBook};
 use tokio::runtime::Handle;
 
 use super::{
@@ -32,7 +32,8 @@ const LEAVE_TIME: Duration = Duration::from_millis(10);
 pub(crate) struct Guest {
     pub(crate) network: Network,
     pub(super) runtime: Handle,
-    _identity: Identity,
+    identity: Identity,
+    tickets: input::OwnTickets,
 }
 
 impl Guest {
@@ -45,24 +46,57 @@ impl Guest {
             [name] => name.into(),
             _ => return Err("this command uses one network; pass --network once".into()),
         };
-        let identity = options.identity(stay)?;
-        let network = runtime.block_on(tickets.apply(options.builder(id, &identity)).build())?;
-        let guest = Self { network, runtime: runtime.clone(), _identity: identity };
-        for file in tickets.files(&guest.network)? {
-            runtime.spawn(file.watch(&guest.network));
+        let mut identity = options.identity(stay)?;
+        let mut builder = tickets.apply(options.builder(id, &identity));
+        // Another host with a copy of the key would replace the connections that renew the lease.
+        if matches!(stay, Stay::UnderLock(_)) && options.has_key() {
+            let (key, ticket) = identity.delegate(&id);
+            builder = builder.with_secret_key(key).with_ticket(ticket);
+        }
+        let network = runtime.block_on(builder.build())?;
+        let guest = Self { network, runtime: runtime.clone(), identity, tickets };
+        guest.spawn_tasks(options)?;
+        Ok(guest)
+    }
+
+    /// Returns the id under which nodes authorize this guest.
+    pub(crate) fn id(&self) -> PeerId {
+        self.identity.key.public()
+    }
+
+    /// Returns true if the node has a key of its own, and acts for that of `--key` (LINK-45).
+    pub(crate) fn is_delegate(&self) -> bool {
+        self.network.local().id() != self.id()
+    }
+
+    /// Replaces a delegate with a node that has the key of `--key`.
+    pub(crate) fn rejoin_as_principal(&mut self, options: &Options) -> Fallible<()> {
+        self.leave();
+        let builder = options.builder(*self.network.network_id(), &self.identity);
+        self.network = self.runtime.block_on(self.tickets.apply(builder).build())?;
+        self.spawn_tasks(options)
+    }
+
+    fn spawn_tasks(&self, options: &Options) -> Fallible<()> {
+        for file in self.tickets.files(&self.network)? {
+            self.runtime.spawn(file.watch(&self.network));
         }
         if options.network.is_empty() {
-            runtime.spawn(dial_local_nodes(guest.network.clone()));
+            self.runtime.spawn(dial_local_nodes(self.network.clone()));
         }
-        Ok(guest)
+        Ok(())
+    }
+
+    fn leave(&self) {
+        // Every request that matters has been answered.
+        let stopped = self.network.shutdown_within(Duration::ZERO);
+        _ = self.runtime.block_on(async { tokio::time::timeout(LEAVE_TIME, stopped).await });
     }
 }
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        // Every request that matters has been answered.
-        let stopped = self.network.shutdown_within(Duration::ZERO);
-        _ = self.runtime.block_on(async { tokio::time::timeout(LEAVE_TIME, stopped).await });
+        self.leave();
     }
 }
 

@@ -1,6 +1,10 @@
 //! The options of every command that joins a network as a guest.
 
-use std::{fs::File, path::PathBuf, time::Duration};
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    time::Duration,
+};
 
 use clap::{Args, builder::ArgPredicate};
 use mosaik::{
@@ -9,7 +13,9 @@ use mosaik::{
     driver::book::Books,
     inspect::{self, Inspection},
     network::RelayMode,
+    tickets::Ticket,
 };
+use mosaik_proto::internal::delegation;
 
 use super::{
     key_claim::Claim,
@@ -55,7 +61,22 @@ pub(crate) struct Options {
 pub(crate) struct Identity {
     pub(crate) key: SecretKey,
     /// The locked files that keep other processes from using the key.
-    _locks: Vec<File>,
+    locks: Vec<File>,
+}
+
+impl Identity {
+    /// Returns a key that no other process uses, and the ticket with which it acts for this one.
+    pub(super) fn delegate(&mut self, network: &NetworkId) -> (SecretKey, Ticket) {
+        // The pool makes the key the same in each run, so that a cron job does not fill the catalogs.
+        let (key, lock) = key_pool::take(Stay::Long).unzip();
+        self.locks.extend(lock);
+        let mut slot = key.unwrap_or_else(SecretKey::generate).to_bytes().to_vec();
+        // A cloned machine or container has a copy of the pool too.
+        slot.extend(fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
+        let namespace = fs::read_link("/proc/self/ns/net").unwrap_or_default();
+        slot.extend(namespace.as_os_str().as_encoded_bytes());
+        delegation::delegate(&self.key, network, &slot)
+    }
 }
 
 impl Options {
@@ -97,11 +118,11 @@ impl Options {
                 _ => None,
             };
             let claim = Claim { file, id: key.public(), network };
-            return Ok(Identity { key, _locks: claim.for_guest(stay, self.timeout())? });
+            return Ok(Identity { key, locks: claim.for_guest(stay, self.timeout())? });
         }
         Ok(match key_pool::take(stay) {
-            Some((key, lock)) => Identity { key, _locks: vec![lock] },
-            None => Identity { key: SecretKey::generate(), _locks: Vec::new() },
+            Some((key, lock)) => Identity { key, locks: vec![lock] },
+            None => Identity { key: SecretKey::generate(), locks: Vec::new() },
         })
     }
 

@@ -143,7 +143,7 @@ impl Lock {
         let variables = [
             ("MOSAIK_LOCK_NAME", self.name.clone()),
             ("MOSAIK_LOCK_TOKEN", lease.token().to_string()),
-            (OUTER_ID, session.guest.network.local().id().to_string()),
+            (OUTER_ID, session.guest.id().to_string()),
         ];
         let holder = Holder { lease, ttl: self.ttl.0 };
         let exit = holder.run(&self.command, variables, signals).await;

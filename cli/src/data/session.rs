@@ -5,7 +5,10 @@ use std::{error::Error, time::Duration};
 use clap::Args;
 use mosaik::{
     Network, PeerId,
-    json::{self, Client, Description, ErrorKind, Kind, internal::Verb},
+    json::{
+        self, Client, Description, ErrorKind, Kind,
+        internal::{Verb, delegates_are_unknown},
+    },
 };
 use tokio::runtime::Runtime;
 
@@ -17,6 +20,8 @@ use crate::{
 
 /// The default timeout for a call, for a batch of an import, and for resuming a stream.
 pub(super) const SLOW_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a client needs to tell a refused connection from an outage.
+const REFUSAL_TIME: Duration = Duration::from_secs(3);
 /// The timeout for listing the names that an error suggests.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -50,18 +55,17 @@ pub(super) struct Target<'a> {
 
 impl Nodes {
     pub(super) fn connect(&self, stay: Stay) -> Fallible<Session> {
-        let runtime = process::runtime(1)?;
-        let guest = Guest::join(runtime.handle(), &self.options, stay)?;
-        let mut client = self.members.client(&guest)?.with_timeout(self.options.timeout());
-        if let Some(prefix) = &self.node {
-            client = client.with_node(runtime.block_on(self.find_node(&guest.network, prefix))?);
-        }
-        Ok(Session { client, options: self.options.clone(), guest, runtime })
+        self.pin(self.join(stay)?)
     }
 
     /// Connects, and waits for a node that serves `name`.
     pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
-        let session = self.connect(stay)?;
+        let mut session = self.join(stay)?;
+        if session.guest.is_delegate() && !session.is_delegate_accepted(name)? {
+            session.guest.rejoin_as_principal(&self.options)?;
+            session.client = self.client(&session.guest)?;
+        }
+        let session = self.pin(session)?;
         let kind = session.runtime.block_on(session.client.kind(name));
         let kind = kind.map_err(|error| session.explain_first(&error))?;
         Ok(Target { session, name, kind })
@@ -76,6 +80,24 @@ impl Nodes {
     pub(crate) async fn chosen(&self, network: &Network) -> Result<Option<PeerId>, Failure> {
         let Some(prefix) = &self.node else { return Ok(None) };
         self.find_node(network, prefix).await.map(Some)
+    }
+
+    fn join(&self, stay: Stay) -> Fallible<Session> {
+        let runtime = process::runtime(1)?;
+        let guest = Guest::join(runtime.handle(), &self.options, stay)?;
+        Ok(Session { client: self.client(&guest)?, options: self.options.clone(), guest, runtime })
+    }
+
+    fn client(&self, guest: &Guest) -> Fallible<Client> {
+        Ok(self.members.client(guest)?.with_timeout(self.options.timeout()))
+    }
+
+    /// Applies `--node`.
+    fn pin(&self, mut session: Session) -> Fallible<Session> {
+        if let Some(node) = session.runtime.block_on(self.chosen(&session.guest.network))? {
+            session.client = session.client.with_node(node);
+        }
+        Ok(session)
     }
 
     async fn find_node(&self, network: &Network, prefix: &str) -> Result<PeerId, Failure> {
@@ -141,7 +163,7 @@ impl Session {
             ErrorKind::NotPermitted => Some(format!(
                 "`mosaik ls` shows what is permitted. This client's id is {}; pass --key and \
                  --ticket to use another identity",
-                self.guest.network.local().id()
+                self.guest.id()
             )),
             _ => None,
         };
@@ -150,6 +172,22 @@ impl Session {
             None => error.message().to_owned(),
         };
         Failure::new(exit_code(error.kind()), message)
+    }
+
+    /// Returns false if a node of an earlier release serves the name, or may be what refuses this guest.
+    fn is_delegate_accepted(&self, name: &str) -> Result<bool, Failure> {
+        let client = self.client.clone().with_timeout(self.options.timeout().max(REFUSAL_TIME));
+        let accepted = self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = delegates_are_unknown(&self.guest.network, name) => Ok(false),
+                kind = client.kind(name) => kind.map(|_| true),
+            }
+        });
+        match accepted {
+            Err(error) if error.kind() == ErrorKind::NotPermitted => Ok(false),
+            accepted => accepted.map_err(|error| self.explain_first(&error)),
+        }
     }
 
     fn suggest_names(&self) -> Option<String> {

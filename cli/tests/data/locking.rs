@@ -167,3 +167,24 @@ fn a_nested_command_with_the_same_key_is_refused_at_once() {
     outer.arg(env!("CARGO_BIN_EXE_mosaik")).env("MOSAIK_GUEST_KEY", "app.key");
     CommandOutput::of(&mut outer).fails(2, &["the `mosaik lock` around this command"]);
 }
+
+/// LINK-45
+#[test]
+fn a_copy_of_the_key_on_another_host_waits_behind_the_holder() {
+    let [host, other] = [Host::new(), Host::new()];
+    let service = Service::start(&host, "a");
+    let app = host.ok("key generate app.key");
+    fs::copy(host.0.join("app.key"), other.0.join("app.key")).unwrap();
+    let client = format!("--key app.key -n shop -b {}", service.seed);
+    let options = format!("{client} --ttl 1h");
+    let mut holder = Process::start("holder", &mut lock(&host, &options, "echo held; cat"));
+    holder.next_line();
+    assert_eq!(other.ok(&format!("call guests {client}")), "2", "both are connected");
+    assert!(other.ok(&format!("get till {client}")).contains(&app));
+    run(&other, &format!("{options} --wait 0"), "true").fails(1, &["the lock is taken"]);
+    let waiter = Process::start("waiter", &mut lock(&other, &options, "echo ran"));
+    holder.close_stdin();
+    let holder = holder.finish();
+    assert_eq!((holder.code, holder.err.as_str()), (0, ""));
+    assert_eq!(waiter.finish().success(), "ran");
+}

@@ -7,12 +7,14 @@ use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     ids::{FunctionId, Tag},
+    internal::abilities,
     tickets::Zone,
 };
 
 use crate::{
     audience::{Audience, AudienceExt},
     error::{Error, ErrorKind},
+    wire::Function,
 };
 
 /// The tag of a node whose clients have to name the members (JSON-35).
@@ -78,11 +80,23 @@ impl Scope {
 pub async fn members_are_limited(network: &Network, function: FunctionId) -> Error {
     let tag = Tag::from(LIMITED_MEMBERS);
     let is_limited = |peer: &PeerEntry| peer.tags().contains(&tag) && peer.serves(&function);
+    until_peer(network, is_limited).await;
+    Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS)
+}
+
+/// Resolves when a node that takes a delegate for a stranger serves the writes of this name (LINK-45).
+pub async fn delegates_are_unknown(network: &Network, name: &str) {
+    let function = FunctionId::from(Function::Write.of(name).as_str());
+    let is_older =
+        |peer: &PeerEntry| peer.serves(&function) && !peer.abilities().has(abilities::DELEGATES);
+    until_peer(network, is_older).await;
+}
+
+async fn until_peer(network: &Network, matches: impl Fn(&PeerEntry) -> bool) {
     let mut changes = network.discovery().catalog_watch();
-    while !network.discovery().catalog().iter().any(is_limited) {
+    while !network.discovery().catalog().iter().any(&matches) {
         if changes.changed().await.is_err() {
             return pending().await;
         }
     }
-    Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS)
 }

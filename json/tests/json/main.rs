@@ -8,6 +8,7 @@ mod audience;
 mod collections;
 mod conditions;
 mod costs;
+mod delegates;
 mod deleted;
 mod failover;
 mod imports;

@@ -1,5 +1,7 @@
 //! Peer records: the versioned, signed description that each node publishes about itself.
 
+pub(crate) mod delegation;
+
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -70,6 +72,8 @@ pub(super) struct Fields {
     pub(super) functions: Functions,
     pub(super) groups: BTreeSet<GroupId>,
     pub(super) tickets: BTreeMap<UniqueId, Ticket>,
+    #[serde(skip)]
+    pub(super) principal: delegation::Principal,
 }
 
 /// A peer record: the addresses, tags, streams, functions, groups and tickets that a peer
@@ -456,7 +460,9 @@ impl SignedPeerEntry {
         debug_assert_eq!(fields.address.id, key.public());
         let payload = wire::encode(&fields);
         let signature = key.sign(DOMAIN, &payload);
-        Self { entry: PeerEntry::public(fields), payload, signature }
+        let mut entry = PeerEntry::public(fields);
+        entry.verify_delegation();
+        Self { entry, payload, signature }
     }
 
     /// Returns the record without its signature.
@@ -564,8 +570,11 @@ impl UnverifiedEntry {
     /// Verifies the signature over the received bytes. Returns `None` if it is invalid.
     #[must_use]
     pub fn verify(self) -> Option<SignedPeerEntry> {
-        let Self { entry, payload, signature } = self;
+        let Self { mut entry, payload, signature } = self;
         let good = signature.verify(&entry.id(), DOMAIN, &payload);
+        if good {
+            entry.verify_delegation();
+        }
         good.then_some(SignedPeerEntry { entry, payload, signature })
     }
 

@@ -189,6 +189,7 @@ impl LocalEntry {
             functions: Functions::ours(),
             groups: BTreeSet::new(),
             tickets: BTreeMap::new(),
+            principal: super::entry::delegation::Principal::default(),
         };
         let signed = SignedPeerEntry::sign(fields.clone(), &key);
         let bytes = signed.payload_len();

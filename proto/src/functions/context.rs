@@ -244,6 +244,8 @@ impl<'a> Cx<'a> {
         }
         let peer = entry.id();
         let mut subject = Subject::new(entry, stage, self.env.paths);
+        // A delegate is never a handler, so this affects only callers.
+        subject.entry = entry.as_authorized();
         subject.rtt = subject.rtt.or_else(|| self.rtt(&peer));
         let decision =
             demands.requirements().check(subject, &mut self.shared.resources, self.env.now);

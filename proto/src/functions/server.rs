@@ -270,7 +270,7 @@ impl Server {
         cx.report(Report::Invoke {
             invocation: id,
             function: call.function,
-            peer: entry.clone(),
+            peer: entry.as_authorized().clone(),
             argument,
             left: Duration::from_millis(call.left.into()),
             span: call.span,

@@ -6,6 +6,8 @@ use super::ENTRY_BYTES;
 
 /// The maximum admitted connections of one node. Each costs tens of KiB in the transport.
 pub const LINKS: usize = 1_024;
+/// One key may have a delegate connected for each this many connections of the limit.
+pub(crate) const LINKS_PER_DELEGATE: usize = 4;
 /// The highest connection limit that can be configured.
 pub const LINKS_MOST: usize = 65_536;
 /// The maximum connections in their handshake, at about 256 KiB each. One source address may use

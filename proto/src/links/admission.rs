@@ -35,6 +35,9 @@ impl LinksCore {
         if let Err(code) = self.check_policy(env, hello.entry.entry()) {
             return self.refuse(env, link, code, out);
         }
+        if hello.entry.is_delegate() && !self.has_room_for_delegate(&hello.entry) {
+            return self.refuse(env, link, CloseCode::BUSY, out);
+        }
         let order = (hello.entry.update_version().incarnation, hello.serial);
         let succession = self.succession(&hello.entry);
         if self.steering.answered(&peer, link)
@@ -64,6 +67,20 @@ impl LinksCore {
             out.push(Output::Write { channel: control, head, body: Bytes::new() });
             self.admit(env, link, out);
         }
+    }
+
+    /// LINK-46: one admitted key must not use up the connections.
+    fn has_room_for_delegate(&self, new: &PeerEntry) -> bool {
+        let principal = new.as_authorized().id();
+        let records = self.links.values().filter_map(|link| match &link.phase {
+            Phase::AwaitReady(entry) => Some(entry.entry()),
+            Phase::Admitted(entry) => Some(entry),
+            Phase::Trial | Phase::AwaitProof | Phase::AwaitHello => None,
+        });
+        let others = records.filter(|it| {
+            it.is_delegate() && it.id() != new.id() && it.as_authorized().id() == principal
+        });
+        others.count() < self.limits.links.div_ceil(limits::LINKS_PER_DELEGATE)
     }
 
     /// LINK-14: sets a new admission policy and applies it to the existing connections.
@@ -116,10 +133,16 @@ impl LinksCore {
     /// LINK-14, TKT-06: checks a peer's record against the admission policy, and schedules the next
     /// check.
     fn check_policy(&mut self, env: Env<'_>, entry: &PeerEntry) -> Result<(), CloseCode> {
-        if !self.policy.may_try(&entry.id()) {
+        let authorized = entry.as_authorized();
+        if !self.policy.may_try(&entry.id()) || !self.policy.may_try(&authorized.id()) {
             return Err(CloseCode::NOT_ADMITTED);
         }
-        let (required, subject) = (self.policy.requirements(), Subject::of_record(entry));
+        // The other cores go by the catalog, and must not take a delegate for an ordinary peer.
+        let is_other = |known: &PeerEntry| known.as_authorized().id() != authorized.id();
+        if entry.is_delegate() && env.catalog.get(&entry.id()).is_some_and(is_other) {
+            return Err(CloseCode::NOT_ADMITTED);
+        }
+        let (required, subject) = (self.policy.requirements(), Subject::of_record(authorized));
         let decision = required.check(subject, &mut self.resources, env.now);
         // A refused peer is checked again when it reconnects.
         decision.for_peer(entry, CloseCode::NOT_ADMITTED)?;

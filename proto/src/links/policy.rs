@@ -97,8 +97,10 @@ impl Policy {
     /// Returns true if the peer passes the deny list and the predicate. Tickets are not checked.
     #[must_use]
     pub fn admits(&self, entry: &PeerEntry) -> bool {
-        let peer = PeerInfo::new(entry.clone(), None);
-        self.may_try(&entry.id()) && self.requirements().predicate.accepts(&peer)
+        let peer = PeerInfo::new(entry.as_authorized().clone(), None);
+        self.may_try(&entry.id())
+            && self.may_try(&peer.id())
+            && self.requirements().predicate.accepts(&peer)
     }
 
     pub(super) fn requirements(&self) -> Requirements<'_> {

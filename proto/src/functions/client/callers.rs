@@ -152,7 +152,7 @@ impl Client {
         let Some(caller) = self.callers.get_mut(&id) else { return };
         let remote = !cx.is_me(peer);
         let entry = entry.filter(|entry| match remote {
-            true => entry.serves(&caller.function),
+            true => entry.serves(&caller.function) && !entry.is_delegate(),
             false => self.own.contains(&caller.function),
         });
         if let Some(health) = self.health.get_mut(&caller.function) {
