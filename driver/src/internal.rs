@@ -14,6 +14,7 @@ pub use crate::{
         client::{
             call::GroupCalls,
             caller::{WriteContext, WriteLoad, task_number, thread_number},
+            deadline::{WithDeadline, with_deadline},
             write_options::{IsRefusal, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },

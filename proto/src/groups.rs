@@ -334,6 +334,7 @@ impl GroupsCore {
             | Fact::Deletion { group, .. }
             | Fact::SetAside { group, .. }
             | Fact::Copied { group }
+            | Fact::Abandoned { group, .. }
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
             | Fact::LiveSize { group, .. }
@@ -356,11 +357,17 @@ impl GroupsCore {
                 self.former.insert(family, group);
                 self.schemas.insert(group, Versioned { family, schema });
             }
-            Fact::Spans { group, spans } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    group.member.commands.spans.on_own(spans);
-                }
+            Fact::Deadlines { group, deadlines } => {
+                self.annotate(group, |it| it.announce_deadlines(deadlines))
             }
+            Fact::Spans { group, spans } => self.annotate(group, |it| it.spans.on_own(spans)),
+        }
+    }
+
+    /// Records something about the commands that a group gets next, which needs no step.
+    fn annotate(&mut self, group: GroupId, record: impl FnOnce(&mut commands::Commands)) {
+        if let Some(group) = self.groups.get_mut(&group) {
+            record(&mut group.member.commands);
         }
     }
 

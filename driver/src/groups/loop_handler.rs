@@ -206,6 +206,9 @@ impl LoopHandler {
             }
             let spans = member.callers.tracer.outgoing();
             turn.first.extend(spans.map(|spans| Event::Groups(Fact::Spans { group, spans })));
+            if let Some(deadlines) = member.callers.commands.take_deadlines() {
+                turn.first.push_back(Event::Groups(Fact::Deadlines { group, deadlines }));
+            }
         }
         match event(member, message) {
             Some(event) if turn.first.is_empty() => Some(event),

@@ -121,6 +121,8 @@ abilities! {
     pub(crate) STREAM_STARTS = 52,
     /// Keeps the lease on a deleted lock until it has ended (LOCK-08, GRP-149).
     pub(crate) DELETED_LOCKS = 53,
+    /// Refuses, as a leader, the commands that arrive after their deadline (GRP-160).
+    pub(crate) COMMAND_DEADLINES = 55,
     /// Authorizes the connections and calls of a delegate as those of its principal (LINK-45).
     pub(crate) DELEGATES = 57,
 }

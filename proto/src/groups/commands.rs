@@ -13,6 +13,7 @@ mod apply_queue;
 mod batch;
 mod client;
 pub(super) mod control;
+mod deadlines;
 mod deduplication;
 mod pipeline;
 mod reads;
@@ -31,7 +32,7 @@ use self::{
 use super::{
     bonds::{
         BondEvent,
-        frames::{Class, Frame, RefusalReason},
+        frames::{Class, Frame, LeaderTime, RefusalReason},
     },
     config::ConsensusConfig,
     events::{Applying, Output},
@@ -41,6 +42,7 @@ use super::{
     step_context::Step,
 };
 use crate::{
+    discovery::Abilities,
     ids::PeerId,
     limits,
     raft::{Kind, Lineage, LogIndex, Origin, RaftCore, Role, Run, Seat, Snapshot},
@@ -110,6 +112,16 @@ impl Commands {
     /// Queues commands submitted on this node.
     pub(super) fn execute(&mut self, first: u64, count: u32, data: Bytes, now: Instant) {
         self.calls.client.execute(first, count, data, now, &mut self.calls.out);
+    }
+
+    /// Records the deadlines of commands that the next [`execute`](Self::execute) queues.
+    pub(super) fn announce_deadlines(&mut self, deadlines: Vec<(u64, Instant)>) {
+        self.calls.client.deadlines.announce(deadlines);
+    }
+
+    /// Stops sending a command whose caller has left.
+    pub(super) fn abandon(&mut self, command: u64) {
+        self.calls.client.abandon(command, &mut self.calls.out);
     }
 
     /// Queues a linearizable read. It fails at once if `serves` is false because this member cannot
@@ -229,7 +241,10 @@ impl Commands {
                 Request::Commands { session, number, count, attempt, data } => {
                     let commands = (Origin { session, number }, count);
                     self.spans.send(commands, (&leader, Class::Commands), step);
-                    Frame::Commands { lineage, session, number, count, attempt, data }
+                    let deadline = self.calls.client.last_deadline();
+                    let deadline = deadline
+                        .filter(|_| step.cx.has_ability(&leader, Abilities::COMMAND_DEADLINES));
+                    Frame::Commands { lineage, session, number, count, attempt, data, deadline }
                 }
             };
             if !step.bonds.send(&leader, &frame, step.cx) {
@@ -250,14 +265,22 @@ impl Commands {
     ) -> Option<Proposal> {
         let (mine, led) = (step.lineage()?, step.leader() == Some(peer));
         let proposal = match frame {
-            Frame::Commands { lineage, session, number, count, attempt, data }
+            Frame::Commands { lineage, session, number, count, attempt, data, deadline }
                 if lineage == mine =>
             {
                 if !pipeline::is_valid(&data, count) {
                     step.bonds.refuse(&peer, CloseCode::PROTOCOL_VIOLATION, step.cx);
                     return None;
                 }
-                Proposal::Write(ProposalHeader { peer, session, number, count, attempt }, data)
+                let header = ProposalHeader { peer, session, number, count, attempt };
+                if deadline.is_some_and(|deadline| !self.check_deadline(&header, deadline, step)) {
+                    return None;
+                }
+                Proposal::Write(header, data)
+            }
+            Frame::Clock { lineage, time } if lineage == mine && led => {
+                self.calls.client.deadlines.on_clock(time, step.now());
+                return None;
             }
             Frame::OpenSession { lineage, nonce, attempt } if lineage == mine => {
                 Proposal::Open { peer, nonce, attempt }
@@ -280,6 +303,27 @@ impl Commands {
         }
         self.answer(&proposal.header(), Err(RefusalReason::ReadOnly), step);
         None
+    }
+
+    /// GRP-160: tells the sender this leader's time. Refuses its commands and returns false if they are late.
+    fn check_deadline(
+        &mut self,
+        header: &ProposalHeader,
+        deadline: LeaderTime,
+        step: &mut Step<'_, '_>,
+    ) -> bool {
+        // Any other member refuses them anyway.
+        let Some(raft) = step.raft.filter(|_| step.leads()) else { return true };
+        let time = LeaderTime { term: raft.term(), nanos: step.now().as_nanos() };
+        step.bonds.send(&header.peer, &Frame::Clock { lineage: raft.lineage(), time }, step.cx);
+        let is_late = deadline.term != time.term || time.nanos >= deadline.nanos;
+        // A refusal promises that no later command of this attempt is appended. That needs a gap,
+        // which commands that are in the log already would not leave.
+        let is_refused = is_late && self.calls.has_new(header, self.apply_queue.dispatched());
+        if is_refused {
+            self.answer(header, Err(RefusalReason::Late), step);
+        }
+        !is_refused
     }
 
     /// Sends the response to a proposal to its sender, which may be this node.

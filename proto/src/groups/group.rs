@@ -213,6 +213,7 @@ impl Group {
             Fact::Committed { point, .. } => member.on_commit_point(point, cx),
             Fact::SkipPast { request, index, .. } => member.skip_past(request, index, cx),
             Fact::SetAside { store, .. } => member.on_set_aside(store),
+            Fact::Abandoned { command, .. } => member.commands.abandon(command),
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),
             Fact::Probe { peer, .. } => self.probe_writer(peer, cx),

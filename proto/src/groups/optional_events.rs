@@ -15,6 +15,7 @@ use crate::{
     discovery::Abilities,
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
+    time::Instant,
     trace::Spans,
 };
 
@@ -279,6 +280,22 @@ pub enum Fact {
         group: GroupId,
         /// The spans, keyed by the driver's command sequence numbers.
         spans: Spans,
+    },
+    /// Gives local commands earlier deadlines than `command_timeout`, after which no leader appends
+    /// them (GRP-159). Report this just before their [`Input::Execute`](super::Input::Execute).
+    Deadlines {
+        /// The id of the group.
+        group: GroupId,
+        /// The driver's sequence number of each command, and its deadline.
+        deadlines: Vec<(u64, Instant)>,
+    },
+    /// The caller of a local command has left, so its deadline is now (GRP-159). Report this after
+    /// its [`Input::Execute`](super::Input::Execute).
+    Abandoned {
+        /// The id of the group.
+        group: GroupId,
+        /// The driver's sequence number of the command.
+        command: u64,
     },
     /// The id of this run of the node. The driver responds to [`Report::CheckProcess`]. Report this
     /// before joining any group (GRP-140).

@@ -4,7 +4,10 @@ mod proposal;
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::Waker,
 };
 
@@ -21,6 +24,7 @@ use mosaik_proto::{
 pub(crate) use self::proposal::{Completion, Proposal, RangeOutcome, Until};
 use super::{
     caller::WriteLoad,
+    current_request,
     wake_batch::WakeBatch,
     write_options::WriteOptions,
     write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
@@ -140,6 +144,8 @@ struct State {
     fed: u64,
     /// The same for the last write that may be the effect of a job.
     ordinary_end: u64,
+    /// The commands with a deadline that the core has not been told of, in order.
+    deadlines: VecDeque<(u64, Instant)>,
     batching: Batching,
     ended: Option<Rejection>,
 }
@@ -157,17 +163,26 @@ struct Batching {
 /// The commands of one node in one group, numbered from 0 in submission order.
 #[derive(Debug)]
 pub(crate) struct CommandQueue {
+    group: GroupId,
     state: Mutex<State>,
     /// The scope from which those of the handles come.
     pub(crate) scope: WriteScope,
     /// The memory limit, in bytes, for commands that the core has not taken yet.
     limit: u64,
+    /// True if the state has deadlines. It saves other batches a lock.
+    has_deadlines: AtomicBool,
 }
 
 impl CommandQueue {
     pub(crate) fn new(group: GroupId, runtime: Clock) -> Self {
         let scope = WriteScope::root(group, runtime);
-        Self { state: Mutex::default(), scope, limit: limits::COMMANDS_QUEUED_BYTES }
+        Self {
+            group,
+            state: Mutex::default(),
+            scope,
+            limit: limits::COMMANDS_QUEUED_BYTES,
+            has_deadlines: AtomicBool::new(false),
+        }
     }
 
     // --- called by the event loop ----------------------------------------------------------
@@ -196,6 +211,18 @@ impl CommandQueue {
         state.taken.1 += bytes;
         state.batch_ends.push_back(state.taken);
         state.full.pop_front()
+    }
+
+    /// Takes the deadlines of the batch that was just taken.
+    #[inline]
+    pub(crate) fn take_deadlines(&self) -> Option<Vec<(u64, Instant)>> {
+        if !self.has_deadlines.load(Relaxed) {
+            return None;
+        }
+        let state = &mut *lock(&self.state);
+        let count = state.deadlines.partition_point(|(command, _)| *command < state.taken.0);
+        self.has_deadlines.store(count < state.deadlines.len(), Relaxed);
+        Some(state.deadlines.drain(..count).collect())
     }
 
     /// Returns when the event loop should poll again for commands that it delayed.
@@ -361,7 +388,28 @@ impl CommandQueue {
                 Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
             }
         }
-        state.push_for_application(call, write)
+        let notify = state.push_for_application(call, write)?;
+        let command = state.accepted.0 - 1;
+        if let Some(deadline) = current_request::on_queued(&self.group, command) {
+            self.set_deadline(state, command, deadline);
+        }
+        Ok(notify)
+    }
+
+    /// Makes the core reject a command. Returns false if it has taken the command already.
+    pub(super) fn abandon(&self, command: u64) -> bool {
+        let state = &mut *lock(&self.state);
+        let is_queued = command >= state.taken.0;
+        if is_queued {
+            self.set_deadline(state, command, Instant::ZERO);
+        }
+        is_queued
+    }
+
+    fn set_deadline(&self, state: &mut State, command: u64, deadline: Instant) {
+        let at = state.deadlines.partition_point(|(earlier, _)| *earlier < command);
+        state.deadlines.insert(at, (command, deadline));
+        self.has_deadlines.store(true, Relaxed);
     }
 
     /// Queues a further command of a proposal. The limit applies to whole proposals, so it is not

@@ -20,6 +20,8 @@
 //! | commands | 18 `TAKEN` | acceptor | lineage, number, attempt, place |
 //! | commands | 19 `REFUSED` | acceptor | lineage, number, attempt, reason |
 //! | commands | 20 `OWN_SPANS` | opener | as `SPANS` |
+//! | commands | 21 `TIMED_COMMANDS` | opener | as `COMMANDS`, with a [`LeaderTime`] before the commands; only to leaders that read it |
+//! | commands | 22 `CLOCK` | acceptor | lineage, a [`LeaderTime`]; only after `TIMED_COMMANDS` |
 //! | snapshot | 32 `FETCH_MANIFEST` | opener | nothing |
 //! | snapshot | 33 `MANIFEST` | acceptor | what can be fetched, or nothing |
 //! | snapshot | 34 `FETCH_CHUNK` | opener | last entry, digest, number |
@@ -78,6 +80,8 @@ const OPEN_SESSION: u8 = 17;
 const TAKEN: u8 = 18;
 const REFUSED: u8 = 19;
 const OWN_SPANS: u8 = 20;
+const TIMED_COMMANDS: u8 = 21;
+const CLOCK: u8 = 22;
 const FETCH_MANIFEST: u8 = 32;
 const MANIFEST: u8 = 33;
 const FETCH_CHUNK: u8 = 34;
@@ -140,6 +144,15 @@ pub(in crate::groups) enum RefusalReason {
     /// The cluster is in a split brain and read-only. Sent only to members whose version supports
     /// this.
     Conflict,
+    /// The commands have a deadline that has passed, or is of another term (GRP-160).
+    Late,
+}
+
+/// A time on the monotonic clock of the leader of a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::groups) struct LeaderTime {
+    pub(in crate::groups) term: Term,
+    pub(in crate::groups) nanos: u64,
 }
 
 impl From<Refused> for RefusalReason {
@@ -257,7 +270,17 @@ pub(in crate::groups) enum Frame {
 
     /// To the leader: append these commands or, without data, a no-op that consumes their sequence
     /// numbers.
-    Commands { lineage: Lineage, session: u64, number: u64, count: u32, attempt: u64, data: Bytes },
+    Commands {
+        lineage: Lineage,
+        session: u64,
+        number: u64,
+        count: u32,
+        attempt: u64,
+        data: Bytes,
+        deadline: Option<LeaderTime>,
+    },
+    /// From the leader: its time when it received commands with a deadline.
+    Clock { lineage: Lineage, time: LeaderTime },
     /// To the leader: open a session for the sender.
     OpenSession { lineage: Lineage, nonce: u64, attempt: u64 },
     /// From the leader: the commands were appended, the first at `index` if that is known.
@@ -289,6 +312,7 @@ impl Frame {
             | Self::Signal(_) => Class::Bond,
             Self::Spans { class, .. } => *class,
             Self::Commands { .. }
+            | Self::Clock { .. }
             | Self::OpenSession { .. }
             | Self::Taken { .. }
             | Self::Refused { .. } => Class::Commands,
@@ -305,6 +329,7 @@ impl Frame {
         matches!(
             self,
             Self::Taken { .. }
+                | Self::Clock { .. }
                 | Self::Refused { .. }
                 | Self::Manifest(_)
                 | Self::Chunk { .. }
@@ -327,8 +352,9 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
         (Class::Bond, _, SPANS) | (Class::Commands, true, OWN_SPANS) => 48 + trace::LIST_BYTES,
         (Class::Bond, _, APPEND) => APPEND_HEADS + limits::APPEND_BYTES + LARGEST_ENTRY,
         (Class::Commands, true, COMMANDS) => 64 + limits::APPEND_BYTES + LARGEST_ENTRY,
+        (Class::Commands, true, TIMED_COMMANDS) => 84 + limits::APPEND_BYTES + LARGEST_ENTRY,
         (Class::Commands, true, OPEN_SESSION) => 48,
-        (Class::Commands, false, TAKEN | REFUSED) => 64,
+        (Class::Commands, false, TAKEN | REFUSED | CLOCK) => 64,
         (Class::Snapshot, true, FETCH_CHUNK) => 64,
         (Class::Snapshot, false, MANIFEST) => 128 + 2 * limits::VOTERS * 48,
         (Class::Snapshot, false, CHUNK) => 16 + limits::SNAPSHOT_CHUNK,
@@ -471,10 +497,14 @@ pub(in crate::groups) fn put_frame(
         Frame::Signal(signal) => put_value(SIGNAL, signal, scratch),
         Frame::Death(death) => put_value(DEATH, death, scratch),
         Frame::Negotiation(word) => put_value(WORD, word, scratch),
-        Frame::Commands { lineage, session, number, count, attempt, data } => {
+        Frame::Commands { lineage, session, number, count, attempt, data, deadline } => {
             encode(scratch, &(lineage, session, number, count, attempt));
-            (COMMANDS, data.clone())
+            if let Some(deadline) = deadline {
+                wire::encode_into(deadline, scratch);
+            }
+            (if deadline.is_some() { TIMED_COMMANDS } else { COMMANDS }, data.clone())
         }
+        Frame::Clock { lineage, time } => put_value(CLOCK, &(lineage, time), scratch),
         Frame::OpenSession { lineage, nonce, attempt } => {
             put_value(OPEN_SESSION, &(lineage, nonce, attempt), scratch)
         }
@@ -567,10 +597,10 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Decoded, Deco
         SIGNAL => Frame::Signal(wire::decode(payload)?),
         DEATH => Frame::Death(wire::decode(payload)?),
         WORD => Frame::Negotiation(wire::decode(payload)?),
-        COMMANDS => {
-            let ((lineage, session, number, count, attempt), data) = first(payload)?;
-            let (session, number) = (valid_number(session)?, valid_number(number)?);
-            Frame::Commands { lineage, session, number, count, attempt, data }
+        COMMANDS | TIMED_COMMANDS => read_commands(kind, payload)?,
+        CLOCK => {
+            let (lineage, time) = wire::decode(payload)?;
+            Frame::Clock { lineage, time }
         }
         OPEN_SESSION => {
             let (lineage, nonce, attempt) = wire::decode(payload)?;
@@ -605,6 +635,17 @@ pub(in crate::groups) fn read(kind: u8, payload: &Bytes) -> Result<Decoded, Deco
         NO_CHUNK => Frame::NoChunk { chunk: wire::decode(payload)? },
         _ => return Err(DecodeError),
     }))
+}
+
+#[inline]
+fn read_commands(kind: u8, payload: &Bytes) -> Result<Frame, DecodeError> {
+    let ((lineage, session, number, count, attempt), rest) = first(payload)?;
+    let (session, number) = (valid_number(session)?, valid_number(number)?);
+    let (deadline, data) = match kind {
+        TIMED_COMMANDS => first(&rest).map(|(deadline, data)| (Some(deadline), data))?,
+        _ => (None, rest),
+    };
+    Ok(Frame::Commands { lineage, session, number, count, attempt, data, deadline })
 }
 
 /// Decodes a leading value, and returns it with the remaining bytes without copying.

@@ -19,10 +19,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::batch::Batch;
+use super::{batch::Batch, deadlines::Deadlines};
 use crate::{
     core::Outbox,
-    groups::{Index, Outcome, Output, Rejection, bonds::frames::RefusalReason},
+    groups::{
+        Index, Outcome, Output, Rejection,
+        bonds::frames::{LeaderTime, RefusalReason},
+    },
     ids::PeerId,
     limits,
     raft::Term,
@@ -113,6 +116,7 @@ pub(super) struct Client {
     meter: (Meter, u64),
     /// The maximum bytes of commands that may be awaiting their outcome (WIN-11).
     window_bytes: u64,
+    pub(super) deadlines: Deadlines,
 }
 
 impl Client {
@@ -139,6 +143,7 @@ impl Client {
             announced: (0, 0),
             meter: (Meter::default(), 0),
             window_bytes: limits::COMMANDS_BYTES,
+            deadlines: Deadlines::default(),
         }
     }
 
@@ -168,6 +173,10 @@ impl Client {
         now: Instant,
         out: &mut Outbox<Output>,
     ) {
+        if self.deadlines.has_announced() {
+            let oldest = self.batches.iter().find(|batch| !batch.reported);
+            self.deadlines.start(oldest.map_or(first, |batch| batch.first));
+        }
         let deadline = now + self.command_timeout;
         let mut batch =
             Batch { first, count, data, deadline, reported: false, ..Batch::PLACEHOLDER };
@@ -218,6 +227,8 @@ impl Client {
         if self.leader.is_none()
             || self.progress.sent == self.batches.len()
             || self.progress.retry_at.is_some_and(|at| now < at)
+            // The timer has yet to remove a command that must not be sent.
+            || self.deadlines.is_due(now)
         {
             return None;
         }
@@ -264,11 +275,20 @@ impl Client {
         self.batches[self.progress.sent - 1].first
     }
 
+    /// The deadline of the commands that [`next`](Self::next) has just returned, if a caller has set one.
+    #[inline]
+    pub(super) fn last_deadline(&self) -> Option<LeaderTime> {
+        self.deadlines.deadline()?;
+        let batch = Some(&self.batches[self.progress.sent - 1]).filter(|batch| !batch.reported)?;
+        self.deadlines.for_leader(batch.first..batch.first + u64::from(batch.count))
+    }
+
     /// Handles a leader change by resending the commands that are not applied yet (GRP-34).
     pub(super) fn on_leader(&mut self, leader: Option<(PeerId, Term)>) {
         if self.leader != leader {
             self.leader = leader;
             self.resend_all();
+            self.deadlines.on_leader();
             self.progress.retry_at = None;
         }
     }
@@ -370,6 +390,8 @@ impl Client {
         self.progress.retry_at = Some(now + limits::COMMAND_RETRY);
         match why {
             RefusalReason::NotLeader => {}
+            // The leader has just reported its time, so the next attempt can succeed.
+            RefusalReason::Late => self.progress.retry_at = None,
             RefusalReason::Gap => self.resend_all(),
             RefusalReason::NoSession => {
                 if let Session::Open { id, .. } = self.session {
@@ -418,6 +440,11 @@ impl Client {
         {
             at = self.expire(at, out);
         }
+        if self.deadlines.is_due(now) {
+            for command in self.deadlines.take_due(now) {
+                self.abandon(command, out);
+            }
+        }
         if self.progress.retry_at.is_some_and(|at| at <= now) {
             self.progress.retry_at = None;
         }
@@ -426,8 +453,32 @@ impl Client {
         }
     }
 
-    /// Times out the batch at `at`, all earlier ones being resolved. Returns the position of the
-    /// next batch.
+    /// GRP-159: times out one command, unless it has an outcome. The rest of its batch continues.
+    pub(super) fn abandon(&mut self, command: u64, out: &mut Outbox<Output>) {
+        let after = self.batches.partition_point(|batch| batch.first <= command);
+        let Some(mut at) = after.checked_sub(1) else { return };
+        let batch = &self.batches[at];
+        let offset = command - batch.first;
+        if batch.reported || offset >= u64::from(batch.count) {
+            return;
+        }
+        at += usize::from(self.split(at, offset as u32));
+        self.split(at, 1);
+        self.expire(at, out);
+    }
+
+    /// Splits the batch at `at` after `count` commands. Returns false if a part would be empty.
+    fn split(&mut self, at: usize, count: u32) -> bool {
+        let batch = &mut self.batches[at];
+        let rest = (1..batch.count).contains(&count).then(|| batch.split(count));
+        let Some(rest) = rest.flatten() else { return false };
+        self.batches.insert(at + 1, rest);
+        self.progress.sent += usize::from(at < self.progress.sent);
+        self.progress.taken += usize::from(at < self.progress.taken);
+        true
+    }
+
+    /// Times out the batch at `at`. Returns the position of the next batch.
     fn expire(&mut self, at: usize, out: &mut Outbox<Output>) -> usize {
         let mut batch = core::mem::replace(&mut self.batches[at], Batch::PLACEHOLDER);
         if !batch.reported {
@@ -462,7 +513,7 @@ impl Client {
         let response = self.progress.waiting.map(|since| since + self.forward_timeout);
         let unsent = self.leader.is_some() && self.has_unsent();
         let retry = self.progress.retry_at.filter(|_| unsent);
-        earliest([end, response, retry])
+        earliest([end, response, retry, self.deadlines.deadline()])
     }
 
     /// Reports a batch's outcome to the host.

@@ -119,6 +119,11 @@ impl Pipeline {
         Ok(Admission::Propose(PendingAppend { kind, count, origin, numbers, known }, data))
     }
 
+    /// Returns true if [`admit`](Self::admit) would append any of these commands.
+    pub(super) fn has_new(&mut self, header: &ProposalHeader, dispatched: LogIndex) -> bool {
+        self.dedup.admit(&self.sessions, dispatched, header).is_ok_and(|it| it.known < header.count)
+    }
+
     /// Records that entries were appended, after which the log has `commands` commands. Returns the
     /// index of the first proposed command.
     pub(super) fn appended(&mut self, append: &PendingAppend, commands: u64) -> Option<Index> {

@@ -151,7 +151,9 @@ fn plain() -> impl Strategy<Value = Frame> {
         Just(Frame::Told(Told::RolledBack)),
         (lineage(), number(), number(), any::<(u32, u64)>(), body(300)).prop_map(
             |(lineage, session, number, (count, attempt), data)| {
-                Frame::Commands { lineage, session, number, count, attempt, data }
+                let deadline =
+                    (count % 2 == 0).then_some(LeaderTime { term: Term(session), nanos: attempt });
+                Frame::Commands { lineage, session, number, count, attempt, data, deadline }
             }
         ),
         (lineage(), any::<u64>(), any::<u64>())
@@ -344,7 +346,7 @@ fn grp_08_out_of_range_indexes_are_rejected() {
     let (lineage, attempt, most) = (Lineage([1; 16]), 0, u64::MAX);
     let commands = |session, number| {
         let data = Bytes::new();
-        Frame::Commands { lineage, session, number, count: 1, attempt, data }
+        Frame::Commands { lineage, session, number, count: 1, attempt, data, deadline: None }
     };
     for frame in [
         Frame::Taken { lineage, number: most, attempt, index: None },
@@ -378,7 +380,10 @@ fn grp_08_the_largest_frames_fit() {
     let (session, number, count) = (NUMBER_MAX - 1, NUMBER_MAX - 1, u32::MAX);
     let (lineage, attempt) = (Lineage([255; 16]), u64::MAX);
     let data = entry.clone();
-    round_trip(&Frame::Commands { lineage, session, number, count, attempt, data }, 0);
+    round_trip(
+        &Frame::Commands { lineage, session, number, count, attempt, data, deadline: None },
+        0,
+    );
     round_trip(&Frame::OpenSession { lineage, nonce: u64::MAX, attempt }, 0);
     round_trip(&Frame::Taken { lineage, number, attempt, index: Some(Index(NUMBER_MAX - 1)) }, 0);
     let origin = Origin { session: NUMBER_MAX - 1, number: NUMBER_MAX - 1 };

@@ -285,3 +285,45 @@ fn a_closed_client_stays_closed() {
     assert_eq!(outcomes(&mut out), [(3, 1, closed)]);
     assert!(client.is_idle() && client.deadline().is_none());
 }
+
+#[test]
+fn grp_159_a_deadline_ends_one_command_of_a_batch() {
+    let (mut client, mut out) = open();
+    client.deadlines.announce([(2, at(100))].into());
+    execute(&mut client, 1, 3, &mut out);
+    assert_eq!(asked(&mut client, at(0)), [(0, 1, false), (1, 3, false)]);
+    assert_eq!(client.deadline(), Some(at(100)));
+    client.on_leader(Some((ME, Term(2))));
+    assert_eq!(asked(&mut client, at(100)), [], "the timer is late");
+    client.on_timeout(at(100), &mut out);
+    assert_eq!(outcomes(&mut out), [(2, 1, Outcome::Unknown)]);
+    assert_eq!(
+        asked(&mut client, at(100)),
+        [(0, 1, false), (1, 1, false), (2, 1, true), (3, 1, false)]
+    );
+}
+
+#[test]
+fn grp_159_an_abandoned_command_that_was_never_sent_is_rejected() {
+    let (mut client, mut out) = open();
+    execute(&mut client, 1, 3, &mut out);
+    for command in [2, 2, 9] {
+        client.abandon(command, &mut out);
+    }
+    assert_eq!(outcomes(&mut out), [(2, 1, Outcome::Rejected(Rejection::Offline))]);
+    assert_eq!(asked(&mut client, at(0)), [(0, 1, false), (1, 1, false), (2, 1, false)]);
+}
+
+#[test]
+fn grp_160_a_deadline_is_stated_on_the_clock_of_the_leader() {
+    let time = |term, millis| LeaderTime { term: Term(term), nanos: at(millis).as_nanos() };
+    let (mut client, mut out) = open();
+    client.deadlines.announce([(1, at(5_000)), (2, at(1_010))].into());
+    execute(&mut client, 1, 2, &mut out);
+    asked(&mut client, at(0));
+    assert_eq!(client.last_deadline(), Some(time(0, 0)));
+    client.deadlines.on_clock(time(1, 70_000), at(10));
+    client.on_refused(client.progress.attempt, 1, RefusalReason::Late, at(10), &mut out);
+    assert_eq!(asked(&mut client, at(10)), [(1, 2, false)]);
+    assert_eq!(client.last_deadline(), Some(time(1, 70_999)));
+}
