@@ -11,6 +11,7 @@ pub use crate::{
     log::LogExt,
     map::MapExt,
     queue::{QueueExt, job::TransactionReceipts, scan::QueueScan},
+    request_ids::{Attempt, Progress, RequestId},
     selection::KeySelection,
     set::SetExt,
     store::StoreExt,

@@ -52,6 +52,7 @@ mod part_id;
 mod priority_queue;
 mod queue;
 mod replica;
+mod request_ids;
 mod selection;
 mod set;
 mod store;

@@ -28,6 +28,9 @@ impl Part {
     pub(crate) const ID_FLOOR: Self = Self { kind: Kind::Log, ..Self::reserved(3) };
     /// QUE-23: the id of an empty, gated queue, which marks a store that has enabled sessions.
     pub(crate) const SESSIONS: Self = Self { kind: Kind::Queue, id: UniqueId::zero() };
+    /// The id of the map that holds the [records of requests](crate::request_ids). Older versions
+    /// replicate it as an ordinary map.
+    pub(crate) const REQUESTS: Self = Self::reserved(5);
 
     const fn reserved(number: u8) -> Self {
         Self { kind: Kind::Entries, id: UniqueId::from_bytes([number; 32]) }
@@ -35,7 +38,7 @@ impl Part {
 
     /// Returns true if this is one of the store's own collections.
     pub(crate) fn is_reserved(&self) -> bool {
-        [Self::CATALOG, Self::TOMBSTONES, Self::GATE, Self::SESSIONS].contains(self)
+        [Self::CATALOG, Self::TOMBSTONES, Self::GATE, Self::SESSIONS, Self::REQUESTS].contains(self)
     }
 
     /// Derives the id of a collection from its name and the signature of the types that first wrote

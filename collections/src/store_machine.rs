@@ -10,6 +10,7 @@ mod hidden;
 mod id_floor;
 mod inspect;
 mod locks;
+mod responses;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -51,6 +52,7 @@ use serde::{Deserialize, Serialize};
 use self::{
     deletion::Stale,
     id_floor::{IdFloor, Ids},
+    responses::Responses,
 };
 use crate::{
     catalog::{Declaration, Lookup},
@@ -125,10 +127,14 @@ impl Command {
         Self::Transact { when: Vec::new(), then, or_else: Vec::new() }
     }
 
-    /// Returns a command that declares a collection's types and writes to it. The empty `or_else`
-    /// step never runs; it requests the response of the write.
+    /// Returns a command that declares a collection's types and writes to it.
     pub(crate) fn declaring(declaration: Bytes, part: Part, command: Bytes) -> Self {
-        let then = vec![(Part::CATALOG, declaration), (part, command)];
+        Self::answering(vec![(Part::CATALOG, declaration), (part, command)])
+    }
+
+    /// Returns a transaction with the response of its last step. The empty `or_else` step never runs;
+    /// it requests that response.
+    pub(crate) fn answering(then: Vec<(Part, Bytes)>) -> Self {
         Self::Transact { when: Vec::new(), then, or_else: vec![(Part::CATALOG, Bytes::new())] }
     }
 }
@@ -324,6 +330,7 @@ pub(crate) struct StoreMachine {
     histories: HistoryBudget,
     /// The kinds of which all collections with data are in the catalog.
     claimed_kinds: Mutex<SortedSet<Kind>>,
+    pub(crate) responses: Responses,
 }
 
 impl StoreMachine {
@@ -342,6 +349,7 @@ impl StoreMachine {
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
             claimed_kinds: Mutex::default(),
+            responses: Responses::default(),
         }
     }
 
@@ -351,6 +359,7 @@ impl StoreMachine {
             handles: Arc::clone(&self.handles),
             histories: self.histories.clone(),
             claimed_kinds: Mutex::default(),
+            responses: Responses::default(),
             ..*self
         }
     }
@@ -477,6 +486,10 @@ impl StoreMachine {
         if part.is_reserved() {
             // Nobody watches the store's own maps.
             replica.take_recent();
+            // A record of a request has a lease only for the sake of its index.
+            if let Some(expiry) = replica.expiry().filter(|_| part == Part::REQUESTS) {
+                *expiry = expiry.restored();
+            }
         } else if replica.digest() == 0 {
             self.drop_if_unused(part);
         }
@@ -543,6 +556,9 @@ impl StoreMachine {
             last = self.write_as(Form::Step, actual(part), command, context);
         }
         if matches!(or_else, [(Part::CATALOG, step)] if step.is_empty()) {
+            if let ([(Part::REQUESTS, _)], Some(response)) = (when, &last) {
+                self.responses.push(context.index(), response);
+            }
             return Some([&[DECLARED], &last.unwrap_or_default()[..]].concat().into());
         }
         encoded(&if holds { Exchanged::Yes } else { Exchanged::No })
@@ -624,6 +640,9 @@ impl StateMachine for StoreMachine {
             here.require(abilities::DELETED_LOCKS);
         }
         for (part, replica) in self.parts() {
+            if *part == Part::REQUESTS {
+                continue;
+            }
             if part.kind.is_gated() && replica.digest() != 0 {
                 here.require(Abilities::QUEUES);
             }
@@ -678,7 +697,7 @@ impl StateMachine for StoreMachine {
 
     fn adds_data(command: &Command) -> bool {
         let adds = |part: &Part, command: &[u8]| {
-            *part != Part::CATALOG
+            ![Part::CATALOG, Part::REQUESTS].contains(part)
                 && part.kind.untyped(0, SessionNumber::default()).adds_data(command)
         };
         match command {

@@ -21,6 +21,7 @@ use crate::{
     handle::Handle,
     key::EncodeError,
     part_id::Part,
+    request_ids::Attempt,
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},
     transaction::is_stored,
@@ -340,13 +341,22 @@ impl StoreTransaction {
         options.of_session = !self.0.confirms.is_empty();
         // There is no response if one of the collections was deleted.
         options.is_refusal = Some(|response| response.is_none() || is_store_refusal(response));
+        let attempt = Attempt::of(&self.0.group);
         let sent = match self.0.command() {
-            Ok(command) => self.0.group.call_with(&scope, command, options),
+            Ok(mut command) => {
+                if let Some(attempt) = &attempt {
+                    attempt.record(&mut command);
+                }
+                self.0.group.call_with(&scope, command, options)
+            }
             Err(refusal) => return unsent(&self.0.group.clone(), &scope, refusal.into_error(self)),
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));
-        let pending = sent.map(|sent| store_result(sent, deleted));
+        let pending = sent.map(|sent| {
+            attempt.map_or(Ok(()), |attempt| attempt.on_applied())?;
+            store_result(sent, deleted)
+        });
         with_input(pending, self, |(version, answer), this| {
             StoreMachine::check_response(&answer).map_err(|error| error.with_input(this))?;
             match Exchanged::decode(&answer) {

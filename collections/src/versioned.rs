@@ -13,6 +13,7 @@ use crate::{
     content::map::Entries,
     handle::Handle,
     key::{EncodeError, encode_key, encode_value},
+    request_ids::unrecorded,
     store_machine::{self, StoreMachine},
 };
 
@@ -177,7 +178,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
                 store_machine::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
             WriteContext::EXEMPT.enter(|| group.execute(guard)).await.map_err(Error::of_command)?;
         }
-        self.detached().write((), Ok(Command::EnableVersions)).await.map(drop)
+        unrecorded(|| self.detached().write((), Ok(Command::EnableVersions))).await.map(drop)
     }
 }
 

@@ -34,6 +34,11 @@ impl When {
         Self(when.clone(), Arc::downgrade(binding), Some(Arc::clone(&binding.generation)))
     }
 
+    /// Returns `None` unless these are the conditions of an open collection in a store.
+    pub(crate) fn binding(&self) -> Option<Arc<Binding>> {
+        self.1.upgrade()
+    }
+
     /// Returns the reason if the collection was deleted, or its types differ incompatibly from those
     /// in its store.
     pub(crate) fn blocked(&self) -> Option<Blocked> {

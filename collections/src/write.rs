@@ -18,6 +18,7 @@ use crate::{
     content::Content,
     key::EncodeError,
     replica::Replica,
+    request_ids::Attempt,
     store_binding::{Binding, Refusal},
     store_machine::{self, DECLARED, StoreMachine},
 };
@@ -161,6 +162,9 @@ impl Binding {
             ),
             Err(refusal) => return Either::Right(refusal.fail(&self.group, scope)),
         };
+        if let Some(attempt) = Attempt::of(&self.group) {
+            return Either::Right(self.call_once(attempt, scope, command.since(since), options));
+        }
         options.is_refusal = match (options.is_refusal, &declares) {
             (Some(_), Some(_)) => Some(is_declared_refusal::<C>),
             (Some(_), None) => Some(is_part_refusal::<C>),
@@ -170,6 +174,23 @@ impl Binding {
         Either::Left(
             self.response(self.group.call_with(scope, command.since(since), options), declares),
         )
+    }
+
+    /// COL-43: sends the command of a request that has an id.
+    fn call_once(
+        &self,
+        attempt: Attempt,
+        scope: &WriteScope,
+        mut command: store_machine::Command,
+        options: WriteOptions,
+    ) -> WriteFuture<(), (Version, Option<Bytes>)> {
+        if let Some(result) = attempt.take_replay() {
+            return Box::pin(async move { Ok(result) });
+        }
+        attempt.record(&mut command);
+        // Its response has the form of a write that declares its types.
+        let sent = self.response(self.group.call_with(scope, command, options), Some(Weak::new()));
+        Box::pin(sent.map(move |result| attempt.on_applied().and(result)))
     }
 
     /// Awaits the response to a command. `declares` is this binding if the command declares its types.
@@ -196,7 +217,7 @@ impl Binding {
         scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
     ) -> impl Pending<Version> + use<C> {
-        if !self.is_declared() {
+        if !self.is_declared() || Attempt::of(&self.group).is_some() {
             return Either::Right(self.execute_declaring::<C>(scope, command));
         }
         // A response could only refuse the types, so none is awaited.

@@ -24,6 +24,9 @@ use crate::{
 /// The TTL of the entry that holds a place in the queue. It needs one only to have a lease index.
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
+/// The value of a timer whose client has been granted the lock. Any other is empty.
+const GRANTED: &[u8] = &[1];
+
 /// The claims of clients on one lock. Reads use the local replica.
 #[derive(Clone, Debug)]
 pub struct ClientClaims(Lock);
@@ -33,6 +36,7 @@ pub struct ClientClaims(Lock);
 pub struct ClientClaim {
     lock: Handle<LockContent>,
     keys: ClientKeys,
+    token: u64,
 }
 
 impl<const IS_WRITER: bool> Lock<IS_WRITER> {
@@ -71,11 +75,26 @@ impl ClientClaims {
     pub fn submit(&self, client: PeerId, ttl: Duration) -> WriteFuture<()> {
         let lock = &self.0.0;
         let id = [lock.read(LockContent::session), lock.admin().next_serial().to_be_bytes()];
-        let ClientKeys { claim, timer } = ClientKeys::new(id.as_flattened());
+        self.submit_id(std::array::from_fn(|at| id.as_flattened()[at]), client, ttl)
+    }
+
+    /// Returns the claim with this id.
+    #[must_use]
+    pub fn find_id(&self, id: [u8; 16]) -> Option<ClientClaim> {
+        let keys = ClientKeys::new(&id);
+        let token = self.0.0.read(|content| Some(content.table.leased(&keys.claim)?.since.0))?;
+        Some(ClientClaim { lock: self.0.0.clone(), keys, token })
+    }
+
+    /// Like [`submit`](Self::submit), unless a claim has this id (LOCK-10).
+    pub fn submit_id(&self, id: [u8; 16], client: PeerId, ttl: Duration) -> WriteFuture<()> {
+        let lock = &self.0.0;
+        let ClientKeys { claim, timer } = ClientKeys::new(&id);
+        let is_new = Condition::Is(claim.clone(), None);
         let mut steps = remove_expired(lock);
         steps.push(Step::Lend(claim, wire::encode(&client).into(), Lease::of(CENTURY)));
         steps.push(Step::Lend(timer, Blob::new(), Lease::of(ttl)));
-        lock.write((), Ok(Command::of(Vec::new(), steps)))
+        lock.write((), Ok(Command::of(vec![is_new], steps)))
     }
 
     /// Returns the claim with this token.
@@ -85,7 +104,7 @@ impl ClientClaims {
             let mut leases = content.table.leases().filter(|(_, leased)| leased.since.0 == token);
             leases.find_map(|(key, _)| ClientKeys::of_claim(key))
         })?;
-        Some(ClientClaim { lock: self.0.0.clone(), keys })
+        Some(ClientClaim { lock: self.0.0.clone(), keys, token })
     }
 
     /// Returns true if a claim with a lower token holds the lock.
@@ -101,8 +120,27 @@ impl ClientClaim {
     /// Returns true if the claim holds the lock. It then does until it ends.
     #[must_use]
     pub fn is_first(&self) -> bool {
-        self.lock
-            .read(|content| content.first.as_ref().is_some_and(|(key, _)| *key == self.keys.claim))
+        self.lock.read(|content| {
+            content.first.as_ref().is_some_and(|(_, leased)| leased.since.0 == self.token)
+        })
+    }
+
+    /// Returns the fencing token.
+    #[must_use]
+    pub const fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// LOCK-11: restarts the timer with the holder's TTL, unless the claim has ended.
+    pub fn grant(&self, ttl: Duration) -> WriteFuture<(), Exchange> {
+        self.unless_ended(vec![Step::Lend(self.keys.timer.clone(), GRANTED.into(), Lease::of(ttl))])
+    }
+
+    /// Ends the claim, unless it has ended or was [granted](Self::grant).
+    pub fn withdraw(&self) -> WriteFuture<(), Exchange> {
+        let ClientKeys { claim, timer } = self.keys.clone();
+        let is_provisional = Condition::Is(timer.clone(), Some(Blob::new()));
+        self.write_if(is_provisional, vec![Step::Remove(claim), Step::Remove(timer)])
     }
 
     /// Restarts the TTL, unless the claim has ended.
@@ -124,9 +162,12 @@ impl ClientClaim {
     }
 
     fn unless_ended(&self, steps: Vec<Step>) -> WriteFuture<(), Exchange> {
-        let (lock, condition) = self.condition();
+        self.write_if(self.condition().1, steps)
+    }
+
+    fn write_if(&self, condition: Condition, steps: Vec<Step>) -> WriteFuture<(), Exchange> {
         let command = Ok(Command::of(vec![condition], steps));
-        lock.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+        self.lock.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
     }
 }
 

@@ -145,8 +145,9 @@ impl StoreMachine {
             return Ok(());
         }
         let listed = self.catalog(Declaration::parts);
-        let exists =
-            |part: &Part| part.is_reserved() || listed.contains(part) || self.has_data(part);
+        // Older versions must decide the same, and do not know the map of requests.
+        let is_own = |part: &Part| part.is_reserved() && *part != Part::REQUESTS;
+        let exists = |part: &Part| is_own(part) || listed.contains(part) || self.has_data(part);
         if parts.iter().all(exists) { Ok(()) } else { Err(Stale::Unknown) }
     }
 

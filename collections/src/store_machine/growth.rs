@@ -22,7 +22,8 @@ pub(super) fn entries_in(command: &Command) -> usize {
         part.kind.untyped(0, SessionNumber::default()).entries_in(command)
     };
     let of_branch = |steps: &[(Part, Bytes)]| -> usize {
-        steps.iter().map(|(part, command)| of_step(part, command)).sum()
+        let steps = steps.iter().filter(|(part, _)| *part != Part::REQUESTS);
+        steps.map(|(part, command)| of_step(part, command)).sum()
     };
     match command {
         Command::Write(part, command) => of_step(part, command),
@@ -48,6 +49,7 @@ impl StoreMachine {
                     by_part.entry(part).or_default().push(command);
                 }
                 by_part.remove(&Part::CATALOG);
+                by_part.remove(&Part::REQUESTS);
                 let growth = |(part, commands): (&Part, Vec<_>)| {
                     self.inspect(part, |replica| replica.growth(&commands))
                 };

@@ -99,6 +99,8 @@ impl Housekeeping {
 
 impl Part {
     const CATALOG: Self = Self { kind: 0, id: Digest::zero() };
+    /// The records of requests with ids (COL-43).
+    const REQUESTS: Self = Self { kind: 0, id: Digest::from_bytes([5; 32]) };
 
     const fn housekeeping(self) -> Option<Housekeeping> {
         match self.kind {
@@ -129,7 +131,9 @@ impl Auxiliary {
             self.0.extend(declared_auxiliary(command));
             return true;
         }
-        self.0.contains(&part) || part.housekeeping().is_some_and(|kind| kind.covers(command, self))
+        part == Part::REQUESTS
+            || self.0.contains(&part)
+            || part.housekeeping().is_some_and(|kind| kind.covers(command, self))
     }
 }
 
