@@ -1,5 +1,6 @@
 //! [`Client`], which sends requests to whichever nodes serve a name.
 
+mod ids;
 pub(crate) mod import;
 pub(crate) mod lines;
 mod listing;
@@ -23,7 +24,7 @@ use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
 pub use self::lines::Lines;
-use self::{router::Router, scope::Scope, write::Write};
+use self::{ids::Ids, router::Router, scope::Scope, write::Write};
 use crate::{
     arguments::Arguments,
     audience::{Audience, warn_replaced_zone},
@@ -56,18 +57,20 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Client {
     router: Arc<Router>,
     timeout: Duration,
+    ids: Ids,
 }
 
 impl Client {
     /// Creates a client. It looks for nodes at its first request.
     pub fn new(network: &Network) -> Self {
         let scope = Scope { network: network.clone(), zone: None, members: None, node: None };
-        Self { router: Arc::new(Router::new(scope)), timeout: TIMEOUT }
+        Self { router: Arc::new(Router::new(scope)), timeout: TIMEOUT, ids: Ids::None }
     }
 
     /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
     /// stream, it limits the start and each change of node. A `take` has its `wait_ms` in addition.
     /// It can be exceeded by a second, and by two more while a repeated write awaits its response.
+    /// No leader accepts a write after the timeout, but one that it has accepted can still commit.
     #[must_use]
     pub const fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -204,10 +207,6 @@ impl Client {
         Ok(line)
     }
 
-    async fn write(&self, name: &str, verb: Verb, request: &Request) -> Result<String> {
-        Write::new(verb, request).send(self, name).await
-    }
-
     fn uptime(&self) -> Duration {
         self.router.scope.network.local().uptime()
     }
@@ -226,6 +225,14 @@ pub trait ClientExt {
         arguments: &str,
         cancelled: impl Future,
     ) -> impl Future<Output = Result<Option<String>>>;
+
+    /// Returns the job in the response to a `take` to its queue, because the caller has left (JSON-41).
+    /// If that fails, the job's deadline returns it.
+    fn return_job(&self, name: &str, response: &str) -> impl Future<Output = ()>;
+
+    /// Gives each write to a store a random id, so that the client can repeat it.
+    #[must_use]
+    fn with_random_ids(self) -> Self;
 }
 
 impl ClientExt for Client {
@@ -244,6 +251,31 @@ impl ClientExt for Client {
             .take(name, &new_request(name, Verb::Take.name(), arguments)?, &mut cancelled)
             .await?;
         Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
+    }
+
+    async fn return_job(&self, name: &str, response: &str) {
+        #[derive(Deserialize)]
+        struct Taken {
+            job: Job,
+        }
+        #[derive(Deserialize)]
+        struct Job {
+            receipt: String,
+        }
+        // A repetition with the same key gets this delivery.
+        let Some(Taken { job }) = parse(response).ok().filter(|_| !self.has_key()) else { return };
+        let arguments = serde_json::json!({ "receipt": job.receipt, "delay_ms": 0 }).to_string();
+        // A `release` counts the delivery, but does not need the session rules.
+        let postponed = self.send(name, Verb::Postpone, &arguments).await;
+        if postponed
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::Conflict | ErrorKind::Invalid))
+        {
+            _ = self.send(name, Verb::Release, &arguments).await;
+        }
+    }
+
+    fn with_random_ids(self) -> Self {
+        Self { ids: Ids::Drawn, ..self }
     }
 }
 

@@ -9,6 +9,10 @@ use serde_json::value::RawValue;
 const MESSAGE_CHARS: usize = 1_024;
 const FIELD_CHARS: usize = 256;
 
+/// What to do about an unknown outcome of a write without an id. A leader may have appended it, so a read
+/// that does not show it proves nothing.
+const ADVICE: &str = "; repeat it only if that is harmless";
+
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Why a request failed. Nothing was changed, unless the [kind](Self::kind) says otherwise.
@@ -96,6 +100,22 @@ impl Error {
         }
     }
 
+    /// Returns true for the errors of [`unknown_outcome`].
+    pub(crate) fn has_advice(&self) -> bool {
+        self.message().ends_with(ADVICE)
+    }
+
+    /// Replaces the advice of an unknown outcome, for a write that has this idempotency key.
+    pub(crate) fn repeatable_with(self, key: &str) -> Self {
+        match self.message().strip_suffix(ADVICE) {
+            Some(why) => Self::new(
+                self.kind(),
+                format_args!("{why}; repeat it with the idempotency key {key}"),
+            ),
+            None => self,
+        }
+    }
+
     pub(crate) fn with_key(mut self, json: Option<String>) -> Self {
         self.0.key = json.and_then(|json| RawValue::from_string(json).ok());
         self
@@ -144,6 +164,13 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+pub(crate) fn unknown_outcome(why: impl fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::UnknownOutcome,
+        format_args!("the write may have been applied: {why}{ADVICE}"),
+    )
+}
 
 /// Keeps a `null`, which `Option` would read as absent.
 fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {

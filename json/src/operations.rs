@@ -16,6 +16,8 @@ pub use self::verb::{Class, Verb};
 
 /// The time for which a client keeps a lock without renewing it, unless `lock` says otherwise.
 pub(crate) const LOCK_TTL: Duration = Duration::from_secs(10);
+/// The longest TTL of a claim with an id, until its client knows that it holds the lock (LOCK-11).
+pub(crate) const PROVISIONAL_TTL: Duration = Duration::from_secs(10);
 
 /// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

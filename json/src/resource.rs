@@ -6,6 +6,7 @@ mod locks;
 mod log;
 mod maps;
 pub(crate) mod names;
+pub(crate) mod once;
 mod queue;
 mod reopening;
 mod selection;
@@ -44,10 +45,10 @@ use crate::{
     arguments::{Arguments, Json},
     audience::Audience,
     convert::{Object, encode},
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorKind, Result, unknown_outcome},
     operations::{Kind, Verb, subsets::Subset},
     wait::{SECOND, before},
-    wire::BatchHeader,
+    wire::{BatchHeader, Stage, WriteId},
 };
 
 /// A handle that an [`Api`](crate::Api) can serve.
@@ -85,6 +86,8 @@ pub(crate) struct Request<'a> {
     pub(crate) cursor: Option<u64>,
     pub(crate) caller: &'a PeerEntry,
     pub(crate) batch: Option<BatchHeader>,
+    pub(crate) id: Option<WriteId>,
+    pub(crate) stage: Option<Stage>,
     pub(crate) context: &'a Context,
 }
 
@@ -136,6 +139,11 @@ impl Resource {
             successor: None,
             participant: None,
         }
+    }
+
+    /// Converts the input of a write.
+    pub(crate) fn convert(&self, request: &Request<'_>) -> Result<Write> {
+        self.write.as_ref().expect("only such resources serve writes")(request)
     }
 
     fn reads<S: Subset>(
@@ -351,9 +359,7 @@ fn write_error<T>(error: collections::Error<T>) -> Error {
         Write::JobLost(_) => ErrorKind::Conflict,
         Write::Undecodable(..) => ErrorKind::Unconvertible,
         Write::Unknown(_) => {
-            let why = "the write may have been applied: the leader, the quorum or the disk was lost; \
-                read before you repeat it";
-            return Error::new(ErrorKind::UnknownOutcome, why);
+            return unknown_outcome("the leader, the quorum or the disk was lost or too slow");
         }
         _ => ErrorKind::UnknownOutcome,
     };

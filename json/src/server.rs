@@ -14,7 +14,11 @@ use futures::{
     future::select,
     stream::{self, BoxStream},
 };
-use mosaik_driver::{functions::Requests, groups::Blocked, internal::GroupWhenExt};
+use mosaik_driver::{
+    functions::Requests,
+    groups::Blocked,
+    internal::{GroupWhenExt, LocalNodeExt, with_deadline},
+};
 use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{
@@ -22,9 +26,9 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Verb,
-    resource::{Context, Line, Replica, Request, Resource, Response},
+    resource::{Context, Line, Replica, Request, Resource, Response, once::Once},
     wait::{SECOND, before},
-    wire::{self, BatchHeader, Failure, Frame, Function, KIND},
+    wire::{self, BatchHeader, Failure, Frame, Function, KIND, WriteHeader},
 };
 
 /// The streams that one `Api` keeps open.
@@ -33,6 +37,8 @@ pub(crate) const OPEN_STREAMS: usize = 4_096;
 const PART_BYTES: usize = 16 * 1024;
 /// How long a request waits for a new leader.
 const ELECTION: Duration = Duration::from_millis(500);
+/// The longest time that a write can have.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
 
 pub(crate) struct Server {
     pub(crate) node: PeerId,
@@ -81,14 +87,18 @@ impl Server {
         mut upload: Requests<wire::Request>,
         caller: PeerEntry,
     ) -> Result<Frame, Failure> {
+        // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
+        let accepted = self.context.clock.uptime();
         // JSON-05: a client that has not ended its upload is free to send it elsewhere.
         let result = match (upload.recv().await, upload.recv().await) {
-            (Ok(Some(request)), Ok(None)) => match self.execute(&request, &caller).await {
-                Err(error) if self.outlasts_election(&error).await => {
-                    self.execute(&request, &caller).await
+            (Ok(Some(request)), Ok(None)) => {
+                match self.execute(&request, &caller, accepted).await {
+                    Err(error) if self.outlasts_election(&error).await => {
+                        self.execute(&request, &caller, accepted).await
+                    }
+                    result => result,
                 }
-                result => result,
-            },
+            }
             _ => Err(Error::invalid("request", "expected a complete upload of one item")),
         };
         result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
@@ -109,25 +119,49 @@ impl Server {
         is_electing && before(self.context.clock.sleep(ELECTION), when.online()).await.is_some()
     }
 
-    async fn execute(&self, request: &wire::Request, caller: &PeerEntry) -> Result<String> {
-        if request.operation == KIND {
+    async fn execute(
+        &self,
+        sent: &wire::Request,
+        caller: &PeerEntry,
+        accepted: Duration,
+    ) -> Result<String> {
+        if sent.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
-        let request = self.parse(request, caller, true)?;
+        let request = self.parse(sent, caller, true)?;
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
         if request.batch.is_some() && resource.participant.is_none() {
             return Err(wire::no_batches());
         }
-        let write = resource.write.as_ref().expect("only such resources serve writes");
-        let write = write(&request)?;
+        let write = resource.convert(&request)?;
         if request.arguments.flag("dry_run")? {
             return Object::default().finish();
         }
         resource.replica.check()?;
         let peer = caller.id();
         tracing::debug!(%peer, name = self.name, operation = request.verb.name(), "JSON write");
-        let line = write.await?;
+        let time = sent.cursor.map(|time_ms| Duration::from_millis(time_ms).min(WRITE_TIME_MAX));
+        let write = match &request.id {
+            Some(id) => {
+                let parts = [&self.name, " ", request.verb.name(), " ", sent.arguments.trim()];
+                let fingerprint = wire::short_hash(&parts);
+                let remaining = time.unwrap_or_default();
+                Once { resource, request: &request, id, fingerprint, remaining }.run(write).boxed()
+            }
+            None => write,
+        };
+        let line = match &resource.replica {
+            Replica::Raft(admin, _) => {
+                with_deadline(admin, time.map(|time| accepted + time), write).await?
+            }
+            _ if request.verb.has_deadline()
+                && time.is_some_and(|time| accepted + time <= self.context.clock.uptime()) =>
+            {
+                return Err(Error::unavailable("the write arrived too late; nothing changed"));
+            }
+            Replica::Eventual(_) | Replica::None => write.await?,
+        };
         // The frame needs a few bytes too.
         if line.len() + 16 > limits::CALL_BYTES {
             let why = format!(
@@ -180,6 +214,8 @@ impl Server {
         let kind = self.resource.kind;
         let batch = BatchHeader::from_operation(&request.operation).filter(|_| writes);
         let asked = batch.as_ref().map_or(&request.operation, |batch| &batch.operation);
+        let header = WriteHeader::from_operation(&request.operation).filter(|_| writes);
+        let asked = header.as_ref().map_or(asked, |header| &header.operation);
         let verb = asked.parse::<Verb>().ok().filter(|verb| verb.writes() == writes);
         let operation = verb.and_then(|verb| verb.of(kind));
         let operation = operation.ok_or_else(|| {
@@ -202,6 +238,8 @@ impl Server {
             cursor: request.cursor,
             caller,
             batch,
+            stage: header.as_ref().and_then(|header| header.stage),
+            id: header.and_then(|header| header.id),
             context: &self.context,
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! The messages are released formats. New arguments and results go into their JSON text.
 
-use mosaik_proto::PeerId;
+use mosaik_proto::{Digest, PeerId};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
@@ -35,6 +35,11 @@ pub(crate) const NO_JOB: &str = r#"{"job":null}"#;
 pub(crate) const RESET: u64 = u64::MAX;
 /// What precedes the JSON of a [`BatchHeader`].
 const BATCH: &str = "batch ";
+/// What precedes the JSON of a [`WriteHeader`].
+const WRITE: &str = "write ";
+/// The field of the errors that concern an idempotency key.
+pub(crate) const KEY_FIELD: &str = "Idempotency-Key";
+const KEY_BYTES: usize = 255;
 const NAME_BYTES: usize = 128;
 
 /// A name that an [`Api`](crate::Api) serves.
@@ -73,7 +78,8 @@ pub(crate) struct Request {
     pub(crate) operation: String,
     pub(crate) arguments: String,
     /// The last cursor of a stream that is resumed. For a `call`, the client's timeout in milliseconds.
-    /// For a `pub`, any value asks a node that is cut off to refuse it.
+    /// For a `pub`, any value asks a node that is cut off to refuse it. For any other write, the
+    /// milliseconds for which the client still waited when the node had accepted the upload (JSON-38).
     pub(crate) cursor: Option<u64>,
 }
 
@@ -88,6 +94,35 @@ pub(crate) struct BatchHeader {
     pub(crate) number: u64,
     /// How long the client repeats the batch.
     pub(crate) timeout_s: u32,
+}
+
+/// What a write has besides its arguments. Like a [`BatchHeader`], it takes the place of the operation,
+/// so that no node ignores it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteHeader {
+    pub(crate) operation: String,
+    pub(crate) id: Option<WriteId>,
+    pub(crate) stage: Option<Stage>,
+}
+
+/// The id of a write (JSON-39).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteId {
+    pub(crate) key: String,
+    /// True if the user has chosen the key, and false if the client has drawn it.
+    pub(crate) is_chosen: bool,
+    /// True if the client has made an attempt whose outcome is unknown.
+    pub(crate) is_repeated: bool,
+}
+
+/// What a request does to a provisional claim (LOCK-11).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Stage {
+    /// This `renew` gives it the holder's TTL.
+    Grant { ttl_ms: u64 },
+    /// This `unlock` leaves it alone if it was granted.
+    Withdraw,
 }
 
 /// An item of a read's response. The response to a write is one `Line`.
@@ -136,6 +171,43 @@ impl BatchHeader {
     pub(crate) fn to_operation(&self) -> String {
         format!("{BATCH}{}", serde_json::to_string(self).expect("strings always serialize"))
     }
+}
+
+impl WriteHeader {
+    pub(crate) fn from_operation(operation: &str) -> Option<Self> {
+        serde_json::from_str(operation.strip_prefix(WRITE)?).ok()
+    }
+
+    pub(crate) fn to_operation(&self) -> String {
+        format!("{WRITE}{}", serde_json::to_string(self).expect("strings always serialize"))
+    }
+
+    /// Returns true if this is the answer of a release that takes the header for an unknown operation.
+    pub(crate) fn is_unknown_to(error: &Error) -> bool {
+        refuses_batches(error) && error.message().contains(&format!("which has no `{WRITE}"))
+    }
+}
+
+impl WriteId {
+    pub(crate) fn check(&self) -> Result<()> {
+        let is_printable = self.key.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if is_printable && (1..=KEY_BYTES).contains(&self.key.len()) {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            KEY_FIELD,
+            format_args!("expected 1 to {KEY_BYTES} printable ASCII characters"),
+        ))
+    }
+
+    pub(crate) fn hash(&self) -> [u8; 16] {
+        short_hash(&[&self.key])
+    }
+}
+
+pub(crate) fn short_hash(parts: &[&str]) -> [u8; 16] {
+    let digest = Digest::from_parts(parts);
+    std::array::from_fn(|at| digest.as_bytes()[at])
 }
 
 /// Returns the error for a [`BatchHeader`] at a name that cannot record it.

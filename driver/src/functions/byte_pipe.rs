@@ -229,6 +229,12 @@ impl PipeEnd {
     /// Marks the upload as complete. First waits until a handler has started, because the core
     /// would drop an earlier end-of-stream marker.
     pub(super) async fn finish(&self) {
+        self.accepted().await;
+        self.send(Bytes::new());
+    }
+
+    /// Resolves when the other end has accepted the stream.
+    pub(super) async fn accepted(&self) {
         poll_fn(|cx| {
             let state = lock(&self.pipe.0);
             if state.allowed > 0 {
@@ -238,7 +244,6 @@ impl PipeEnd {
             Poll::Pending
         })
         .await;
-        self.send(Bytes::new());
     }
 
     fn send(&self, bytes: Bytes) {

@@ -112,7 +112,12 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
 pub trait CallerStreaming<Req: Datum, Res: Datum, E: Datum> {
     /// Sends the only item of an upload, and resolves once a handler has started the call. The
     /// function cannot see a complete upload before [`Offer::complete`], even if this fails.
-    fn offer(&self, request: Req) -> impl Future<Output = Result<Offer<Res, E>, CallError<E>>>;
+    ///
+    /// `request` is called once a node has accepted the upload.
+    fn offer(
+        &self,
+        request: impl FnOnce() -> Req,
+    ) -> impl Future<Output = Result<Offer<Res, E>, CallError<E>>>;
 
     /// Makes a streaming call fail if its node falls silent before it has started the call, and
     /// another handler is available (FUN-22).
@@ -125,11 +130,14 @@ pub trait CallerStreaming<Req: Datum, Res: Datum, E: Datum> {
 }
 
 impl<Req: Datum, Res: Datum, E: Datum> CallerStreaming<Req, Res, E> for Caller<Req, Res, E> {
-    async fn offer(&self, request: Req) -> Result<Offer<Res, E>, CallError<E>> {
+    async fn offer(&self, request: impl FnOnce() -> Req) -> Result<Offer<Res, E>, CallError<E>> {
         self.open.registry.shared.budget.proceed_if_stopping().await;
         let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
         let answer = poll_fn(|cx| call.pending.poll(cx));
-        let items = futures_util::stream::iter([Ok::<_, Infallible>(request)]);
+        let items = futures_util::stream::once(async {
+            call.end.accepted().await;
+            Ok::<_, Infallible>(request())
+        });
         match select(answer, pin!(call.end.send_all(items))).await {
             Either::Left((answer, _)) => {
                 decode_result::<Res, E>(answer)?;

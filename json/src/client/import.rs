@@ -4,7 +4,7 @@ use mosaik_driver::internal::GroupsExt;
 
 use super::{Client, new_request, write::Write};
 use crate::{
-    error::Result,
+    error::{Error, Result},
     wire::{self, BatchHeader, Request},
 };
 
@@ -44,6 +44,12 @@ impl Import {
     /// As for [`Client::request`].
     pub async fn write(&mut self, arguments: &str) -> Result<()> {
         let Self { client, name, .. } = self;
+        if client.has_key() {
+            return Err(Error::invalid(
+                wire::KEY_FIELD,
+                "an import takes several writes, so it cannot have a key",
+            ));
+        }
         let verb = self.operation.parse()?;
         let mut request = new_request(name, &self.operation, arguments)?;
         if let Some(header) = &mut self.header {

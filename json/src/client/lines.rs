@@ -182,6 +182,7 @@ impl Reader {
                 Err(Setback::Interrupted(error)) if error.kind() == ErrorKind::Unavailable => error,
                 Err(
                     Setback::Final(error)
+                    | Setback::Recorded(error)
                     | Setback::Unsupported(error, _)
                     | Setback::Interrupted(error),
                 ) => return Err(error),

@@ -5,14 +5,14 @@ use std::{fmt, future::pending, pin::pin, sync::Mutex, time::Duration};
 use futures::{FutureExt, StreamExt, future::maybe_done, stream::FuturesUnordered};
 use serde::Deserialize;
 
-use super::{Client, lines, new_request, parse};
+use super::{Client, lines, new_request, parse, write::Write};
 use crate::{
     arguments::Arguments,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::{LOCK_TTL, Verb},
+    operations::{LOCK_TTL, PROVISIONAL_TTL, Verb},
     wait::{SECOND, TICK, before, lock},
-    wire::Request,
+    wire::{Request, Stage, WriteId},
 };
 
 /// The timeout of one attempt at a renewal. Further attempts start before it is over.
@@ -75,7 +75,7 @@ impl Client {
     /// Like [`request_one`](Self::request_one) with the operation `lock`, for a caller that can go away.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the request can delay later ones until its TTL is over. To withdraw
+    /// If the future is dropped, the request can delay later ones by 10 s, and rarely by its TTL. To withdraw
     /// it instead, let `cancelled` resolve, and await the result.
     ///
     /// # Errors
@@ -100,7 +100,8 @@ impl Client {
         };
         let lease = lease
             .ok_or_else(|| Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"))?;
-        if cancelled.now_or_never().is_some() {
+        // A repetition with the same key may have been given this lease.
+        if !self.has_key() && cancelled.now_or_never().is_some() {
             lease.release().await?;
             return Err(Error::new(ErrorKind::Conflict, "the request was cancelled"));
         }
@@ -110,8 +111,9 @@ impl Client {
 }
 
 impl Lock {
-    /// Sets for how long a holder or waiter may be out of contact, from a second to a day. The default
-    /// is 10 s. It is also the time after which the lock of a crashed client is free.
+    /// Sets for how long a holder may be out of contact, from a second to a day. The default
+    /// is 10 s. It is also the time after which the lock of a crashed client is free. A waiter loses its
+    /// place after this time too, or after 10 s if that is less.
     #[must_use]
     pub const fn with_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
@@ -121,7 +123,7 @@ impl Lock {
     /// Waits for the lock.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the request can delay later ones until its TTL is over.
+    /// If the future is dropped, the request can delay later ones by 10 s, and rarely by its TTL.
     /// [`acquire_until`](Self::acquire_until) withdraws it.
     ///
     /// # Errors
@@ -159,30 +161,33 @@ impl Lock {
     }
 
     async fn take_if_free(&self, request: &Request) -> Result<Option<Lease>> {
-        match self.submit(request).await {
-            Ok((lease, place)) => Ok(lease.wait_for_turn(place).await?.then_some(lease)),
-            Err(error) if error.kind() == ErrorKind::Conflict => Ok(None),
-            Err(error) => Err(error),
+        match self.submit(request, &self.client.new_id()).await? {
+            Some((lease, Place::Waiting)) => {
+                lease.withdraw().await;
+                Ok(None)
+            }
+            Some((lease, place)) if lease.wait_for_turn(place).await? => self.grant(lease).await,
+            _ => Ok(None),
         }
     }
 
     async fn wait_in_queue(&self, request: &Request, stop: impl Future) -> Result<Option<Lease>> {
         let mut stop = pin!(stop.map(drop));
+        let mut id = self.client.new_id();
         loop {
-            match self.submit(request).await {
-                Ok((lease, place)) => match before(&mut stop, lease.wait_for_turn(place)).await {
-                    Some(Ok(true)) => return Ok(Some(lease)),
-                    Some(Ok(false)) => {}
-                    Some(Err(error)) => return Err(error),
-                    None => {
-                        // If this fails, the TTL ends the claim.
-                        let expiry = self.client.router.clock.sleep(lease.remaining());
-                        before(expiry, lease.release()).await;
+            match self.submit(request, &id).await {
+                Ok(Some((lease, place))) => {
+                    let Some(holds) = before(&mut stop, lease.wait_for_turn(place)).await else {
+                        lease.withdraw().await;
                         return Ok(None);
+                    };
+                    if holds? && let Some(lease) = self.grant(lease).await? {
+                        return Ok(Some(lease));
                     }
-                },
-                // Nobody renews the claim, if there is one.
-                Err(error) if error.kind() == ErrorKind::UnknownOutcome => {}
+                    id = self.client.new_id();
+                }
+                Ok(None) => id = self.client.new_id(),
+                Err(error) if error.kind() == ErrorKind::UnknownOutcome => id.is_repeated = true,
                 Err(error) => return Err(error),
             }
             if before(&mut stop, self.client.router.clock.sleep(TICK)).await.is_none() {
@@ -191,13 +196,44 @@ impl Lock {
         }
     }
 
-    async fn submit(&self, request: &Request) -> Result<(Lease, Place)> {
+    /// Adds the claim with this id, or finds it. Returns `None` if it has ended or was refused.
+    async fn submit(&self, request: &Request, id: &WriteId) -> Result<Option<(Lease, Place)>> {
         let sent = self.client.uptime();
-        let line =
-            self.client.write(&self.name, Verb::Lock, request).await.map_err(explain_refusal)?;
+        let (line, is_provisional) =
+            match self.client.write_with_id(&self.name, Verb::Lock, request, id).await {
+                Ok(response) => response,
+                Err(error) if error.kind() != ErrorKind::Conflict => {
+                    return Err(explain_refusal(error));
+                }
+                Err(_) if id.is_chosen => return Err(key_is_spent()),
+                Err(_) => return Ok(None),
+            };
         let claimed: Claimed = parse(&line)?;
-        let until = Mutex::new(sent.saturating_add(self.ttl));
-        Ok((Lease { lock: self.clone(), token: claimed.token, until }, claimed.place()))
+        let ttl = if is_provisional { self.ttl.min(PROVISIONAL_TTL) } else { self.ttl };
+        // The claim of an earlier request has an unknown age, and needs a renewal.
+        let until = if id.is_chosen || id.is_repeated { sent } else { sent.saturating_add(ttl) };
+        let lease = Lease {
+            lock: self.clone().with_ttl(ttl),
+            token: claimed.token,
+            until: Mutex::new(until),
+        };
+        Ok(Some((lease, claimed.place())))
+    }
+
+    /// LOCK-11: gives a claim that holds the lock its whole TTL. Returns `None` if it has ended.
+    async fn grant(&self, mut lease: Lease) -> Result<Option<Lease>> {
+        if lease.lock.ttl == self.ttl && !self.client.has_key() {
+            return Ok(Some(lease));
+        }
+        lease.lock.ttl = self.ttl;
+        let ttl_ms = self.ttl.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX);
+        let timeout = self.client.router.clock.sleep(self.client.timeout);
+        let place = lease.renew(Some(Stage::Grant { ttl_ms }), timeout).await;
+        if matches!(place, Ok(Place::Holding)) {
+            return Ok(Some(lease));
+        }
+        lease.withdraw().await;
+        place.map(|_| None)
     }
 }
 
@@ -223,7 +259,7 @@ impl Lease {
         let ttl = self.lock.ttl;
         loop {
             self.until_remaining(ttl * 4 / 5).await;
-            match self.renew(self.until_remaining(ttl / 4)).await {
+            match self.renew(None, self.until_remaining(ttl / 4)).await {
                 Ok(Place::Holding) => {}
                 Ok(Place::Waiting | Place::Gone) => {
                     *lock(&self.until) = Duration::ZERO;
@@ -242,7 +278,16 @@ impl Lease {
     pub async fn release(&self) -> Result<()> {
         *lock(&self.until) = Duration::ZERO;
         let timeout = self.lock.client.router.clock.sleep(self.lock.client.timeout);
-        self.send(Verb::Unlock, timeout).await.map(drop)
+        self.send(Verb::Unlock, None, timeout).await.map(drop)
+    }
+
+    /// Removes a claim that the caller was not given. If this fails, the TTL ends it.
+    async fn withdraw(&self) {
+        let client = &self.lock.client;
+        // A repetition with the same key may have been granted the lock.
+        let stage = client.has_key().then_some(Stage::Withdraw);
+        let time = self.remaining().max(RENEWAL_TIMEOUT.min(self.lock.ttl)).min(client.timeout);
+        _ = self.send(Verb::Unlock, stage, client.router.clock.sleep(time)).await;
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -270,13 +315,13 @@ impl Lease {
                     before(self.until_remaining(*ttl * 2 / 3), turn).await;
                 }
             }
-            place = self.renew(clock.sleep(client.timeout)).await?;
+            place = self.renew(None, clock.sleep(client.timeout)).await?;
             is_renewed = true;
         }
     }
 
-    async fn renew(&self, limit: impl Future) -> Result<Place> {
-        let (place, sent) = self.send(Verb::Renew, limit).await?;
+    async fn renew(&self, stage: Option<Stage>, limit: impl Future) -> Result<Place> {
+        let (place, sent) = self.send(Verb::Renew, stage, limit).await?;
         let mut until = lock(&self.until);
         // A release in between is final.
         if !until.is_zero() && place != Place::Gone {
@@ -287,13 +332,18 @@ impl Lease {
 
     /// Sends `renew` or `unlock` until one attempt is answered, and returns when that one began. Both can
     /// be repeated, so no attempt waits for an earlier one, whose node may be lost.
-    async fn send(&self, verb: Verb, limit: impl Future) -> Result<(Place, Duration)> {
+    async fn send(
+        &self,
+        verb: Verb,
+        stage: Option<Stage>,
+        limit: impl Future,
+    ) -> Result<(Place, Duration)> {
         let Lock { client, name, ttl } = &self.lock;
         let client = &client.clone().with_timeout(RENEWAL_TIMEOUT);
         let request = &new_request(name, verb.name(), &Object::of("token", &self.token).finish()?)?;
         let attempt = || async move {
             let sent = client.uptime();
-            match client.write(name, verb, request).await {
+            match Write::new(verb, request).with_stage(stage).send(client, name).await {
                 Ok(line) => Ok((parse::<Claimed>(&line)?.place(), sent)),
                 Err(error) if is_gone(&error) => Ok((Place::Gone, sent)),
                 Err(error) => Err(error),
@@ -353,6 +403,11 @@ impl fmt::Debug for Lease {
             .field("token", &self.token)
             .finish_non_exhaustive()
     }
+}
+
+fn key_is_spent() -> Error {
+    let why = "the claim with this idempotency key has ended; use a new key; nothing changed";
+    Error::new(ErrorKind::Conflict, why)
 }
 
 /// A name that has been served is unknown only after a `drop` (JSON-32).

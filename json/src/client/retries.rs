@@ -5,11 +5,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use mosaik_proto::PeerId;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, unknown_outcome};
 
 /// The time beyond the timeout for the response to a repeated write. Without it, a write that every
 /// node refuses would have an unknown outcome whenever its last attempt is in flight.
@@ -79,6 +79,8 @@ pub(super) enum Event {
 pub(super) enum Setback {
     /// The node has answered with an error that other nodes would give too.
     Final(Error),
+    /// The node has recorded this error under the id of the write, so it is the result of every attempt.
+    Recorded(Error),
     /// The node has answered that it cannot execute the request at present.
     Refused(Error, PeerId),
     /// The node has answered that it does not know this form of request. Others may.
@@ -140,6 +142,11 @@ impl Retries {
         }
     }
 
+    /// Returns true if an earlier attempt may have been applied, or may still be.
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        matches!(self.earlier, Earlier::InDoubt(_))
+    }
+
     const fn is_sent(&self) -> bool {
         matches!(self.attempt, Attempt::Sent | Attempt::Overtime)
     }
@@ -150,12 +157,13 @@ impl Retries {
     }
 
     fn on_setback(&mut self, setback: Setback) -> Action {
-        let is_in_doubt = matches!(self.earlier, Earlier::InDoubt(_));
+        let is_in_doubt = self.is_in_doubt();
         let action = match setback {
             Setback::Final(error) if error.kind() == ErrorKind::UnknownOutcome => {
                 self.on_unknown_outcome(error)
             }
             Setback::Final(error) => self.fail(error),
+            Setback::Recorded(error) => Action::Fail(error),
             Setback::Refused(error, node) => self.retry(error, Some(node)),
             Setback::Unsupported(error, node) if is_in_doubt => self.retry(error, Some(node)),
             Setback::Unsupported(error, _) => Action::Fail(error),
@@ -174,6 +182,8 @@ impl Retries {
     /// Handles a node's answer that it does not know the outcome itself.
     fn on_unknown_outcome(&mut self, error: Error) -> Action {
         match self.effect {
+            // The node knows more, for example that a part was applied.
+            Effect::Once if !error.has_advice() => self.on_doubt(cause(&error)),
             Effect::Once => self.on_doubt("the serving node could not confirm it".into()),
             Effect::None | Effect::EachTime => Action::Fail(error),
         }
@@ -245,11 +255,6 @@ impl From<Error> for Setback {
     fn from(error: Error) -> Self {
         Self::Final(error)
     }
-}
-
-pub(super) fn unknown_outcome(why: impl fmt::Display) -> Error {
-    let message = format_args!("the write may have been applied: {why}; read before you repeat it");
-    Error::new(ErrorKind::UnknownOutcome, message)
 }
 
 /// Returns the message of an error without its claim about the outcome.

@@ -295,7 +295,8 @@ impl Route {
         Setback::Interrupted(error)
     }
 
-    fn on_answer(&self, node: PeerId, error: Error) -> Setback {
+    /// Classifies a node's answer.
+    pub(super) fn on_answer(&self, node: PeerId, error: Error) -> Setback {
         if error.kind() != ErrorKind::Unavailable {
             return Setback::Final(error);
         }

@@ -59,6 +59,11 @@ impl<'a> Run<'a> {
         self.in_time(checked).await?.map_err(|error| self.abort(error))
     }
 
+    /// Returns true if an earlier attempt may have been applied, or may still be.
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.retries.is_in_doubt()
+    }
+
     /// Records the progress of an attempt.
     pub(super) fn report(&mut self, progress: Event) {
         let action = self.retries.handle(progress);

@@ -1,22 +1,25 @@
 //! Sends a write, and again where that cannot apply it twice (JSON-05, JSON-14).
 
+use std::time::Duration;
+
 use mosaik_driver::{
     functions::{CallError, Caller},
     internal::CallerStreaming,
 };
-use mosaik_proto::wire::CloseCode;
+use mosaik_proto::{PeerId, wire::CloseCode};
 
 use super::{
     Client, publish,
-    retries::{Effect, Event, Setback, unknown_outcome},
+    retries::{Effect, Event, Setback},
     router::Route,
     run::Run,
 };
 use crate::{
     arguments::Arguments,
-    error::{Error, Result},
+    error::{Error, ErrorKind, Result, unknown_outcome},
     operations::{Class, Verb},
-    wire::{self, Failure, Frame, Function, Request},
+    resource::once::is_recorded,
+    wire::{self, Failure, Frame, Function, KEY_FIELD, Request, Stage, WriteHeader, WriteId},
 };
 
 /// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
@@ -36,13 +39,14 @@ pub(super) struct Write<'a> {
 }
 
 /// The writes whose refusal needs more than a retry.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Plain,
     /// It has to look for a node with consumers.
     Publication,
     /// Some nodes do not know this form of request.
     NumberedBatch,
+    /// The same for this header.
+    WithHeader(WriteHeader),
 }
 
 impl<'a> Write<'a> {
@@ -82,10 +86,30 @@ impl<'a> Write<'a> {
         }
     }
 
+    /// Gives the write an id, so that it can be repeated (JSON-39).
+    pub(super) fn with_id(self, id: WriteId) -> Self {
+        self.with_header(Some(id), None)
+    }
+
+    /// Makes a `renew` or `unlock` that of a provisional claim.
+    pub(super) fn with_stage(self, stage: Option<Stage>) -> Self {
+        if stage.is_some() { self.with_header(None, stage) } else { self }
+    }
+
+    fn with_header(self, id: Option<WriteId>, stage: Option<Stage>) -> Self {
+        if self.effect == Effect::None {
+            return self;
+        }
+        let header = WriteHeader { operation: self.request.operation.clone(), id, stage };
+        let is_patient = self.request.arguments.len() > QUICK_WRITE_BYTES;
+        Self { effect: Effect::Once, is_patient, role: Role::WithHeader(header), ..self }
+    }
+
     pub(super) async fn send(self, client: &Client, name: &str) -> Result<String> {
         let may_choose_node = client.router.scope.node.is_none();
-        let mut publishing = (self.role == Role::Publication)
+        let mut publishing = matches!(self.role, Role::Publication)
             .then(|| publish::Attempts::new(client.timeout, may_choose_node));
+        let until = client.uptime().saturating_add(client.timeout);
         let mut run = Run::new(client, name, Function::Write, self.effect);
         loop {
             let route = run.route(self.once.as_deref()).await?;
@@ -93,6 +117,14 @@ impl<'a> Write<'a> {
             if let Some(attempts) = &mut publishing {
                 request.cursor = attempts.cursor(&route, client.uptime());
             }
+            if let Role::WithHeader(header) = &self.role {
+                let mut header = header.clone();
+                if let Some(id) = &mut header.id {
+                    id.is_repeated |= run.is_in_doubt();
+                }
+                request.operation = header.to_operation();
+            }
+            let request = || self.with_time(request, until.saturating_sub(client.uptime()));
             let result = match self.attempt(&mut run, &route, request).await? {
                 Err(Setback::Refused(error, node))
                     if let Some(attempts) = &mut publishing
@@ -108,11 +140,19 @@ impl<'a> Write<'a> {
         }
     }
 
+    /// JSON-38: adds the remaining time, unless the cursor has another meaning.
+    fn with_time(&self, mut request: Request, time: Duration) -> Request {
+        if !matches!(self.role, Role::Publication) {
+            request.cursor.get_or_insert_with(|| time.as_millis().try_into().unwrap_or(u64::MAX));
+        }
+        request
+    }
+
     async fn attempt(
         &self,
         run: &mut Run<'_>,
         route: &Route,
-        request: Request,
+        request: impl FnOnce() -> Request,
     ) -> Result<Result<String, Setback>> {
         let caller = self.caller(route);
         let response = match run.step(route, caller.offer(request)).await? {
@@ -130,12 +170,17 @@ impl<'a> Write<'a> {
                 return Err(run.abort(Error::unavailable(why)));
             }
             Err(CallError::Application((node, json)))
-                if self.role == Role::NumberedBatch
+                if matches!(self.role, Role::NumberedBatch)
                     && let error = Error::from_json(&json)
                     && wire::refuses_batches(&error) =>
             {
                 route.avoid(Some(node));
                 Err(Setback::Unsupported(error, node))
+            }
+            Err(CallError::Application((node, json)))
+                if let Role::WithHeader(header) = &self.role =>
+            {
+                Err(on_header_error(header, route, node, Error::from_json(&json)))
             }
             Err(error) => Err(route.on_error(error)),
         })
@@ -148,6 +193,25 @@ impl<'a> Write<'a> {
             route.caller().probing_until_response()
         }
     }
+}
+
+/// Classifies a node's answer to a write with a header.
+fn on_header_error(header: &WriteHeader, route: &Route, node: PeerId, error: Error) -> Setback {
+    if WriteHeader::is_unknown_to(&error) {
+        route.avoid(Some(node));
+        let why = "the serving node runs an older version of mosaik, which has no ids for writes";
+        return match &header.id {
+            Some(id) if !id.is_chosen => Setback::Unsupported(Error::invalid(KEY_FIELD, why), node),
+            _ => Setback::Refused(Error::unavailable(format_args!("{why}; nothing changed")), node),
+        };
+    }
+    if error.kind() == ErrorKind::UnknownOutcome {
+        route.avoid(Some(node));
+    }
+    if header.id.is_some() && is_recorded(&error) {
+        return Setback::Recorded(error);
+    }
+    route.on_answer(node, error)
 }
 
 const fn effect_of(verb: Verb) -> Effect {

@@ -122,6 +122,11 @@ impl Verb {
         }
     }
 
+    /// Returns true for a write whose cursor is its remaining time (JSON-38).
+    pub(crate) const fn has_deadline(self) -> bool {
+        self.writes() && !matches!(self.class(), Class::Call | Class::Publish)
+    }
+
     /// Returns true if the response has any number of lines, and false if exactly one.
     pub const fn streams(self) -> bool {
         match self.class() {

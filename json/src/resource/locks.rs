@@ -14,9 +14,10 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{
-        Kind, LOCK_TTL,
+        Kind, LOCK_TTL, PROVISIONAL_TTL,
         subsets::{LockRead, LockWrite},
     },
+    wire::Stage,
 };
 
 /// A shorter TTL would not outlast the change of a leader.
@@ -55,31 +56,56 @@ fn any_write(claims: ClientClaims, verb: LockWrite, request: &Request<'_>) -> Re
     let arguments = &request.arguments;
     Ok(match verb {
         LockWrite::Lock => {
-            let ttl = arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL);
-            if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl.as_millis()) {
-                let why = format_args!("must be from {TTL_MS_MIN} to {TTL_MS_MAX}");
-                return Err(arguments.invalid("ttl_ms", why));
-            }
+            let ttl = checked(arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL))?;
             let waits = !arguments.wait()?.is_zero();
-            submit(claims, request.caller.id(), ttl, waits).boxed()
+            let client = request.caller.id();
+            match &request.id {
+                Some(id) => submit_provisional(claims, id.hash(), client, ttl).boxed(),
+                None => submit(claims, client, ttl, waits).boxed(),
+            }
         }
-        LockWrite::Renew => renew(claims, arguments.required("token")?).boxed(),
-        LockWrite::Unlock => unlock(claims, arguments.required("token")?).boxed(),
+        LockWrite::Renew => {
+            let ttl = match request.stage {
+                Some(Stage::Grant { ttl_ms }) => Some(checked(Duration::from_millis(ttl_ms))?),
+                _ => None,
+            };
+            renew(claims, arguments.required("token")?, ttl).boxed()
+        }
+        LockWrite::Unlock => unlock(claims, arguments.required("token")?, request.stage).boxed(),
     })
 }
 
-/// Adds a claim. It stays behind the holder only if its client waits.
+fn checked(ttl: Duration) -> Result<Duration> {
+    if (TTL_MS_MIN..=TTL_MS_MAX).contains(&ttl.as_millis()) {
+        return Ok(ttl);
+    }
+    Err(Error::invalid("ttl_ms", format_args!("must be from {TTL_MS_MIN} to {TTL_MS_MAX}")))
+}
+
+/// Adds a claim with an id. Only its client may remove it, because another node may have told that
+/// client that it holds the lock.
+async fn submit_provisional(
+    claims: ClientClaims,
+    id: [u8; 16],
+    client: PeerId,
+    ttl: Duration,
+) -> Result<String> {
+    if claims.find_id(id).is_none() {
+        check_waiters(&claims)?;
+    }
+    claims.submit_id(id, client, ttl.min(PROVISIONAL_TTL)).await.map_err(write_error)?;
+    let claim = claims.find_id(id).ok_or_else(not_held)?;
+    claimed(&claim, !claim.is_first())
+}
+
+/// Adds a claim without an id. It stays behind the holder only if its client waits.
 async fn submit(
     claims: ClientClaims,
     client: PeerId,
     ttl: Duration,
     waits: bool,
 ) -> Result<String> {
-    if claims.lock().waiters() >= WAITERS {
-        let why =
-            format_args!("the lock has {WAITERS} waiters, which is the limit; nothing changed");
-        return Err(Error::new(ErrorKind::Full, why));
-    }
+    check_waiters(&claims)?;
     let token = claims.submit(client, ttl).await.map_err(write_error)?.0.0;
     let claim = claims.find(token).ok_or_else(|| {
         Error::unavailable("the serving node was too slow for the lock's TTL; nothing changed")
@@ -90,18 +116,34 @@ async fn submit(
         let _ = claim.release().await;
         return Err(Error::new(ErrorKind::Conflict, "the lock is taken; nothing changed"));
     }
-    Object::of("token", &token).with_some("waiting", is_waiting.then_some(true)).finish()
+    claimed(&claim, is_waiting)
 }
 
-async fn renew(claims: ClientClaims, token: u64) -> Result<String> {
+fn check_waiters(claims: &ClientClaims) -> Result<()> {
+    if claims.lock().waiters() >= WAITERS {
+        let why =
+            format_args!("the lock has {WAITERS} waiters, which is the limit; nothing changed");
+        return Err(Error::new(ErrorKind::Full, why));
+    }
+    Ok(())
+}
+
+fn claimed(claim: &ClientClaim, is_waiting: bool) -> Result<String> {
+    Object::of("token", &claim.token()).with_some("waiting", is_waiting.then_some(true)).finish()
+}
+
+async fn renew(claims: ClientClaims, token: u64, granted_ttl: Option<Duration>) -> Result<String> {
     let claim = find(&claims, token).await?;
-    let line = held(claim.renew().await.map_err(write_error)?)?;
+    let renewal = granted_ttl.map_or_else(|| claim.renew(), |ttl| claim.grant(ttl));
+    let line = held(renewal.await.map_err(write_error)?)?;
     line.with_some("waiting", (!claim.is_first()).then_some(true)).finish()
 }
 
-async fn unlock(claims: ClientClaims, token: u64) -> Result<String> {
+async fn unlock(claims: ClientClaims, token: u64, stage: Option<Stage>) -> Result<String> {
     let claim = find(&claims, token).await?;
-    held(claim.release().await.map_err(write_error)?)?.finish()
+    let removal =
+        if matches!(stage, Some(Stage::Withdraw)) { claim.withdraw() } else { claim.release() };
+    held(removal.await.map_err(write_error)?)?.finish()
 }
 
 fn held(exchange: Exchange) -> Result<Object> {

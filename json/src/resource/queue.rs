@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, StreamExt, lock::Mutex, stream};
 use mosaik_collections::{
     JobId, JobState, NewJob, Queue, Value,
-    internal::{QueueExt, QueueScan, Reopenable},
+    internal::{Attempt, QueueExt, QueueScan, Reopenable},
 };
 use mosaik_driver::LocalNode;
 use mosaik_proto::{
@@ -213,7 +213,8 @@ async fn take<T: Value + Json>(queue: Queue<T>, timeout: Duration) -> Result<Str
     if takeable(&queue) == 0 {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
     }
-    while takeable(&queue) > 0 {
+    // An earlier attempt at this request may have taken the last job.
+    while takeable(&queue) > 0 || Attempt::current().is_some_and(|it| it.is_replaying()) {
         let command = Command::Take { count: 1, timeout_ms: millis(timeout) };
         let (_, answer) = queue.execute(command).await.map_err(write_error)?;
         let Answer::Taken(deliveries) = answer else { break };

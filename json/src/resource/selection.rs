@@ -1,7 +1,10 @@
 //! The keys that a request concerns: all, one, or those with a prefix (JSON-20).
 
 use futures::FutureExt;
-use mosaik_collections::{ReadError, WriteFuture, internal::KeySelection};
+use mosaik_collections::{
+    ReadError, WriteFuture,
+    internal::{Attempt, KeySelection},
+};
 use mosaik_driver::Datum;
 
 use super::{Replica, Write, read_error, write_error};
@@ -107,6 +110,9 @@ where
                  with a `limit` until its `count` is 0"
             );
             return Err(Error::new(ErrorKind::TooLarge, why));
+        }
+        if let Some(attempt) = Attempt::current() {
+            attempt.note(count as u64);
         }
         result(remove(keys).await.map_err(write_error)?)?.with("count", &count).finish()
     }

@@ -20,6 +20,7 @@ mod members;
 mod names;
 mod pauses;
 mod queues;
+mod retries;
 mod runtimes;
 mod shapes;
 mod streams;

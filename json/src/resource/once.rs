@@ -1,0 +1,137 @@
+//! Executes a write that has an id, or answers it from its record (JSON-39, JSON-40).
+
+use std::time::Duration;
+
+use mosaik_collections::{
+    Version,
+    internal::{Attempt, Progress, RequestId},
+};
+
+use super::{Replica, Request, Resource, Write, versioned, write_error};
+use crate::{
+    error::{Error, ErrorKind, Result, unknown_outcome},
+    operations::Verb,
+    wire::{KEY_FIELD, NO_JOB, WriteId},
+};
+
+/// How often a request begins again because another node executes it too.
+const RESTARTS: usize = 8;
+/// How the recorded response of a failed request begins.
+const FAILED: &str = r#"{"error":"#;
+
+/// A write with an id.
+pub(crate) struct Once<'a> {
+    pub(crate) resource: &'a Resource,
+    pub(crate) request: &'a Request<'a>,
+    pub(crate) id: &'a WriteId,
+    pub(crate) fingerprint: [u8; 16],
+    /// For how long the client still waits.
+    pub(crate) remaining: Duration,
+}
+
+impl Once<'_> {
+    /// Runs `write`, which is the converted request.
+    pub(crate) async fn run(self, mut write: Write) -> Result<String> {
+        let Self { resource, request, id, fingerprint, remaining } = self;
+        // LOCK-10: the lock itself knows the id for as long as the claim lasts.
+        let is_brief = request.verb == Verb::Lock && !id.is_chosen;
+        let attempt = match &resource.replica {
+            Replica::Raft(_, when) => {
+                Attempt::new(when, RequestId { id: id.hash(), fingerprint, remaining, is_brief })
+            }
+            Replica::Eventual(_) | Replica::None => None,
+        };
+        let Some(attempt) = attempt else {
+            return if is_brief { write.await } else { Err(no_store(request.verb)) };
+        };
+        for _ in 0..RESTARTS {
+            let (progress, version) = attempt.begin().ok_or_else(reused)?;
+            let failed =
+                |_| Error::unavailable("the store could not evict old ids; nothing changed");
+            if !attempt.make_room().await.map_err(failed)? {
+                let why = "the store has too many recent writes with ids; nothing changed";
+                return if is_brief { write.await } else { Err(Error::unavailable(why)) };
+            }
+            let result = match progress {
+                Progress::Done(line) if line.starts_with(FAILED) => {
+                    return Err(Error::from_json(&line));
+                }
+                Progress::Done(line) => return Ok(line),
+                Progress::Applied(note) => self.resume(&attempt, write, version, note).await,
+                Progress::Open => attempt.run(write).await,
+            };
+            let result = self.end(&attempt, result).await;
+            if !attempt.is_overtaken() {
+                return result;
+            }
+            write = resource.convert(request)?;
+        }
+        Err(unknown_outcome("other nodes are executing it too"))
+    }
+
+    /// Continues after the command that another attempt has applied at `version`.
+    async fn resume(
+        &self,
+        attempt: &Attempt,
+        write: Write,
+        version: Version,
+        note: u64,
+    ) -> Result<String> {
+        match self.request.verb {
+            // A transaction is recorded only if its conditions hold.
+            Verb::Txn => versioned(version)?.finish(),
+            // The claim has ended either way.
+            Verb::Unlock => versioned(version)?.finish(),
+            Verb::DelPrefix => versioned(version)?.with("count", &note).finish(),
+            Verb::Create => attempt.run(write).await,
+            // These take several writes, and would now remove what was added since the first.
+            Verb::Purge | Verb::Drop => {
+                let why = "the request has begun, and may be incomplete; check what is left";
+                Err(Error::new(ErrorKind::UnknownOutcome, why))
+            }
+            _ => {
+                attempt.replay(version);
+                attempt.run(write).await
+            }
+        }
+    }
+
+    /// Records a result, if another attempt may be in flight or may follow.
+    async fn end(&self, attempt: &Attempt, result: Result<String>) -> Result<String> {
+        let WriteId { is_chosen, is_repeated, .. } = *self.id;
+        // The result of a `lock` is the state of its claim, which changes.
+        if attempt.is_overtaken() || !(is_chosen || is_repeated) || self.request.verb == Verb::Lock
+        {
+            return result;
+        }
+        let progress = match &result {
+            // A client that waits for a job asks again with the same key.
+            Ok(line) if line == NO_JOB && (is_repeated || attempt.has_record()) => Progress::Open,
+            Ok(line) if line != NO_JOB => Progress::Done(line.clone()),
+            Err(error) if is_recorded(error) => Progress::Done(error.to_json()),
+            _ => return result,
+        };
+        let has_taken_effect = result.is_ok() && attempt.has_record() && progress != Progress::Open;
+        match attempt.end(progress).await {
+            Err(error) if !has_taken_effect => Err(write_error(error)),
+            _ => result,
+        }
+    }
+}
+
+/// Returns true if an error is final for the id of its write. After any other, a repetition may succeed.
+pub(crate) const fn is_recorded(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound)
+}
+
+fn reused() -> Error {
+    Error::invalid(KEY_FIELD, "this key was used for a different request")
+}
+
+fn no_store(verb: Verb) -> Error {
+    let hint = if verb == Verb::Call { ", and a call has the argument `once`" } else { "" };
+    Error::invalid(
+        KEY_FIELD,
+        format_args!("only a write to a collection of a store can have a key{hint}"),
+    )
+}
