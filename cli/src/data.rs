@@ -14,6 +14,7 @@ mod read;
 mod session;
 mod transaction;
 mod values;
+mod waiting;
 mod write;
 
 use std::process::ExitCode;

@@ -13,10 +13,12 @@ use tokio::runtime::{Builder, Runtime};
 
 #[cfg(unix)]
 pub(crate) use self::unix::{
-    end_by_signal_later, end_if_signalled, has_terminal, interruption, stop_signal,
+    end_by_signal_later, end_if_signalled, has_terminal, interruption, stop_signal, termination,
 };
 #[cfg(windows)]
-pub(crate) use self::windows::{end_if_signalled, interruption, stop_signal};
+pub(crate) use self::windows::{
+    end_if_signalled, interruption, interruption as termination, stop_signal,
+};
 
 /// The result of a command. An error is printed, and ends the process with [`FAILED`].
 pub(crate) type Outcome = Fallible<ExitCode>;

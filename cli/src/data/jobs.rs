@@ -3,7 +3,11 @@
 use clap::Args;
 use mosaik::json::internal::Verb;
 
-use super::{arguments::Arguments, print, read, session::Nodes};
+use super::{
+    arguments::Arguments,
+    print, read,
+    session::{Nodes, Writer},
+};
 use crate::{connect::Stay, process::Fallible};
 
 const STATES: [&str; 6] = ["ready", "delayed", "blocked", "running", "dead", "all"];
@@ -14,13 +18,15 @@ pub(crate) struct Queue {
     /// A queue that `mosaik ls` lists
     name: String,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
 pub(crate) struct Jobs {
+    /// A queue that `mosaik ls` lists
+    name: String,
     #[command(flatten)]
-    queue: Queue,
+    nodes: Nodes,
     /// List only the jobs in this state
     #[arg(long, value_parser = STATES)]
     state: Option<String>,
@@ -47,7 +53,7 @@ pub(crate) struct Purge {
 impl Queue {
     /// Runs an operation that changes the queue, and prints its result.
     pub(super) fn write(&self, verb: Verb, arguments: &str) -> Fallible<()> {
-        let mut target = self.nodes.find(&self.name, Stay::Brief)?;
+        let mut target = self.writer.find(&self.name, Stay::Brief)?;
         // A purge takes several writes.
         target.session.client = target.session.patient_client();
         print::result(&target.request(target.choose(&[verb])?, arguments)?);
@@ -57,7 +63,7 @@ impl Queue {
 
 impl Jobs {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.queue.nodes.find(&self.queue.name, Stay::Brief)?;
+        let target = self.nodes.find(&self.name, Stay::Brief)?;
         let arguments = Arguments::default()
             .string("state", self.state.as_deref())
             .json("after", self.after)

@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 use mosaik::json::Kind;
 use serde_json::json;
 
-use super::{print, session::Nodes};
+use super::{print, session::Writer};
 use crate::{connect::Stay, input, process::Fallible};
 
 #[derive(Args)]
@@ -18,7 +18,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "BYTES", value_parser = input::bytes)]
     max_bytes: Option<u64>,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -26,7 +26,7 @@ pub(crate) struct DropName {
     /// A name that `mosaik create` has created
     name: String,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -56,7 +56,7 @@ impl Create {
         if self.max_bytes.is_some() && kind != Kind::Log {
             return Err("only a log has --max-bytes".into());
         }
-        let session = self.nodes.connect(Stay::Brief)?;
+        let session = self.writer.connect(Stay::Brief)?;
         let created = match self.max_bytes {
             Some(bytes) => session.runtime.block_on(session.client.create_log(&self.name, bytes)),
             None => session.runtime.block_on(session.client.create(kind, &self.name)),
@@ -69,7 +69,7 @@ impl Create {
 
 impl DropName {
     pub(super) fn run(&self) -> Fallible<()> {
-        let session = self.nodes.connect(Stay::Brief)?;
+        let session = self.writer.connect(Stay::Brief)?;
         let dropped = session.runtime.block_on(session.client.drop_name(&self.name));
         Ok(dropped.map_err(|error| session.explain_first(&error))?)
     }

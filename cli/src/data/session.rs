@@ -7,7 +7,7 @@ use mosaik::{
     Network, PeerId,
     json::{
         self, Client, Description, ErrorKind, Kind,
-        internal::{Verb, delegates_are_unknown},
+        internal::{ClientExt, Verb, delegates_are_unknown},
     },
 };
 use tokio::runtime::Runtime;
@@ -35,6 +35,16 @@ pub(crate) struct Nodes {
     pub(crate) options: connect::Options,
     #[command(flatten)]
     pub(crate) members: connect::Members,
+}
+
+/// The options of a command that may write to a store.
+#[derive(Args)]
+pub(super) struct Writer {
+    /// A write to a store takes effect once, however often it is run with this text [default: random]
+    #[arg(long, value_name = "TEXT")]
+    idempotency_key: Option<String>,
+    #[command(flatten)]
+    pub(super) nodes: Nodes,
 }
 
 /// A connection to the nodes that serve JSON access.
@@ -130,6 +140,30 @@ impl Nodes {
     }
 }
 
+impl Writer {
+    pub(super) fn connect(&self, stay: Stay) -> Fallible<Session> {
+        Ok(self.with_ids(self.nodes.connect(stay)?))
+    }
+
+    /// Connects, and waits for a node that serves `name`.
+    pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
+        Ok(self.writing(self.nodes.find(name, stay)?))
+    }
+
+    /// Gives the writes to a target their ids.
+    pub(super) fn writing<'a>(&self, target: Target<'a>) -> Target<'a> {
+        Target { session: self.with_ids(target.session), ..target }
+    }
+
+    fn with_ids(&self, mut session: Session) -> Session {
+        session.client = match &self.idempotency_key {
+            Some(key) => session.client.with_idempotency_key(key),
+            None => session.client.with_random_ids(),
+        };
+        session
+    }
+}
+
 impl Session {
     pub(super) fn list(&self) -> Result<Vec<Description>, Failure> {
         self.runtime.block_on(self.client.list()).map_err(|error| self.explain_first(&error))
@@ -169,7 +203,7 @@ impl Session {
         };
         let message = match advice {
             Some(advice) => format!("{}. {advice}", error.message()),
-            None => error.message().to_owned(),
+            None => error.message().replace("with the idempotency key ", "with --idempotency-key "),
         };
         Failure::new(exit_code(error.kind()), message)
     }

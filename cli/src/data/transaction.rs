@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::{
     arguments::{self, STDIN},
     print,
-    session::Nodes,
+    session::Writer,
 };
 use crate::{connect::Stay, process::Fallible};
 
@@ -27,7 +27,7 @@ pub(crate) struct Txn {
     #[arg(value_name = "JSON", default_value = STDIN, value_parser = arguments::json_or_stdin)]
     transaction: String,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 /// The part of a transaction that tells where to send it. The service checks the rest.
@@ -51,7 +51,7 @@ impl Txn {
         })?;
         let first = then.iter().chain(&conditions).next();
         let first = first.ok_or("the transaction is empty; nothing changed")?;
-        let target = self.nodes.find(&first.name, Stay::Brief)?;
+        let target = self.writer.find(&first.name, Stay::Brief)?;
         print::result(&target.request(target.choose(&[Verb::Txn])?, &transaction)?);
         Ok(())
     }

@@ -12,7 +12,8 @@ use super::{
     arguments::{self, Arguments, STDIN, has_signed_exponent},
     import::{Format, Import},
     print, read,
-    session::{Nodes, Target},
+    session::{Nodes, Target, Writer},
+    waiting,
 };
 use crate::{
     connect::Stay,
@@ -43,7 +44,7 @@ pub(crate) struct Put {
     #[command(flatten)]
     condition: Condition,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -62,7 +63,7 @@ pub(crate) struct Del {
     #[command(flatten)]
     condition: Condition,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -70,7 +71,7 @@ pub(crate) struct Clear {
     /// A name that `mosaik ls` lists
     name: String,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -83,7 +84,7 @@ pub(crate) struct Touch {
     #[command(flatten)]
     condition: Condition,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -119,7 +120,7 @@ pub(crate) struct Push {
     #[arg(long, requires = "once")]
     replace: bool,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 #[derive(Args)]
@@ -159,13 +160,13 @@ pub(crate) struct Request {
     #[arg(value_name = "JSON", default_value = "{}", value_parser = arguments::json_or_stdin)]
     arguments: String,
     #[command(flatten)]
-    nodes: Nodes,
+    writer: Writer,
 }
 
 impl Put {
     pub(super) fn run(&self) -> Fallible<()> {
         let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
-        let target = self.target(key)?;
+        let target = self.writer.writing(self.target(key)?);
         let verb = target.choose(&[Verb::Put, Verb::Append, Verb::Add])?;
         let arguments = self
             .condition
@@ -195,14 +196,14 @@ impl Put {
     fn target(&self, key: Option<&str>) -> Fallible<Target<'_>> {
         if key.is_some() && self.value.is_none() {
             // Only the kind tells whether a value follows on standard input.
-            let target = self.nodes.find(&self.name, Stay::Brief)?;
+            let target = self.writer.nodes.find(&self.name, Stay::Brief)?;
             let is_set = matches!(target.kind, Kind::Set | Kind::EventualSet);
             let is_map = target.has(Verb::List) && target.has(Verb::Put) && !is_set;
-            if !is_map || !may_share_key_with_input(&self.nodes) {
+            if !is_map || !may_share_key_with_input(&self.writer.nodes) {
                 return Ok(target);
             }
         }
-        find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))
+        find_for_value(&self.writer.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))
     }
 
     /// Writes to a cell or counter, whose value is in the position of the key.
@@ -234,7 +235,7 @@ impl Put {
 
 impl Del {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target = self.writer.find(&self.name, Stay::Brief)?;
         let arguments = self.condition.arguments().keys(self.key.as_deref(), self.prefix);
         let verb = target.choose(&[if self.prefix { Verb::DelPrefix } else { Verb::Del }])?;
         write(&target, verb, &arguments.json("limit", self.limit))
@@ -243,7 +244,7 @@ impl Del {
 
 impl Clear {
     pub(super) fn run(&self) -> Fallible<()> {
-        let mut target = self.nodes.find(&self.name, Stay::Brief)?;
+        let mut target = self.writer.find(&self.name, Stay::Brief)?;
         target.session.client = target.session.patient_client();
         let (verb, arguments) = match target.kind {
             Kind::Cell | Kind::EventualCell => (Verb::Del, Arguments::default()),
@@ -256,7 +257,7 @@ impl Clear {
 
 impl Touch {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target = self.writer.find(&self.name, Stay::Brief)?;
         let arguments = self.condition.arguments().string("key_text", Some(&self.key));
         write(&target, target.choose(&[Verb::Touch])?, &arguments)
     }
@@ -271,7 +272,8 @@ impl Condition {
 impl Push {
     pub(super) fn run(&self) -> Fallible<()> {
         let target =
-            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
+            find_for_value(&self.writer.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
+        let target = self.writer.writing(target);
         let arguments = Arguments::default()
             .millis("delay_ms", self.delay)
             .string("order_key", self.order_key.as_deref())
@@ -317,11 +319,14 @@ impl Request {
         let is_endless =
             verb.is_some_and(|verb| verb.class() == Class::Follow || verb.streams() && follows);
         let mut target =
-            self.nodes.find(&self.name, if is_endless { Stay::Long } else { Stay::Brief })?;
+            self.writer.find(&self.name, if is_endless { Stay::Long } else { Stay::Brief })?;
         let verb = verb.filter(|verb| target.has(*verb));
         let verb = verb.ok_or_else(|| target.lacks(&self.operation))?;
         if is_endless {
             return read::follow(&target, verb, &arguments);
+        }
+        if matches!(verb.class(), Class::Lock | Class::Take) {
+            return waiting::request(&target, verb, &arguments);
         }
         if verb.class() == Class::Call {
             target.session.client = target.session.patient_client();

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::response::{JSON, JSON_LINES, TEXT};
 
+pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 /// The error statuses, with the operations that can have them.
 const ERRORS: [(u16, Scope, &str); 12] = [
     (400, Scope::All, "Invalid JSON or arguments; nothing changed"),
@@ -116,13 +117,22 @@ fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
         }
         false => content(JSON, "The result", result),
     };
-    json!({
+    let mut post = json!({
         "operationId": format!("{}/{}", name.name, operation.name),
         "tags": [name.name],
         "summary": operation.summary,
         "requestBody": { "required": needs_body, "content": { JSON: { "schema": schema } } },
         "responses": responses(result, Some(verb)),
-    })
+    });
+    if verb.writes() && !matches!(verb.class(), Class::Call | Class::Publish) {
+        post["parameters"] = json!([{
+            "name": IDEMPOTENCY_KEY,
+            "in": "header",
+            "description": "Makes a write to a store take effect once; a repetition gets the first result",
+            "schema": { "type": "string" },
+        }]);
+    }
+    post
 }
 
 fn schema(ty: ArgumentType) -> Value {

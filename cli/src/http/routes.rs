@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures::future::select;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{
-    Method, Request, StatusCode, Uri,
+    HeaderMap, Method, Request, StatusCode, Uri,
     body::{Body as _, Incoming},
     header::{ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_TYPE, WWW_AUTHENTICATE},
 };
@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::{
-    openapi,
+    openapi::{self, IDEMPOTENCY_KEY},
     response::{self, JSON_LINES, Response, Signals, TEXT, error_with_status, with_header},
     token::Token,
 };
@@ -107,7 +107,7 @@ impl Routes {
         };
         let outcome = tokio::select! {
             biased;
-            outcome = self.execute(&route, body, signals) => outcome,
+            outcome = self.execute(&route, &head.headers, body, signals) => outcome,
             () = deadline => Err(route.interrupted()),
         };
         let response = outcome.unwrap_or_else(|error| response::error(&error));
@@ -170,6 +170,7 @@ impl Routes {
     async fn execute(
         &self,
         route: &Route,
+        headers: &HeaderMap,
         body: Vec<u8>,
         signals: &Signals,
     ) -> Result<Response, Error> {
@@ -183,13 +184,30 @@ impl Routes {
             Route::Operation { name, verb } => {
                 let arguments =
                     input::text(body).ok_or_else(|| invalid("the body is not UTF-8"))?;
-                self.operate(name, verb.clone()?, arguments, signals).await?
+                let verb = verb.clone()?;
+                self.operate(&self.client_for(verb, headers)?, name, verb, arguments, signals)
+                    .await?
             }
         })
     }
 
+    /// Returns the client for a request, with its idempotency key.
+    fn client_for(&self, verb: Verb, headers: &HeaderMap) -> Result<Client, Error> {
+        let client = if verb.class() == Class::Call { &self.caller } else { &self.client };
+        let mut keys = headers.get_all(IDEMPOTENCY_KEY).iter();
+        let Some(key) = keys.next().filter(|_| verb.writes()) else { return Ok(client.clone()) };
+        if keys.next().is_some() {
+            return Err(invalid("a request can have only one `Idempotency-Key`"));
+        }
+        let key = String::from_utf8_lossy(key.as_bytes());
+        // Some clients send a structured field, which is quoted.
+        let unquoted = key.strip_prefix('"').and_then(|key| key.strip_suffix('"'));
+        Ok(client.with_idempotency_key(unquoted.unwrap_or(&key)))
+    }
+
     async fn operate(
         &self,
+        client: &Client,
         name: &str,
         verb: Verb,
         arguments: String,
@@ -198,37 +216,57 @@ impl Routes {
         signals.end_with_input(waits(verb, &arguments));
         let line = match verb.class() {
             Class::Stream | Class::Follow => {
-                let lines = self.client.request(name, verb.name(), &arguments).await?;
+                let lines = client.request(name, verb.name(), &arguments).await?;
                 return Ok(response::lines(lines, signals.clone()));
             }
             Class::Read | Class::Write | Class::IdempotentWrite | Class::Publish => {
-                self.client.request_one(name, verb.name(), &arguments).await?
+                client.request_one(name, verb.name(), &arguments).await?
             }
             Class::Call => {
                 // A missing service is reported after the shorter timeout.
                 self.client.kind(name).await?;
-                self.caller.request_one(name, verb.name(), &arguments).await?
+                client.request_one(name, verb.name(), &arguments).await?
             }
             Class::Take => {
-                let taken = self.client.request_take(name, &arguments, signals.stopping());
-                taken.await?.ok_or_else(stopped)?
+                Self::take(client.clone(), name.into(), arguments, signals.clone()).await?
             }
-            Class::Lock => self.lock(name.into(), arguments, signals).await?,
+            Class::Lock => Self::lock(client.clone(), name.into(), arguments, signals).await?,
         };
         Ok(response::json(line))
+    }
+
+    /// Takes a job in a task of its own, which returns the job if this future is dropped.
+    async fn take(
+        client: Client,
+        name: String,
+        arguments: String,
+        signals: Signals,
+    ) -> Result<String, Error> {
+        let (mut sender, response) = oneshot::channel();
+        tokio::spawn(async move {
+            let cancelled = async {
+                select(pin!(sender.closed()), pin!(signals.stopping())).await;
+            };
+            let taken = client.request_take(&name, &arguments, cancelled).await;
+            if let Err(Ok(Some(line))) = sender.send(taken) {
+                client.return_job(&name, &line).await;
+            }
+        });
+        let taken = response.await.map_err(|error| Error::new(ErrorKind::UnknownOutcome, error))?;
+        taken?.ok_or_else(stopped)
     }
 
     /// Requests a lock in a task of its own, which withdraws the claim if this future is dropped or the
     /// server stops.
     async fn lock(
-        &self,
+        client: Client,
         name: String,
         arguments: String,
         signals: &Signals,
     ) -> Result<String, Error> {
         let (_connected, disconnected) = oneshot::channel::<()>();
         // A server that stops waits for the holders of its signals.
-        let (client, own_signals) = (self.client.clone(), signals.clone());
+        let own_signals = signals.clone();
         let request = async move {
             let stopping = pin!(own_signals.stopping());
             client.request_lock(&name, &arguments, select(disconnected, stopping)).await

@@ -5,9 +5,10 @@
 
 use std::{
     fs::File,
-    future::pending,
+    future::{pending, poll_fn},
     io,
     sync::{Mutex, OnceLock, PoisonError},
+    task::Poll,
     time::Duration,
 };
 
@@ -48,6 +49,26 @@ pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
             () = closing => end_by_signal_later(Signal::HUP),
         }
     })
+}
+
+/// Returns a future that resolves on SIGINT, SIGTERM or SIGHUP, unless that is ignored.
+/// [`end_if_signalled`] then ends the process by it. Must be called inside a runtime.
+pub(crate) fn termination() -> io::Result<impl Future<Output = ()>> {
+    let mut streams = Vec::new();
+    for kind in [Signal::INT, Signal::TERM, Signal::HUP] {
+        if !disposition::is_ignored(kind) {
+            streams.push((kind, signal(SignalKind::from_raw(kind.as_raw()))?));
+        }
+    }
+    Ok(poll_fn(move |cx| {
+        for (kind, stream) in &mut streams {
+            if stream.poll_recv(cx).is_ready() {
+                end_by_signal_later(*kind);
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    }))
 }
 
 /// Makes [`end_if_signalled`] end the process by this signal.

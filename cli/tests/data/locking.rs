@@ -85,6 +85,18 @@ fn the_lock_is_kept_until_the_child_of_a_failed_command_has_ended() {
 }
 
 #[test]
+fn json_41_a_request_for_a_lock_withdraws_its_claim_at_a_signal() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    host.ok(r#"request till lock {"ttl_ms":3600000}"#);
+    let mut waiter = host.spawn(r#"request till lock {"ttl_ms":3600000,"wait_ms":300000}"#);
+    eventually(|| host.ok("get till").contains(r#""waiters":1"#));
+    waiter.signal("TERM");
+    assert_eq!(waiter.exited().signal(), Some(libc::SIGTERM));
+    eventually(|| host.ok("get till").contains(r#""waiters":0"#));
+}
+
+#[test]
 fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
     let host = Host::new();
     let service = Service::start(&host, "a");

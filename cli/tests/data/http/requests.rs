@@ -123,3 +123,23 @@ fn a_write_without_an_answer_is_unavailable_or_unknown() {
     let answer = || Some(server.post("stuck/call", "")).filter(|it| it.status == 504);
     eventually(answer).fails(504, "unknown_outcome");
 }
+
+#[test]
+fn json_40_http_and_the_cli_share_idempotency_keys() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    let post = |key: &str, body: &str| {
+        let mut http = server.connect();
+        let headers = format!("Idempotency-Key: {key}\r\nContent-Length: {}", body.len());
+        http.send_head("POST /v1/visits/add", &headers);
+        http.send(body);
+        http.response()
+    };
+    let first = post("monday", "{}").ok();
+    assert_eq!(post("\"monday\"", "{}").ok(), first);
+    host.ok("request visits add --idempotency-key monday");
+    post("monday", r#"{"value":2}"#).fails(400, "invalid");
+    post("a\r\nIdempotency-Key: b", "{}").fails(400, "invalid");
+    assert_eq!(post("tuesday", "{}").ok()["value"], 2);
+}
