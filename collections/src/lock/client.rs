@@ -4,7 +4,8 @@
 
 use std::{fmt, time::Duration, vec::Vec};
 
-use mosaik_driver::internal::AdminExt;
+use futures_util::future::select;
+use mosaik_driver::internal::{AdminDeletedLocks, AdminExt};
 use mosaik_proto::{
     PeerId,
     collections::{
@@ -57,10 +58,11 @@ pub trait LockExt {
 
 impl<const IS_WRITER: bool> LockExt for Lock<IS_WRITER> {
     fn client_token(&self) -> Option<u64> {
-        self.0.read(|content| {
-            let (key, leased) = content.first.as_ref()?;
-            ClientKeys::of_claim(key).map(|_| leased.since.0)
-        })
+        let first = || {
+            let (key, leased) = self.0.read(|content| content.first.clone())?;
+            ClientKeys::of_claim(&key).map(|_| leased.since.0)
+        };
+        self.0.revoked_token().or_else(|| first().filter(|_| self.0.deleted_lease().is_none()))
     }
 }
 
@@ -112,7 +114,19 @@ impl ClientClaims {
     pub fn is_held_before(&self, token: u64) -> bool {
         self.0.0.read(|content| {
             content.first.as_ref().is_some_and(|(_, leased)| leased.since.0 < token)
-        })
+        }) || self.0.0.deleted_lease().is_some()
+    }
+
+    /// Resolves when the lock may have another holder.
+    pub fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let changed = select(self.0.when().updated(), self.0.admin().deleted_leases_changed());
+        async move { _ = changed.await }
+    }
+
+    /// Ends the lease of a client that held the lock when it was deleted, if that had this token.
+    #[must_use]
+    pub fn release_revoked(&self, token: u64) -> Option<WriteFuture<()>> {
+        self.0.0.release_revoked(token)
     }
 }
 
@@ -122,7 +136,7 @@ impl ClientClaim {
     pub fn is_first(&self) -> bool {
         self.lock.read(|content| {
             content.first.as_ref().is_some_and(|(_, leased)| leased.since.0 == self.token)
-        })
+        }) && self.lock.deleted_lease().is_none()
     }
 
     /// Returns the fencing token.

@@ -140,9 +140,13 @@ async fn renew(claims: ClientClaims, token: u64, granted_ttl: Option<Duration>) 
 }
 
 async fn unlock(claims: ClientClaims, token: u64, stage: Option<Stage>) -> Result<String> {
-    let claim = find(&claims, token).await?;
-    let removal =
-        if matches!(stage, Some(Stage::Withdraw)) { claim.withdraw() } else { claim.release() };
+    let withdraws = matches!(stage, Some(Stage::Withdraw));
+    let found = find(&claims, token).await;
+    if !withdraws && let Some(release) = claims.release_revoked(token) {
+        return versioned(release.await.map_err(write_error)?)?.finish();
+    }
+    let claim = found?;
+    let removal = if withdraws { claim.withdraw() } else { claim.release() };
     held(removal.await.map_err(write_error)?)?.finish()
 }
 
@@ -169,7 +173,7 @@ fn wait(claims: ClientClaims, token: u64) -> Response {
     let turn = stream::once(async move {
         let lock = claims.lock();
         loop {
-            let updated = lock.when().updated();
+            let updated = claims.changed();
             if lock.version().0.0 >= token && !claims.is_held_before(token) {
                 return Line(Object::default().finish(), None);
             }

@@ -93,6 +93,30 @@ fn json_23_clients_and_members_get_the_lock_in_order_with_rising_tokens() {
     });
 }
 
+/// LOCK-08, GRP-149
+#[test]
+fn a_deleted_lock_waits_until_its_client_has_released_it_or_its_ttl_is_over() {
+    for (deletes_store, releases) in [(false, false), (false, true), (true, false), (true, true)] {
+        simulate(move |[service, tool]| async move {
+            let store = <Store>::new(&service.network, "shop");
+            service.serve(service.api().with("lock", store.lock("lock")));
+            let client = tool.client();
+            let lock = client.lock("lock").with_ttl(20 * SECOND);
+            let old = lock.acquire().await.unwrap();
+            let began = tool.now();
+            if deletes_store { store.delete() } else { store.lock("lock").delete() }.await.unwrap();
+            tool.host.sleep(3 * SECOND).await;
+            assert!(lock.try_acquire().await.unwrap().is_none());
+            if releases {
+                old.release().await.unwrap();
+            }
+            let new = lock.acquire().await.unwrap();
+            assert!(new.token() > old.token() && (releases || old.remaining().is_zero()));
+            assert!(tool.now() - began < if releases { 10 * SECOND } else { 22 * SECOND });
+        });
+    }
+}
+
 /// LOCK-07
 #[test]
 fn json_23_the_lock_of_a_client_that_stops_renewing_is_freed_and_fenced() {

@@ -35,6 +35,7 @@ struct LeaseId {
     tag: [u8; 8],
     lock: UniqueId,
     token: u64,
+    is_of_client: bool,
 }
 
 impl DeletedLease {
@@ -42,8 +43,15 @@ impl DeletedLease {
     /// and `lock` identifies the lock in every generation of the group.
     #[must_use]
     pub fn new(key: &UniqueId, lock: UniqueId, token: u64, time: Duration) -> Self {
-        let id = LeaseId { tag: DeletionClaim::tag_of(key), lock, token };
+        let id = LeaseId { tag: DeletionClaim::tag_of(key), lock, token, is_of_client: false };
         Self { id, remaining_ms: 0, is_released: false }.with_remaining(time)
+    }
+
+    /// Marks the holder as a client, which can release the lease by its token.
+    #[must_use]
+    pub const fn of_client(mut self) -> Self {
+        self.id.is_of_client = true;
+        self
     }
 
     /// Returns the same lease with another remaining time.
@@ -67,10 +75,10 @@ impl DeletedLease {
         Duration::from_millis(self.remaining_ms.into()).min(limits::DELETED_LEASE_MAX)
     }
 
-    /// Returns the holder's fencing token.
+    /// Returns the holder's fencing token, if it is a client.
     #[must_use]
-    pub const fn token(&self) -> u64 {
-        self.id.token
+    pub fn client_token(&self) -> Option<u64> {
+        self.id.is_of_client.then_some(self.id.token)
     }
 
     /// Returns true if the lease is on this lock of its group.
@@ -187,7 +195,7 @@ impl Reported {
     fn add(&mut self, leases: &[DeletedLease], now: Instant) {
         for lease in leases {
             let kept = Kept { until: now + lease.remaining(), is_released: lease.is_released };
-            let all = LeaseId { lock: ALL_LOCKS, token: 0, ..lease.id };
+            let all = LeaseId { lock: ALL_LOCKS, token: 0, is_of_client: false, ..lease.id };
             if self.0.len() < limits::DELETED_LEASES || self.0.contains_key(&lease.id) {
                 self.merge(lease.id, kept);
             } else if !kept.is_released && self.0.len() < 2 * limits::DELETED_LEASES {
@@ -212,7 +220,7 @@ impl Reported {
     }
 
     fn of_group(&self, tag: [u8; 8]) -> impl Iterator<Item = (&LeaseId, &Kept)> {
-        let first = LeaseId { tag, lock: ALL_LOCKS, token: 0 };
+        let first = LeaseId { tag, lock: ALL_LOCKS, token: 0, is_of_client: false };
         self.0.range(first..).take_while(move |(id, _)| id.tag == tag)
     }
 }

@@ -7,7 +7,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Leased, Table,
-        table::v2::{Command, Step},
+        table::v2::{Command, Condition, Step},
     },
     ids::UniqueId,
     wire,
@@ -16,7 +16,7 @@ use mosaik_proto::{
 use super::{ClientKeys, oldest};
 
 /// The key of the claim that a deletion leaves behind. No caller has it, so none can renew it.
-pub(crate) const REVOKED: &[u8] = b"revoked";
+const REVOKED: &[u8] = b"revoked";
 
 /// The caller that holds a lock.
 #[derive(Clone, Copy, Debug)]
@@ -48,8 +48,13 @@ impl Holder {
 
     /// Returns the command that leaves this holder's lease in an empty table.
     pub(crate) fn revocation(self) -> Command {
-        let value = wire::encode(&(self.peer, self.token)).into();
-        Command::of(Vec::new(), vec![Step::Lend(Blob::from(REVOKED), value, self.lease)])
+        Command::of(Vec::new(), vec![Step::Lend(Blob::from(REVOKED), self.value(), self.lease)])
+    }
+
+    /// Returns the command that ends the lease of that [revocation](Self::revocation).
+    pub(crate) fn release(self) -> Command {
+        let is_same = Condition::Is(Blob::from(REVOKED), Some(self.value()));
+        Command::of(vec![is_same], vec![Step::Remove(Blob::from(REVOKED))])
     }
 
     /// Returns the lease, for the deletion of the group that has this lock.
@@ -59,5 +64,9 @@ impl Holder {
             Lease::For(ms) => (None, Duration::from_millis(ms)),
         };
         LockLease { lock, token: self.token, member, time }
+    }
+
+    fn value(self) -> Blob {
+        wire::encode(&(self.peer, self.token)).into()
     }
 }

@@ -81,7 +81,11 @@ impl LocalMember {
         let group = *self.id();
         let convert = move |it: LockLease| {
             let lease = DeletedLease::new(&key, public_id(&group, it.lock), it.token, it.time);
-            if it.member == Some(me) { Some(lease.released()) } else { is_current.then_some(lease) }
+            match it.member {
+                Some(member) if member == me => Some(lease.released()),
+                Some(_) => is_current.then_some(lease),
+                None => is_current.then(|| lease.of_client()),
+            }
         };
         let callback = move || then(find().into_iter().filter_map(convert).collect());
         *lock(search) = Some(Search::BeforeReset(Callback(Box::new(callback))));

@@ -369,7 +369,7 @@ pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
     match kind {
         OPEN => Some((64 + PROOF + ANNOUNCEMENT) as u32),
         TOMBSTONES => Some((8 + 34 * limits::TOMBSTONES) as u32),
-        DELETED_LEASES => Some((8 + 56 * 2 * limits::DELETED_LEASES) as u32),
+        DELETED_LEASES => Some((8 + 60 * 2 * limits::DELETED_LEASES) as u32),
         // As many index floors as tombstones.
         TOMBSTONES_WITH_ENDS => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
         _ => None,
