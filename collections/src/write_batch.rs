@@ -5,14 +5,14 @@ use std::{
     fmt,
     future::poll_fn,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Waker, ready},
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use mosaik_driver::{
     Datum,
     groups::{CallError, CommandError, StateMachine},
-    internal::{WriteContext, WriteLoad},
+    internal::{DroppedWrite, WriteContext, WriteLoad},
 };
 use mosaik_proto::{internal::sorted, limits};
 
@@ -48,7 +48,6 @@ const COLLECT_INTERVAL: usize = 64;
 #[must_use = "await `finish()` to learn whether the writes succeeded"]
 #[doc(alias = "bulk", alias = "pipeline")]
 pub struct WriteBatch {
-    context: WriteContext,
     /// Oldest first.
     pending: VecDeque<Pending>,
     pending_bytes: u64,
@@ -65,13 +64,15 @@ struct Pending {
     position: u64,
     bytes: u64,
     result: BoxFuture<'static, Result<(), Error<()>>>,
+    /// True if its future queues writes when it is polled, or may do so.
+    has_steps: bool,
+    dropped: Vec<DroppedWrite>,
 }
 
 impl WriteBatch {
     /// Creates an empty batch.
     pub fn new() -> Self {
         Self {
-            context: WriteContext::of_batch(),
             pending: VecDeque::new(),
             pending_bytes: 0,
             window: 0,
@@ -84,7 +85,15 @@ impl WriteBatch {
     /// Waits for room in the batch, and then calls `write`, which makes one write and returns its
     /// future. Resolves without waiting for that write.
     ///
-    /// The write's response is discarded, so a condition that does not match is no failure.
+    /// - The write's response is discarded, so a condition that does not match is no failure.
+    /// - A write that starts when it is polled, such as [`Queue::purge`](crate::Queue::purge) or an
+    ///   `async` block, ends before the next one starts. Put all of its steps inside the block.
+    /// - If `write` makes further writes and drops their futures, the batch waits for them too, and
+    ///   reports a failure as [`Error::Unknown`]. Await a future that you keep elsewhere yourself.
+    /// - [`feed`](mosaik_driver::groups::Group::feed) succeeds without a commit, so use `execute`.
+    /// - A write does not wait for the success of earlier ones. Confirm a job after
+    ///   [`finish`](Self::finish), or together with its effects by
+    ///   [`confirming`](crate::StoreTransaction::confirming).
     ///
     /// # Cancel safety
     /// Cancel safe: if the future is dropped, `write` has not been called.
@@ -98,8 +107,9 @@ impl WriteBatch {
         E: IntoBatchFailure,
     {
         poll_fn(|cx| self.poll_room(cx)).await?;
-        let write = self.context.enter(|| write().into_future());
-        self.push(Box::pin(write.map(|result| result.map(drop).map_err(E::into_batch_failure))));
+        let (write, load) = WriteLoad::of(|| write().into_future());
+        let result = write.map(|result| result.map(drop).map_err(E::into_batch_failure));
+        self.push(Box::pin(result), load);
         Ok(())
     }
 
@@ -145,39 +155,60 @@ impl WriteBatch {
 
     /// Takes the results up to the first write that is pending.
     fn collect(&mut self, cx: &mut Context<'_>) {
-        self.context.enter(|| {
-            while let Some(write) = self.pending.front_mut()
-                && let Poll::Ready(result) = write.result.poll_unpin(cx)
-            {
-                if let Err(error) = result {
-                    self.failures.push((write.position, error));
-                }
-                self.pending_bytes -= write.bytes;
-                self.pending.pop_front();
+        while let Some(write) = self.pending.front_mut()
+            && let Poll::Ready(result) = write.poll(cx)
+        {
+            if let Err(error) = result {
+                self.failures.push((write.position, error));
             }
-        });
+            self.pending_bytes -= write.bytes;
+            self.pending.pop_front();
+        }
     }
 
-    fn push(&mut self, mut result: BoxFuture<'static, Result<(), Error<()>>>) {
-        // The first poll marks the write as awaited, and finds one that was refused at once.
-        let outcome = self.context.enter(|| result.as_mut().now_or_never());
-        let WriteLoad { bytes, is_tight, .. } = WriteLoad::take();
+    fn push(&mut self, result: BoxFuture<'static, Result<(), Error<()>>>, load: WriteLoad) {
+        let WriteLoad { bytes, is_tight, dropped, .. } = load;
         let position = self.started;
         self.started += 1;
-        match outcome {
-            Some(Ok(())) => {}
-            Some(Err(error)) => self.failures.push((position, error)),
-            None => {
-                self.pending_bytes += bytes;
-                self.pending.push_back(Pending { position, bytes, result });
-            }
+        let mut write = Pending { position, bytes, result, has_steps: bytes == 0, dropped };
+        // The first poll marks the write as awaited, and finds one that was refused at once.
+        if let Poll::Ready(result) = write.poll(&mut Context::from_waker(Waker::noop())) {
+            self.failures.extend(result.err().map(|error| (position, error)));
+            return;
         }
-        self.window = match bytes {
-            // A write that has yet to be queued, such as one behind a gate, must not be overtaken.
-            0 => 0,
-            _ if is_tight => self.pending.len() / 2,
-            _ => PENDING_WRITES - 1,
+        self.window = if write.has_steps {
+            // The steps that have yet to be queued must not be overtaken.
+            0
+        } else if is_tight {
+            self.pending.len().div_ceil(2)
+        } else {
+            PENDING_WRITES - 1
         };
+        self.pending_bytes += bytes;
+        self.pending.push_back(write);
+    }
+}
+
+impl Pending {
+    /// Polls the returned future, and then the writes that it or its closure has dropped.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error<()>>> {
+        let (result, load) = WriteLoad::of(|| self.result.poll_unpin(cx));
+        self.has_steps |= load.bytes > 0;
+        self.dropped.extend(load.dropped);
+        let mut result = ready!(result);
+        if self.dropped.is_empty() {
+            return Poll::Ready(result);
+        }
+        let dropped = std::mem::take(&mut self.dropped);
+        self.result = Box::pin(async move {
+            for write in dropped {
+                if !write.await {
+                    result = Err(Error::Unknown(()));
+                }
+            }
+            result
+        });
+        self.result.poll_unpin(cx)
     }
 }
 

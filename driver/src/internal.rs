@@ -13,7 +13,7 @@ pub use crate::{
         builder::GroupsExt,
         client::{
             call::GroupCalls,
-            caller::{WriteContext, WriteLoad, task_number, thread_number},
+            caller::{DroppedWrite, WriteContext, WriteLoad, task_number, thread_number},
             deadline::{WithDeadline, with_deadline},
             write_options::{IsRefusal, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},

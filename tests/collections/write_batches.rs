@@ -55,15 +55,80 @@ fn col_40_a_batch_stops_at_a_failure_and_lists_all() {
 
 #[test]
 fn col_40_a_batch_reports_a_write_that_its_closure_has_dropped() {
+    let (mut cluster, network, store) = server();
+    let rows = store.vec::<u8>("rows");
+    let other = mosaik::collections::Vec::<u8>::new(&network, "other");
+    let notes = eventual::Vec::<u8>::new(&network, "notes");
+    let values = store.vec::<serde_json::Value>("values");
+    let mut check = |dropped: &dyn Fn(), succeeds: bool| {
+        for is_first in [true, false] {
+            let mut batch = WriteBatch::new();
+            let both = || {
+                let before = (!is_first).then(|| rows.push_back(0));
+                dropped();
+                before.unwrap_or_else(|| rows.push_back(0))
+            };
+            cluster.wait(batch.add(both)).expect("the first write");
+            assert_eq!(cluster.wait(batch.finish()).is_ok(), succeeds);
+        }
+    };
+    for index in [99, 0] {
+        check(&|| drop(rows.insert(index, 0)), index == 0);
+        check(&|| drop(other.insert(index, 0)), index == 0);
+    }
+    check(&|| drop(notes.insert(99, 0)), false);
+    check(&|| drop(notes.insert(0, 0)), true);
+    check(&|| drop(values.push_back(true.into())), false);
+    check(&|| best_effort(|| rows.insert(99, 0)), true);
+}
+
+#[test]
+fn col_40_no_write_overtakes_one_with_several_steps() -> Result<(), BatchError> {
     let (mut cluster, _network, store) = server();
     let rows = store.vec::<u8>("rows");
+    let queue = cluster.wait(store.queue::<u8>("jobs")).expect("opened");
+    cluster.wait(async {
+        let mut batch = WriteBatch::new();
+        batch.add(|| queue.push(0)).await?;
+        batch.add(|| queue.purge(None)).await?;
+        batch.add(|| queue.push(1)).await?;
+        for row in [0, 2, 4] {
+            let rows = rows.clone();
+            let steps = async move {
+                rows.push_back(row).await?;
+                rows.push_back(row + 1).await
+            };
+            batch.add(|| steps).await?;
+        }
+        batch.finish().await
+    })?;
+    assert_eq!(cluster.wait(queue.purge(None)).expect("committed"), 1);
+    assert!(rows.iter().eq(0..6));
+    Ok(())
+}
+
+#[test]
+fn col_41_ordinary_writes_are_pipelined() {
+    let (mut cluster, network, store) = server();
+    let rows = store.vec::<u8>("rows");
+    let map = store.map::<u8, u8>("map");
+    let notes = eventual::Vec::<u8>::new(&network, "notes");
+    let queue = cluster.wait(store.queue::<u8>("jobs")).expect("opened");
+    let log = cluster.wait(store.log::<u8>("events")).expect("opened");
+    let group = network.groups().with_key(mosaik::GroupKey::from_secret("plain")).join();
     let mut batch = WriteBatch::new();
-    let both = || {
-        drop(rows.insert(9, 0));
-        rows.push_back(0)
+    let adding = async {
+        batch.add(|| store.transact().then(&rows, 0)).await?;
+        batch.add(|| map.transact()).await?;
+        batch.add(|| map.remove_many([0])).await?;
+        batch.add(|| rows.extend([0; 0])).await?;
+        batch.add(|| notes.push_back(0)).await?;
+        batch.add(|| queue.push(0)).await?;
+        batch.add(|| log.append(0)).await?;
+        batch.add(|| group.execute(())).await?;
+        batch.add(|| rows.push_back(0)).await
     };
-    cluster.wait(batch.add(both)).expect("the first write");
-    assert!(cluster.wait(batch.finish()).is_err());
+    adding.now_or_never().expect("no write waits for another").expect("none has failed");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use mosaik_proto::{eventual::Write, groups::Rejection};
 
 use super::write_queue::{Failure, Outcome, Submitted, WriteQueue};
 use crate::{
-    groups::{Mark, WriteOrigin, WriteScope},
+    groups::{Mark, WriteLoad, WriteOrigin, WriteScope},
     sync::{budget::Budget, watch::lock},
 };
 
@@ -120,6 +120,17 @@ impl Drop for PendingWrite {
         let Some(mut submitted) = self.submitted.take().filter(|_| !self.is_awaited) else {
             return;
         };
+        if self.origin.is_in_batch() {
+            let write = Self {
+                queue: Arc::clone(&self.queue),
+                origin: self.origin.clone(),
+                budget: Arc::clone(&self.budget),
+                submitted: Some(submitted),
+                is_awaited: true,
+                ..*self
+            };
+            return WriteLoad::adopt(async move { write.await.is_ok() });
+        }
         // A write that is never awaited cannot report the earlier failure, so it is queued after all.
         if let Submitted::AfterGap(write, refusal) = submitted {
             submitted = self.queue.readmit(&self.origin, *write, refusal);

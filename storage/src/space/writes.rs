@@ -53,7 +53,8 @@ impl Space {
         let mut demand = write.demand().with_most_entries();
         demand.pending_bytes = 4 * (demand.pending_bytes + demand.bytes);
         demand.pending_writes = 4 * (demand.pending_writes + 1);
-        if demand.memory() < allowance {
+        // A removal is never refused, so it has no reason to wait.
+        if demand.memory() < allowance || !write.adds_data() {
             return false;
         }
         demand.entries = write.entries();

@@ -2,10 +2,11 @@
 //! GRP-156).
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
+    fmt,
     future::poll_fn,
     hash::{Hash, Hasher},
-    pin::pin,
+    pin::{Pin, pin},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
@@ -14,7 +15,7 @@ use crate::runtime::clock::Clock;
 thread_local! {
     /// The caller of the context that this thread has entered.
     static DECLARED: Cell<Option<Caller>> = const { Cell::new(None) };
-    static LOAD: Cell<WriteLoad> = const { Cell::new(WriteLoad { bytes: 0, is_tight: false }) };
+    static LOAD: RefCell<WriteLoad> = RefCell::default();
     static THREAD: u64 = next_id();
 }
 
@@ -24,8 +25,8 @@ pub(super) enum Caller {
     Task(u64),
     /// Any task, because the runtime cannot tell them apart.
     Unnamed,
-    /// A batch. It awaits its writes, but a closure may make several and return only one.
-    Batch(u64),
+    /// A batch, which awaits its writes itself.
+    Batch,
     /// The write neither reports a failure nor leaves one.
     Exempt,
 }
@@ -37,7 +38,7 @@ impl Caller {
     }
 
     pub(super) const fn is_declared(self) -> bool {
-        matches!(self, Self::Batch(_) | Self::Exempt)
+        matches!(self, Self::Batch | Self::Exempt)
     }
 }
 
@@ -48,12 +49,6 @@ pub struct WriteContext(Caller);
 impl WriteContext {
     /// Each write has only its own result.
     pub const EXEMPT: Self = Self(Caller::Exempt);
-
-    /// Creates the context of a new batch.
-    #[must_use]
-    pub fn of_batch() -> Self {
-        Self(Caller::Batch(next_id()))
-    }
 
     /// Calls `work` in this context.
     #[inline]
@@ -79,26 +74,57 @@ impl Drop for Restore {
     }
 }
 
-/// What the writes of a batch have queued on this thread, from which it derives its backpressure.
-#[derive(Clone, Copy, Debug, Default)]
+/// A write whose future was dropped inside a batch. Resolves to true if it has succeeded.
+pub type DroppedWrite = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// What one step of a batch has queued.
+#[derive(Default)]
 #[non_exhaustive]
 pub struct WriteLoad {
     /// The encoded size.
     pub bytes: u64,
     /// True if the pending writes take much of the memory or disk space that is left.
     pub is_tight: bool,
+    /// The writes that the batch has to await in place of the program.
+    pub dropped: Vec<DroppedWrite>,
 }
 
 impl WriteLoad {
-    /// Returns the load since the last call.
+    /// Calls `work` as a step of a batch, and returns its load too.
     #[inline]
-    pub fn take() -> Self {
-        LOAD.take()
+    pub fn of<R>(work: impl FnOnce() -> R) -> (R, Self) {
+        let _restore = RestoreLoad(LOAD.take());
+        (WriteContext(Caller::Batch).enter(work), LOAD.take())
     }
 
     pub(crate) fn add(bytes: u64, is_tight: bool) {
-        let load = LOAD.get();
-        LOAD.set(Self { bytes: load.bytes + bytes, is_tight: load.is_tight || is_tight });
+        LOAD.with_borrow_mut(|load| {
+            load.bytes += bytes;
+            load.is_tight |= is_tight;
+        });
+    }
+
+    /// COL-40: hands a dropped write to the batch whose step is running, if there is one.
+    #[cold]
+    pub(crate) fn adopt(succeeds: impl Future<Output = bool> + Send + 'static) {
+        if DECLARED.get() == Some(Caller::Batch) {
+            LOAD.with_borrow_mut(|load| load.dropped.push(Box::pin(succeeds)));
+        }
+    }
+}
+
+impl fmt::Debug for WriteLoad {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WriteLoad").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
+}
+
+/// Restores the load of an outer batch, also after a panic.
+struct RestoreLoad(WriteLoad);
+
+impl Drop for RestoreLoad {
+    fn drop(&mut self) {
+        drop(LOAD.replace(std::mem::take(&mut self.0)));
     }
 }
 

@@ -485,10 +485,13 @@ impl State {
     ) -> Result<bool, Refused<E>> {
         let before = self.accepted.1;
         let notify = self.push(call, write)?;
-        match &call.origin {
-            Some(origin) if origin.may_be_effect() => self.ordinary_end = self.accepted.0,
-            Some(origin) if origin.is_in_batch() => WriteLoad::add(self.accepted.1 - before, false),
-            _ => {}
+        if let Some(origin) = &call.origin {
+            if origin.may_be_effect() {
+                self.ordinary_end = self.accepted.0;
+            }
+            if origin.is_in_batch() {
+                WriteLoad::add(self.accepted.1 - before, false);
+            }
         }
         Ok(notify)
     }

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    future::Future,
+    future::{self, Future},
     pin::Pin,
     slice,
     sync::Arc,
@@ -279,7 +279,12 @@ impl<M: StateMachine> Stage<M> {
     /// earlier failure.
     #[inline]
     fn abandon(&self, commands: &[M::Command]) {
-        let Self::AfterGap(held) = self else { return };
+        let held = match self {
+            Self::AfterGap(held) => held,
+            Self::Queued(call) => return call.abandon(),
+            Self::Rejected(_) | Self::Full(_) => return WriteLoad::adopt(future::ready(false)),
+            Self::NoRoom(..) | Self::Unsendable(_) | Self::Empty | Self::Done => return,
+        };
         let HeldBack { member, origin, refusal, options } = &**held;
         if member.callers.commands.readmit(origin, *refusal) {
             // A job may have reported the earlier failure, and the next must learn of this one.

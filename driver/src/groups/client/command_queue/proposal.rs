@@ -1,6 +1,7 @@
 //! A proposal of one or more commands, and its result.
 
 use std::{
+    future::poll_fn,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -11,6 +12,7 @@ use std::{
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
 use crate::groups::client::{
+    caller::WriteLoad,
     write_options::WriteOptions,
     write_scope::{Mark, WriteOrigin},
 };
@@ -138,6 +140,22 @@ impl Proposal {
         number != NONE && self.origin.as_ref().is_some_and(|origin| origin.ends_as_unknown(number))
     }
 
+    /// Called when the future is dropped before it has returned the result.
+    pub(crate) fn abandon(self: &Arc<Self>) {
+        if self.unawaited_origin().is_some_and(WriteOrigin::is_in_batch) {
+            let call = Arc::clone(self);
+            // It stays unawaited, so that a refusing response counts as a failure.
+            WriteLoad::adopt(poll_fn(move |cx| {
+                call.answer.poll(cx).map(|it| it.error().is_none() && call.failed.get().is_none())
+            }));
+        }
+    }
+
+    /// Returns the origin, unless the caller has polled.
+    pub(super) fn unawaited_origin(&self) -> Option<&WriteOrigin> {
+        self.origin.as_ref().filter(|_| !self.awaited.load(Ordering::Relaxed))
+    }
+
     /// Returns the origin of an application's proposal.
     pub(crate) fn origin(&self) -> WriteOrigin {
         self.origin.clone().expect("only background commands have no origin")
@@ -179,8 +197,7 @@ impl Proposal {
     }
 
     fn on_failure(&self, number: u64, is_committed: bool) {
-        let Some(origin) = self.origin.as_ref().filter(|_| !self.awaited.load(Ordering::Relaxed))
-        else {
+        let Some(origin) = self.unawaited_origin() else {
             return;
         };
         self.failed.get_or_init(|| {

@@ -2,7 +2,7 @@
 //! GRP-155).
 
 use std::{
-    fmt,
+    fmt, future,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -10,7 +10,7 @@ use mosaik_proto::groups::Rejection;
 
 use super::{Denied, Inner, Job, QueueState, handle::Handle};
 use crate::groups::client::{
-    caller::Caller,
+    caller::{Caller, WriteLoad},
     unreported_failure::{Failure, Key, Mark, Reporter, Tables, TaskKey},
 };
 
@@ -26,13 +26,13 @@ pub(crate) struct WriteOrigin {
 impl WriteOrigin {
     #[inline]
     pub(crate) const fn is_in_batch(&self) -> bool {
-        matches!(self.caller, Caller::Batch(_))
+        matches!(self.caller, Caller::Batch)
     }
 
-    /// Returns true if the confirmation of a job may have to report the write's failure.
+    /// Returns true if the write may be the effect of a job.
     #[inline]
     pub(crate) const fn may_be_effect(&self) -> bool {
-        !self.of_session && !self.caller.is_declared()
+        !self.of_session && !matches!(self.caller, Caller::Exempt)
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
@@ -324,7 +324,7 @@ impl WriteOrigin {
     /// Returns who has to report a failure of this write. That of a confirmation is only logged.
     fn reporters(&self) -> impl Iterator<Item = Reporter> {
         let is_confirmation = self.handles().is_empty() && !self.jobs().is_empty();
-        let is_reported = self.caller != Caller::Exempt && !is_confirmation;
+        let is_reported = !self.caller.is_declared() && !is_confirmation;
         self.parties().filter(move |_| is_reported)
     }
 
@@ -376,6 +376,9 @@ impl UnsentWrite {
 impl Drop for UnsentWrite {
     fn drop(&mut self) {
         if let Some((origin, at)) = self.0.as_deref() {
+            if origin.is_in_batch() {
+                WriteLoad::adopt(future::ready(false));
+            }
             let cause = "it is too large or invalid, needs sessions, its job is lost, or the node has no room";
             origin.on_failure(at.number, false, &cause);
             origin.release(*at);
