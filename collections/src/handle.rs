@@ -335,6 +335,11 @@ impl<C: Content> Handle<C> {
         }
     }
 
+    /// GRP-158: returns true if even an empty write has to be sent.
+    pub(crate) fn may_report(&self) -> bool {
+        self.admin().may_report(self.scope())
+    }
+
     /// Like [`write`](Self::write), for several elements. Empty input writes nothing and returns
     /// the current version, unless it may be a loader's last write and has to report a failure.
     pub(crate) fn write_many<T: Send + Sync + 'static>(
@@ -342,7 +347,7 @@ impl<C: Content> Handle<C> {
         input: Vec<T>,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<Vec<T>> {
-        if input.is_empty() && !self.admin().has_pending_writes() && !self.scope().has_failure() {
+        if input.is_empty() && !self.may_report() {
             let version = self.version();
             return finished(self.group_when(), move || Ok(version));
         }

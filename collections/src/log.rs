@@ -137,17 +137,18 @@ impl<T: Value> Log<T, true> {
     }
 
     /// Appends all values atomically, and returns their consecutive offsets. Without values, it
-    /// writes nothing and returns an empty range.
+    /// appends nothing and returns an empty range.
     ///
     /// # Errors
     /// As [`append`](Self::append).
     pub fn extend(&self, values: impl IntoIterator<Item = T>) -> WriteFuture<Vec<T>, Range<u64>> {
         let values: Vec<_> = values.into_iter().collect();
-        if values.is_empty() {
+        if values.is_empty() && !self.0.may_report() {
             return Box::pin(ready(Ok(0..0)));
         }
         let command = append_command(&values);
         self.0.call(values, command, |version, last, values| match last {
+            _ if values.is_empty() => Ok(0..0),
             Some(last) => Ok(last + 1 - values.len() as u64..last + 1),
             None => Err(Error::Unheard(Some(version))),
         })

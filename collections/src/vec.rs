@@ -239,7 +239,8 @@ impl<T: Value> Vec<T, true> {
         // GRP-157: a task that has no failure left to learn of gets the write's own error first, as
         // for a value that is too large. The handle's report stays for the next write.
         let scope = self.0.scope();
-        let expects_refusal = scope.has_failure() && index > self.len() as u64;
+        let expects_refusal =
+            scope.has_failure() && index > self.len() as u64 && !scope.has_overflow();
         let of_task = expects_refusal.then(|| scope.joint(&[])).filter(|it| !it.has_failure());
         let skips_report = of_task.is_some();
         let scope = of_task.as_ref().unwrap_or(scope);

@@ -1,5 +1,6 @@
 //! The task that made a write learns of its failure, whichever handle it uses (GRP-153, GRP-155).
 
+use futures::FutureExt as _;
 use mosaik::collections::{Error, Store, eventual};
 use mosaik_testkit::soon;
 
@@ -32,6 +33,21 @@ fn grp_153_an_empty_last_write_reports_too() {
     drop(rows.insert(9, 0));
     assert!(matches!(cluster.wait(rows.extend([0; 0])), Err(Error::Unknown(_))));
     assert_reported(&cluster.wait(rows.extend([0; 0])));
+}
+
+#[test]
+fn grp_158_an_empty_append_is_sent_only_if_it_may_have_to_report() {
+    let (mut cluster, _network, store) = server();
+    let rows = store.vec::<u8>("rows");
+    let log = cluster.wait(store.log::<u8>("events")).expect("opened");
+    assert!(rows.push_back(0).now_or_never().is_none());
+    assert!(matches!(log.extend([]).now_or_never(), Some(Ok(_))), "that write was polled");
+    drop(log.append(0));
+    assert_eq!(cluster.wait(log.extend([])).expect("committed"), 0..0);
+    drop(rows.insert(9, 0));
+    assert!(matches!(cluster.wait(log.extend([])), Err(Error::Unknown(_))));
+    assert_reported(&cluster.wait(log.extend([])));
+    cluster.wait(log.extend([])).expect("reported");
 }
 
 /// Checks a vector of bytes.

@@ -15,7 +15,10 @@ use mosaik_proto::{
 
 use super::{
     audit::DataAtRisk,
-    client::read_barrier::{self, SyncError},
+    client::{
+        read_barrier::{self, SyncError},
+        write_scope::WriteScope,
+    },
     member::{LocalMember, outbox::Message},
     retire::{RetireError, Retirement},
     wait_conditions::{GroupFuture, When},
@@ -300,9 +303,12 @@ pub trait AdminExt {
     #[must_use]
     fn has_pending_writes(&self) -> bool;
 
+    /// Returns true if a write of the current caller in this scope may have to report a failure.
+    fn may_report(&self, scope: &WriteScope) -> bool;
+
     /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
     #[must_use]
-    fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope;
+    fn job_scope(&self, queue: &WriteScope) -> WriteScope;
 
     /// Makes this member call the state machine's `upkeep` soon.
     fn request_upkeep(&self);
@@ -369,7 +375,11 @@ impl AdminExt for Admin {
         self.member.callers.commands.has_pending_writes()
     }
 
-    fn job_scope(&self, queue: &super::WriteScope) -> super::WriteScope {
+    fn may_report(&self, scope: &WriteScope) -> bool {
+        self.member.callers.commands.may_report(scope)
+    }
+
+    fn job_scope(&self, queue: &WriteScope) -> WriteScope {
         queue.for_job(self.member.callers.commands.next_number())
     }
 

@@ -146,6 +146,8 @@ struct State {
     ordinary_end: u64,
     /// The commands with a deadline that the core has not been told of, in order.
     deadlines: VecDeque<(u64, Instant)>,
+    /// The number of calls that have taken such writes from `parts`, and may yet record failures.
+    completing: u32,
     batching: Batching,
     ended: Option<Rejection>,
 }
@@ -281,7 +283,7 @@ impl CommandQueue {
         wakers: &mut Vec<Waker>,
     ) -> bool {
         let end = first + u64::from(count);
-        let mut parts = {
+        let (mut parts, completing) = {
             let state = &mut *lock(&self.state);
             state.ended_commands += u64::from(count);
             while let Some((_, bytes)) =
@@ -291,7 +293,9 @@ impl CommandQueue {
             }
             let mut parts = std::mem::take(&mut state.spare);
             state.remove_parts(first, end, &mut parts);
-            parts
+            let completing = u32::from(first < state.ordinary_end);
+            state.completing += completing;
+            (parts, completing)
         };
         // Complete the proposals without holding the queue's lock, so that other callers can
         // submit.
@@ -320,6 +324,7 @@ impl CommandQueue {
         let state = &mut *lock(&self.state);
         state.batching.woken.on_woken(wakers.len() - before);
         state.spare = parts;
+        state.completing -= completing;
         state.end_hold()
     }
 
@@ -331,6 +336,7 @@ impl CommandQueue {
             let why = *state.ended.get_or_insert(Rejection::Closed);
             state.full.clear();
             state.open.data.clear();
+            state.completing += 1;
             (std::mem::take(&mut state.parts), state.taken.0, why)
         };
         for part in parts {
@@ -345,6 +351,7 @@ impl CommandQueue {
                 waker.wake();
             }
         }
+        lock(&self.state).completing -= 1;
     }
 
     /// Refuses all commands of a group that never starts.
@@ -432,7 +439,20 @@ impl CommandQueue {
     /// Returns true if a write that may be the effect of a job is pending.
     pub(crate) fn has_pending_writes(&self) -> bool {
         let state = lock(&self.state);
-        state.parts.front().is_some_and(|part| part.first < state.ordinary_end)
+        state.completing > 0
+            || state.parts.front().is_some_and(|part| part.first < state.ordinary_end)
+    }
+
+    /// GRP-158: returns true if a write of the current caller may have to report a failure.
+    pub(crate) fn may_report(&self, scope: &WriteScope) -> bool {
+        // In this order, because a pending write may fail meanwhile.
+        !scope.origin(false).is_declared() && (self.has_unawaited_writes() || scope.has_failure())
+    }
+
+    fn has_unawaited_writes(&self) -> bool {
+        let state = lock(&self.state);
+        let mut origins = state.parts.iter().filter_map(|it| it.call.as_ref()?.unawaited_origin());
+        state.completing > 0 || origins.any(|origin| !origin.is_declared())
     }
 
     /// Returns the number that the next command gets.

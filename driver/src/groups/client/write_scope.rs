@@ -175,7 +175,13 @@ impl WriteScope {
             return false;
         }
         let origin = self.origin(!self.inner.jobs.is_empty());
-        origin.follows_held() || origin.follows_failure(u64::MAX)
+        origin.follows_held() || origin.follows_failure(u64::MAX) || origin.follows_overflow()
+    }
+
+    /// Returns true if that failure is an overflow of the queue.
+    #[must_use]
+    pub fn has_overflow(&self) -> bool {
+        self.origin(false).follows_overflow()
     }
 
     /// QUE-49: returns true if the confirmation of this scope's job was refused for another's write.

@@ -412,3 +412,19 @@ fn a_small_batch_waits_while_more_is_in_flight() {
     assert!(calls.call(Until::Applied, bytes(&large)).unwrap().1, "a full batch is not delayed");
     assert_eq!(take(now), Some(2));
 }
+
+#[test]
+fn grp_158_a_write_is_pending_until_its_failure_can_be_seen() {
+    let calls = calls();
+    let origin = calls.scope.origin(false);
+    let write = Proposal::new(1, Until::Answered, WriteOptions::default(), Some(origin));
+    calls.submit(&write, |_, _| Ok::<_, ()>(0)).expect("the queue has capacity");
+    take(&calls);
+    let range = RangeOutcome { outcome: committed(1), fenced: false, closed: None };
+    let answer = |_| {
+        assert!(calls.has_pending_writes() && calls.may_report(&calls.scope));
+        None
+    };
+    calls.ended(0, 1, &range, answer, &mut Vec::new());
+    assert!(!calls.has_pending_writes() && !calls.may_report(&calls.scope));
+}

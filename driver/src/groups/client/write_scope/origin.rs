@@ -29,6 +29,11 @@ impl WriteOrigin {
         matches!(self.caller, Caller::Batch)
     }
 
+    /// Returns true if the write neither reports a failure nor leaves one (GRP-156).
+    pub(crate) const fn is_declared(&self) -> bool {
+        self.caller.is_declared()
+    }
+
     /// Returns true if the write may be the effect of a job.
     #[inline]
     pub(crate) const fn may_be_effect(&self) -> bool {
@@ -210,6 +215,15 @@ impl WriteOrigin {
             let mut follows =
                 self.jobs().iter().any(|it| it.has_effect(&tables.handles, is_effect));
             self.for_each_record(tables, &mut |failure| follows |= failure.precedes(number));
+            follows
+        })
+    }
+
+    /// Returns true if the write would be refused for an overflow that is not reported yet.
+    pub(super) fn follows_overflow(&self) -> bool {
+        self.scope.failures.with_tables(|tables| {
+            let mut follows = false;
+            self.for_each_record(tables, &mut |failure| follows |= failure.overflowed);
             follows
         })
     }

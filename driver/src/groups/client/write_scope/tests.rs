@@ -36,6 +36,7 @@ fn grp_70_an_overflow_holds_back_only_the_callers_that_it_refused() {
     let [loader, other] = [&original, &clone].map(task);
     assert_eq!([loader.admit(FULL), other.admit(FULL)], [Err(Denied::Full); 2]);
     other.on_reported(Rejection::QueueFull);
+    assert!(original.has_failure() && !clone.has_failure());
     assert_eq!([loader.admit(ROOM), other.admit(ROOM)], [Err(Denied::Full), Ok(())]);
     loader.on_reported(Rejection::QueueFull);
     assert_eq!(loader.admit(ROOM), Ok(()));
