@@ -63,6 +63,10 @@ macro_rules! check_kept_futures {
         $cluster.pass(SECOND);
         assert_eq!(in_order.map(|write| $cluster.wait(write).is_ok()), [true, false, true]);
 
+        let [first, failing, other] = [0, 99, 0].map(|index| rows.insert(index, 0));
+        let branch = async { first.await.is_ok() && failing.await.is_err() };
+        assert!(matches!($cluster.wait(futures::future::join(other, branch)), (Ok(_), true)));
+
         let [dropped_late, last] = [99, 0].map(|index| rows.insert(index, 0));
         $cluster.pass(SECOND);
         drop(dropped_late);
@@ -81,6 +85,26 @@ fn grp_155_the_failure_of_a_kept_future_is_reported() {
     check_kept_futures!(cluster, eventual::Vec::<u8>::new(&network, "notes"));
     let _unsent = store.vec::<serde_json::Value>("values").push_back(true.into());
     assert!(matches!(cluster.wait(store.counter("loads").add(1)), Err(Error::Unknown(_))));
+}
+
+#[test]
+fn grp_153_a_task_that_never_awaits_recovers_from_a_failure() {
+    let (mut cluster, _network, store) = server();
+    let [first, second] = ["first", "second"].map(|name| store.vec::<u8>(name));
+    lose_a_write(&store);
+    for row in 0..5 {
+        let _first = first.push_back(row);
+        let _second = second.push_back(row);
+    }
+    cluster.pass(SECOND);
+    assert!(first.iter().filter(|row| *row > 0).eq(1..5) && second.iter().eq(0..5));
+
+    let earlier = second.push_back(0);
+    lose_a_write(&store);
+    assert!(cluster.wait(earlier).is_err());
+    assert!(cluster.wait(second.push_back(0)).is_err(), "the later loss is reported too");
+    cluster.wait(second.push_back(0)).expect("the task has reported");
+    assert_reported(&cluster.wait(first.push_back(0)));
 }
 
 /// Drops a write that cannot be encoded.

@@ -2,7 +2,7 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU8},
     task::{Context, Poll},
 };
 
@@ -28,6 +28,8 @@ pub struct PendingWrite {
     held: Mark,
     /// True once the future was polled, so that its failure is not passed on.
     is_awaited: bool,
+    /// See [`WriteOrigin::poll_held`].
+    yields: AtomicU8,
 }
 
 impl PendingWrite {
@@ -50,7 +52,16 @@ impl PendingWrite {
             }
         };
         let (queue, submitted) = (Arc::clone(queue), Some(submitted));
-        Self { queue, origin, budget, submitted, waker: None, held, is_awaited: false }
+        Self {
+            queue,
+            origin,
+            budget,
+            submitted,
+            waker: None,
+            held,
+            is_awaited: false,
+            yields: AtomicU8::new(0),
+        }
     }
 
     /// Ends the hold on a failure, because its future is polled.
@@ -93,6 +104,9 @@ impl PendingWrite {
             }
         }
         Some(match outcomes.of(index)? {
+            Ok(_) if self.origin.poll_held(self.held.number, &self.yields, cx).is_pending() => {
+                return None;
+            }
             // The caller must not conclude that its earlier writes succeeded too.
             Ok(_) if self.origin.ends_as_unknown(self.held.number) => Err(Failure::Unknown),
             outcome => outcome.clone(),
@@ -127,6 +141,7 @@ impl Drop for PendingWrite {
                 budget: Arc::clone(&self.budget),
                 submitted: Some(submitted),
                 is_awaited: true,
+                yields: AtomicU8::new(0),
                 ..*self
             };
             return WriteLoad::adopt(async move { write.await.is_ok() });

@@ -84,7 +84,8 @@ pub enum Consistency {
 ///   is committed and ends as `Unknown`, so that a full queue can drain. Writes to the job's own
 ///   queue count only for the handle that created the worker.
 /// - If a failed command's future is kept and was never polled, the task's next result of a later
-///   command is `Unknown` instead of `Ok`. Futures that are awaited in order get their own results.
+///   command is `Unknown` instead of `Ok`. A task that awaits all its futures in call order gets
+///   their own results. The branches of a `join!` are one task.
 /// - The failure of a future that was polled and then cancelled is not passed on. Nor is that of a
 ///   confirmation, or the deletion of a collection, which every later write reports anyway.
 ///

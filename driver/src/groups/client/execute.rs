@@ -237,7 +237,7 @@ impl<M: StateMachine> Stage<M> {
             let mut completion = ready!(call.poll(cx));
             // The proposal keeps its result for the next poll.
             ready!(budget.poll(cx));
-            if call.ends_as_unknown() {
+            if ready!(call.poll_unknown(cx)) {
                 completion = Completion::Unknown;
             }
             *self = Self::Done;

@@ -98,6 +98,8 @@ pub(super) struct Failure {
     pub(super) written: u64,
     /// The time at which a write was last held back to report the failure.
     pub(super) refusal: u64,
+    /// The time at which a task's record stopped holding writes back, or `u64::MAX`.
+    pub(super) relieved: u64,
 }
 
 /// A command number and a time. Writes that were never queued share a number, so both are needed.
@@ -164,7 +166,11 @@ impl Tables {
         let mut keys = Vec::from_iter(self.tasks.iter().map(|(key, it)| (it.latest.time, *key)));
         sorted::sort(&mut keys);
         for (_, key) in &keys[..TASK_RECORDS / 2] {
-            if let Some(failure) = self.tasks.remove(key) {
+            if let Some(mut failure) = self.tasks.remove(key) {
+                // A shared overflow would discard the dropped writes of every task.
+                if std::mem::take(&mut failure.overflowed) {
+                    failure.first.get_or_insert(failure.latest.number);
+                }
                 self.merge_for_task((Caller::Unnamed, key.1), failure);
             }
         }
@@ -195,6 +201,7 @@ impl Failure {
             holds_back: true,
             written: 0,
             refusal: 0,
+            relieved: u64::MAX,
         }
     }
 

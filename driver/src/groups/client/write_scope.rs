@@ -175,7 +175,9 @@ impl WriteScope {
             return false;
         }
         let origin = self.origin(!self.inner.jobs.is_empty());
-        origin.follows_held() || origin.follows_failure(u64::MAX) || origin.follows_overflow()
+        origin.follows_held(u64::MAX)
+            || origin.follows_failure(u64::MAX)
+            || origin.follows_overflow()
     }
 
     /// Returns true if that failure is an overflow of the queue.

@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
     task::{Context, Poll, Waker},
 };
@@ -89,6 +89,8 @@ pub(crate) struct Proposal {
     /// True once the caller has polled. A caller that then stops waiting knows that the outcome is
     /// unknown.
     awaited: AtomicBool,
+    /// See [`WriteOrigin::poll_held`].
+    yields: AtomicU8,
     /// The failure to record if the proposal is dropped without having been awaited.
     failed: OnceLock<Failed>,
 }
@@ -117,6 +119,7 @@ impl Proposal {
             succeeded,
             answer,
             awaited,
+            yields: AtomicU8::new(0),
             failed: OnceLock::new(),
         })
     }
@@ -132,12 +135,15 @@ impl Proposal {
         self.answer.poll(cx)
     }
 
-    /// Returns true if the result has to be "unknown", because it follows a failure that the caller
-    /// has not seen. Call it once, when the caller receives the result.
+    /// Resolves to true if the result has to be "unknown", because it follows a failure that the
+    /// caller has not seen. The caller must receive the result then.
     #[inline]
-    pub(crate) fn ends_as_unknown(&self) -> bool {
+    pub(crate) fn poll_unknown(&self, cx: &Context<'_>) -> Poll<bool> {
         let number = self.succeeded.load(Ordering::Relaxed);
-        number != NONE && self.origin.as_ref().is_some_and(|origin| origin.ends_as_unknown(number))
+        let Some(origin) = self.origin.as_ref().filter(|_| number != NONE) else {
+            return Poll::Ready(false);
+        };
+        origin.poll_held(number, &self.yields, cx).map(|()| origin.ends_as_unknown(number))
     }
 
     /// Called when the future is dropped before it has returned the result.

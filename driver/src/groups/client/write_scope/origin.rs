@@ -3,7 +3,11 @@
 
 use std::{
     fmt, future,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering::Relaxed},
+    },
+    task::{Context, Poll},
 };
 
 use mosaik_proto::groups::Rejection;
@@ -13,6 +17,9 @@ use crate::groups::client::{
     caller::{Caller, WriteLoad},
     unreported_failure::{Failure, Key, Mark, Reporter, Tables, TaskKey},
 };
+
+/// How often a result yields for the owner of a failed future to poll it.
+const HELD_YIELDS: u8 = 64;
 
 /// The handles and the caller of one write.
 #[derive(Clone, Debug)]
@@ -51,7 +58,7 @@ impl WriteOrigin {
     /// After [`Denied::Gap`] the write is [held](Self::hold).
     #[inline]
     pub(crate) fn admit(&self, queue: QueueState) -> Result<(), Denied> {
-        if queue.bytes < queue.limit && self.scope.failures.is_empty() {
+        if queue.bytes < queue.limit && self.is_clear() {
             return Ok(());
         }
         self.check(queue)
@@ -73,7 +80,8 @@ impl WriteOrigin {
             self.check_room(tables, queue)?;
             let mut is_gap = self.has_lost_effect(tables);
             self.for_each_record(tables, &mut |failure| {
-                failure.refusal = at.time;
+                // A record displaces only the writes that it has held back itself.
+                failure.refusal = at.time.min(failure.relieved);
                 is_gap |= failure.holds_back;
             });
             if !is_gap {
@@ -102,9 +110,12 @@ impl WriteOrigin {
             // is retried would fail for ever.
             let failure = Failure::of_write(self.mark(refusal.number), false, self.caller);
             self.record(tables, failure, &uninformed);
-            // The writes of independent threads would go on displacing each other.
-            if let Some(shared) = tables.tasks.get_mut(&(Caller::Unnamed, Reporter::Task)) {
-                shared.holds_back = false;
+            // Writes through independent handles would go on displacing each other.
+            for key in self.task_keys(Reporter::Task) {
+                if let Some(record) = tables.tasks.get_mut(&key) {
+                    record.holds_back = false;
+                    record.relieved = record.relieved.min(failure.latest.time);
+                }
             }
             Err(Denied::Gap(refusal))
         })
@@ -205,7 +216,7 @@ impl WriteOrigin {
     /// its caller must not conclude that its earlier writes succeeded.
     #[inline]
     pub(crate) fn follows_failure(&self, number: u64) -> bool {
-        !self.scope.failures.is_empty() && self.finds_failure(number)
+        !self.is_clear() && self.finds_failure(number)
     }
 
     #[cold]
@@ -229,18 +240,29 @@ impl WriteOrigin {
     }
 
     /// Returns true if the caller holds the future of a failed write, which this one would report.
-    pub(super) fn follows_held(&self) -> bool {
-        let failures = &self.scope.failures;
-        let is_held = |tables: &Tables, key| tables.first_held(key, u64::MAX).is_some();
-        !failures.is_empty()
-            && failures.with_tables(|tables| self.held_keys().any(|key| is_held(tables, key)))
+    #[cold]
+    pub(super) fn follows_held(&self, number: u64) -> bool {
+        let is_held = |tables: &Tables, key| tables.first_held(key, number).is_some();
+        self.scope.failures.with_tables(|tables| self.held_keys().any(|key| is_held(tables, key)))
+    }
+
+    /// GRP-155: yields before the write reports a held failure, because another branch or unnamed
+    /// task may be about to await that. `yields` counts for this write.
+    #[inline]
+    pub(crate) fn poll_held(&self, number: u64, yields: &AtomicU8, cx: &Context<'_>) -> Poll<()> {
+        if self.is_clear() || yields.load(Relaxed) >= HELD_YIELDS || !self.follows_held(number) {
+            return Poll::Ready(());
+        }
+        yields.fetch_add(1, Relaxed);
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 
     /// Called when the caller receives the result of the committed write with this number. Returns
     /// true if that has to be "unknown", because of an earlier failure.
     #[inline]
     pub(crate) fn ends_as_unknown(&self, number: u64) -> bool {
-        !self.scope.failures.is_empty() && self.report_as_unknown(number)
+        !self.is_clear() && self.report_as_unknown(number)
     }
 
     #[cold]
@@ -255,7 +277,10 @@ impl WriteOrigin {
         let is_job = !self.jobs().is_empty();
         self.scope.failures.with_tables(|tables| {
             for key in self.task_keys(self.role()) {
-                let is_done = |it: &Failure| it.precedes(number) && (is_job || !it.holds_back);
+                // The result of a write says nothing about the failure of a later one.
+                let covers = |it: &Failure| self.of_session || it.latest.number <= number;
+                let is_done =
+                    |it: &Failure| it.precedes(number) && covers(it) && (is_job || !it.holds_back);
                 if tables.tasks.get(&key).is_some_and(is_done) {
                     tables.clear_for_task(key, Rejection::EarlierWriteFailed);
                 }
@@ -310,6 +335,12 @@ impl WriteOrigin {
     }
 
     // --- the records that concern the write ------------------------------------------------
+
+    /// Returns true if it takes no lock to tell that there are none.
+    #[inline]
+    fn is_clear(&self) -> bool {
+        self.scope.failures.is_empty() || self.is_declared()
+    }
 
     /// Visits the records that this write has to report.
     fn for_each_record(&self, tables: &mut Tables, visit: &mut dyn FnMut(&mut Failure)) {

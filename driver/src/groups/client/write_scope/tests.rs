@@ -55,6 +55,15 @@ fn grp_153_the_failures_of_too_many_tasks_pass_to_the_store() {
 }
 
 #[test]
+fn grp_153_an_overflow_passes_to_the_store_as_an_ordinary_failure() {
+    let shared = handle();
+    let other = task(&shared.clone());
+    assert!((0..=TASK_RECORDS / 2).all(|_| task(&shared).admit(FULL).is_err()));
+    let Err(Denied::Gap(refusal)) = other.admit(ROOM) else { panic!("no report") };
+    assert_eq!(other.readmit(ROOM, refusal), Ok(()));
+}
+
+#[test]
 fn grp_153_unnamed_tasks_displace_each_others_writes_only_once() {
     let store = handle();
     let handles = [(); 3].map(|()| store.clone());
