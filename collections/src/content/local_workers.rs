@@ -114,18 +114,18 @@ impl LocalWorkers {
         self.lock().pending.push(Pending { command: command.clone(), is_late: false });
     }
 
-    /// QUE-49: counts a refused confirmation of a job, and returns its delay in milliseconds.
-    pub(crate) fn on_refused(&self, queue: &Queue, id: JobId) -> Option<u64> {
+    /// QUE-49: counts a refused confirmation of a job, and returns its count, or `u32::MAX`.
+    pub(crate) fn on_refused(&self, queue: &Queue, id: JobId) -> u32 {
         let refusals = &mut self.lock().refusals;
         if refusals.len() >= REFUSED_JOBS {
             refusals.retain(|id, count| queue.refusal_delay_ms(*id, *count).is_some());
         }
         if refusals.len() >= REFUSED_JOBS && !refusals.contains_key(&id) {
-            return queue.refusal_delay_ms(id, u32::MAX);
+            return u32::MAX;
         }
         let count = refusals.entry(id).or_default();
         *count = count.saturating_add(1);
-        queue.refusal_delay_ms(id, *count)
+        *count
     }
 
     /// Returns the commands to repeat, and those that end the workers of a stopping member.

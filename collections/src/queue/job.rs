@@ -332,7 +332,20 @@ impl<T: Value> Claim<T> {
     /// QUE-49: returns the job after its confirmation was refused for another task's write.
     fn back_off(&self) -> Command {
         let receipt = self.receipt;
-        match self.handle.read(|jobs| self.local.on_refused(&jobs.queue, receipt.id)) {
+        let (refusals, delay_ms) = self.handle.read(|jobs| {
+            let refusals = self.local.on_refused(&jobs.queue, receipt.id);
+            (refusals, jobs.queue.refusal_delay_ms(receipt.id, refusals))
+        });
+        if refusals.is_power_of_two() {
+            tracing::warn!(
+                group = %self.handle.admin(),
+                job = %receipt.id,
+                refusals,
+                delay_ms,
+                "a job was not confirmed, because a write that was not awaited failed; await that write or use `best_effort`"
+            );
+        }
+        match delay_ms {
             Some(delay_ms) if self.handle.has_sessions() => Command::Postpone { receipt, delay_ms },
             // Without the session rules, no command undoes a delivery that has started.
             delay_ms => self.release(Failure::Dropped, delay_ms),
