@@ -89,14 +89,14 @@ use crate::{executor::World, failure::Failure, net::HostId};
 ///
 /// ```
 /// use std::time::Duration;
-/// use mosaik_collections::Map;
+/// use mosaik_collections::{Map, best_effort};
 /// use mosaik_sim::{Action, Cluster, Failure};
 ///
 /// # fn main() -> Result<(), Failure> {
 /// let mut cluster = Cluster::builder(7).with_hosts(3).start(|host, builder| async move {
 ///     let network = builder.build().await?;
 ///     let starts = Map::<usize, ()>::new(&network, "starts");
-///     drop(starts.insert(host.id().0, ()));
+///     best_effort(|| starts.insert(host.id().0, ()));
 ///     host.stopping().await;
 ///     network.shutdown().await;
 ///     Ok::<_, mosaik_driver::Error>(())

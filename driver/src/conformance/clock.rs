@@ -59,6 +59,10 @@ impl<R: Runtime> Runtime for BenchRuntime<R> {
         BenchTimer(self.inner.timer())
     }
 
+    fn current_task(&self) -> Option<u64> {
+        self.inner.current_task()
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.inner.spawn(Counted::new(task, Arc::clone(&self.handles)));
     }

@@ -54,6 +54,10 @@ impl Runtime for Mutated {
         self.inner.timer()
     }
 
+    fn current_task(&self) -> Option<u64> {
+        self.inner.current_task()
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.inner.spawn(task);
         if self.mutant == Mutant::Leak {
