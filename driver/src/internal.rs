@@ -76,7 +76,7 @@ pub mod audit {
 pub mod backup {
     use crate::backup::{Phase, Progress};
     pub use crate::backup::{
-        confirmation::Confirmation,
+        confirmation::{Confirmation, DISK_FAILED},
         error::ErrorExt,
         file::{Parser, Writer},
         prefix::{describe_intact, find_prefix},

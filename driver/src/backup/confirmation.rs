@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::GroupInfo;
 
+/// The error of a sync that waiting for a quorum does not fix. The CLI compares this text.
+pub const DISK_FAILED: &str = "cannot sync the log: a full or failed disk";
+
 /// The result of a linearizable read in one group.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Confirmation {
@@ -14,6 +17,8 @@ pub struct Confirmation {
     pub lineage: Option<Lineage>,
     /// No write that was acknowledged before the read has a higher index.
     pub index: u64,
+    /// False if this node is the only voter, and so has not had to hear from any other.
+    pub has_other_voter: bool,
 }
 
 impl Confirmation {
@@ -25,5 +30,24 @@ impl Confirmation {
         saved.id == self.id
             && saved.last.0 >= self.index
             && (is_empty || saved.lineage == self.lineage)
+    }
+}
+
+/// What is known about a member's store after a sync.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Flushed {
+    Confirmed(Confirmation),
+    /// The group is empty and waits for other nodes, none of which is known to have data of it.
+    New(GroupId),
+    /// The member is not durable, or another cluster or a closed store of the group has writes.
+    Unconfirmed,
+}
+
+impl Flushed {
+    pub(crate) const fn confirmation(self) -> Option<Confirmation> {
+        match self {
+            Self::Confirmed(confirmation) => Some(confirmation),
+            Self::New(_) | Self::Unconfirmed => None,
+        }
     }
 }

@@ -11,8 +11,11 @@ pub struct Saved {
     /// The contents of the backup.
     pub manifest: Manifest,
     /// Groups in the backup that may lack acknowledged writes, because no quorum answered in time, they
-    /// wait for their founders or are in a split brain, or the node does not have these files open.
+    /// are in a split brain, only other nodes have their data, or the node does not have these files open.
     pub unconfirmed: Vec<GroupId>,
+    /// Empty groups that wait for their founders or other nodes, as during the deployment that adds
+    /// them. No node is known to have data of them, but an unreachable one may.
+    pub forming: Vec<GroupId>,
     /// Groups of this node that are not in the backup, because they are kept in memory or outside the data directory.
     pub skipped: Vec<GroupId>,
     /// Fellow voters and other nodes with a data directory that have groups or eventual collections,

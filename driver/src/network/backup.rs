@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use super::{LocalNodeExt, Network, NetworkExt};
 use crate::{
-    backup::{Error, Manifest, Saved, error::ErrorExt as _, save},
+    backup::{Error, Manifest, Saved, confirmation::Flushed, error::ErrorExt as _, save},
     groups::audit::{Eventual as _, Peers},
 };
 
@@ -14,8 +14,8 @@ impl Network {
     ///
     /// The backup contains every write that any member acknowledged before the call. A group that
     /// has no quorum within [`BACKUP_BARRIER`](mosaik_proto::limits::BACKUP_BARRIER) is saved as it
-    /// is on this node, and listed in [`Saved::unconfirmed`]. An eventual collection is saved with
-    /// every write that this node has seen.
+    /// is on this node, and listed in [`Saved::unconfirmed`], or in [`Saved::forming`] if it seems
+    /// to be new. An eventual collection is saved with every write that this node has seen.
     ///
     /// If the backup meets a corrupt file of an open group, the node repairs it and starts over.
     ///
@@ -36,7 +36,7 @@ impl Network {
         let (registry, file) = (&self.groups().registry, file.as_ref().to_owned());
         registry.shared.budget.proceed_if_stopping().await;
         let dir = registry.shared.data_dir.as_ref().ok_or(Error::NoDataDir)?.dir().to_owned();
-        let confirmations = registry.backup_barrier().await;
+        let barrier = registry.backup_barrier().await;
         let flushed = self.eventual().flush().await;
         // The audit comes first, because a group that is opened during the backup may not be in it.
         let audit = self.audit().await;
@@ -46,16 +46,21 @@ impl Network {
         skipped.retain(|id| !manifest.groups.iter().any(|saved| saved.id == *id));
         let unconfirmed = manifest.groups.iter().filter(|saved| {
             !flushed.contains(&(saved.id, Some(true)))
-                && !confirmations.iter().any(|it| it.is_met_by(saved))
+                && !barrier.iter().filter_map(|it| it.confirmation()).any(|it| it.is_met_by(saved))
         });
-        let unconfirmed: Vec<_> = unconfirmed.map(|saved| saved.id).collect();
+        let is_new = |id: &_| barrier.iter().any(|it| matches!(it, Flushed::New(new) if new == id));
+        let (forming, unconfirmed): (Vec<_>, Vec<_>) =
+            unconfirmed.map(|saved| saved.id).partition(is_new);
+        if !forming.is_empty() {
+            tracing::warn!(groups = ?forming, "these groups are empty and wait for other nodes: the backup is stale unless they are new");
+        }
         if !unconfirmed.is_empty() {
             tracing::warn!(groups = ?unconfirmed, "no quorum has confirmed these groups: the backup may lack acknowledged writes");
         }
         if !elsewhere.is_empty() {
             tracing::warn!(nodes = ?elsewhere, "the backup lacks groups that other nodes have; back those up too");
         }
-        Ok(Saved { manifest, unconfirmed, skipped, elsewhere })
+        Ok(Saved { manifest, unconfirmed, forming, skipped, elsewhere })
     }
 
     /// STORE-84: saves the directory, and starts over after repairing each corrupt store that it meets.

@@ -5,7 +5,11 @@ use std::time::Duration;
 use mosaik_driver::{
     backup::{GroupInfo, Manifest},
     groups::control::{Findings, GroupState, Operation, Response},
-    internal::{audit::NOT_SAVED, backup::Confirmation, control::Scope},
+    internal::{
+        audit::NOT_SAVED,
+        backup::{Confirmation, DISK_FAILED},
+        control::Scope,
+    },
 };
 
 use super::describe;
@@ -46,26 +50,42 @@ impl Coverage {
             session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
             return Ok(Self::default());
         };
-        let mut groups = {
+        let mut open = {
             let _waiting = console.waiting("the node");
             node.groups().await.map_err(|why| format!("{why}. {ADVICE}"))?
         };
         let mut node = node.auditing(Scope::Backup);
+        let mut pending = open.clone();
+        let mut confirmations = Vec::new();
         loop {
-            let response = session.request(&node, &plan(groups.clone(), &Operation::Sync)).await?;
-            let results = groups.iter().zip(&response.results);
-            let failed = results.filter_map(|(group, it)| Some((group, it.as_ref().err()?)));
-            let Some((group, why)) = failed.min_by_key(|(group, _)| group.last == 0) else {
-                return Ok(Self::of_barrier(&groups, response));
-            };
-            // A group without writes has one voter, and takes longer than a read to replace it.
+            let response = session.request(&node, &plan(pending.clone(), &Operation::Sync)).await?;
+            let Response { results, groups, findings, confirmations: reported, .. } = response;
             let elapsed = console.now().saturating_sub(begun) + POLL;
-            if group.last > 0 || elapsed >= session.target.timeout {
-                return Err(format!("{}: {}. {ADVICE}", title(group), format::clean(why)).into());
+            let remaining = session.target.timeout.saturating_sub(elapsed);
+            // Only the groups that have failed are asked again: the last round may be too short for any.
+            for (group, result) in std::mem::take(&mut pending).into_iter().zip(results) {
+                let after = groups.iter().find(|it| it.id == group.id);
+                match result {
+                    Ok(()) if reported.is_some() => {}
+                    Ok(()) => confirmations.extend(infer(&group, after.unwrap_or(&group))),
+                    Err(why) if group.last > 0 || why == DISK_FAILED || remaining.is_zero() => {
+                        let why = format::clean(&why);
+                        return Err(format!("{}: {why}. {ADVICE}", title(&group)).into());
+                    }
+                    // A group without writes has one voter, and takes longer than a read to replace it.
+                    Err(_) => pending.extend(after.cloned()),
+                }
+            }
+            confirmations.extend(reported.into_iter().flatten());
+            if pending.is_empty() {
+                // The program may have opened or closed groups meanwhile.
+                open.retain(|group| !groups.iter().any(|it| it.id == group.id));
+                open.extend(groups);
+                let findings = findings.unwrap_or_default();
+                return Ok(Self { asked: Asked::Quorum(confirmations), open, findings });
             }
             console.sleep(POLL).await;
-            node = node.with_timeout(session.target.timeout.saturating_sub(elapsed));
-            groups = response.groups;
+            node = node.with_timeout(remaining);
         }
     }
 
@@ -84,7 +104,7 @@ impl Coverage {
     /// Prints the groups of the backup, and warns of all that it may lack.
     pub(super) fn report(&self, console: &dyn Console, manifest: &Manifest) {
         for group in &manifest.groups {
-            if self.is_confirmed(group) {
+            if self.confirmation(group).is_some() {
                 console.out(&describe(group));
                 continue;
             }
@@ -108,30 +128,24 @@ impl Coverage {
                 "warning: this backup may be stale: {why}, so other nodes may have writes and \
                  groups that it lacks"
             ));
+        } else if !self.confirmed_data(manifest).any(|it| it.has_other_voter) {
+            // A node cannot tell whether it is alone or cut off.
+            console.err(
+                "note: no other node has confirmed data of this backup, so it is stale if others have \
+                 groups or writes that have not reached this one",
+            );
         }
     }
 
-    /// `synced` has the groups as they were before the request. A program may have opened or closed
-    /// some since.
-    fn of_barrier(synced: &[GroupState], response: Response) -> Self {
-        let Response { groups: mut open, findings, confirmations, .. } = response;
-        // An older node does not say what it has confirmed, and counts an empty group as synced.
-        let confirmations = confirmations.unwrap_or_else(|| {
-            let filled = synced.iter().filter(|group| group.committed > 0 || group.is_online());
-            filled
-                .map(|it| Confirmation { id: it.id, lineage: it.lineage, index: it.committed })
-                .collect()
-        });
-        for group in synced {
-            if !open.iter().any(|it| it.id == group.id) {
-                open.push(group.clone());
-            }
-        }
-        Self { asked: Asked::Quorum(confirmations), open, findings: findings.unwrap_or_default() }
+    fn confirmation(&self, saved: &GroupInfo) -> Option<&Confirmation> {
+        let Asked::Quorum(all) = &self.asked else { return None };
+        all.iter().find(|it| it.is_met_by(saved))
     }
 
-    fn is_confirmed(&self, saved: &GroupInfo) -> bool {
-        matches!(&self.asked, Asked::Quorum(all) if all.iter().any(|it| it.is_met_by(saved)))
+    /// Leaves out empty groups, which new nodes can form while they are cut off from the others.
+    fn confirmed_data(&self, manifest: &Manifest) -> impl Iterator<Item = &Confirmation> {
+        let filled = manifest.groups.iter().filter(|group| !group.last.is_zero());
+        filled.filter_map(|group| self.confirmation(group))
     }
 
     /// Explains an unconfirmed copy that the user expects to be up to date.
@@ -154,13 +168,66 @@ impl Coverage {
 
     /// Explains why the node may not even know what it lacks.
     fn node_warning(&self, manifest: &Manifest) -> Option<&'static str> {
-        // An empty group has one voter, which confirms it without hearing from any other node.
-        let mut filled = manifest.groups.iter().filter(|group| !group.last.is_zero());
+        let is_unconfirmed = |it: &GroupInfo| !it.eventual && self.confirmation(it).is_none();
         match self.asked {
             Asked::Nobody => Some("no running node was asked"),
             Asked::Node => Some("no quorum was asked"),
-            Asked::Quorum(_) if filled.any(|group| self.is_confirmed(group)) => None,
-            Asked::Quorum(_) => Some("no quorum has confirmed any of its data"),
+            Asked::Quorum(_) if self.findings.is_starting => {
+                Some("the node has just started, and may not have opened all of its groups")
+            }
+            Asked::Quorum(_) if self.confirmed_data(manifest).next().is_some() => None,
+            Asked::Quorum(_) => manifest
+                .groups
+                .iter()
+                .any(is_unconfirmed)
+                .then_some("no quorum has confirmed any of its data"),
         }
+    }
+}
+
+/// Derives what a node up to 0.1.5 has confirmed from a group's states before and after its sync.
+fn infer(before: &GroupState, after: &GroupState) -> Option<Confirmation> {
+    // The winner of a split brain reports it only in this text.
+    let is_split = after.other_cluster.is_some()
+        || after.warning.as_ref().is_some_and(|text| text.starts_with("split brain"));
+    // Such a node counts a group without its founders as synced.
+    if is_split || (after.committed == 0 && !after.is_online()) {
+        return None;
+    }
+    Some(Confirmation {
+        id: after.id,
+        lineage: if before.committed > 0 { before.lineage } else { after.lineage },
+        // Writes that were committed after the sync may not be on the disk yet.
+        index: before.committed.max(after.committed.min(1)),
+        has_other_voter: after.voters().count() > 1,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use mosaik_proto::{ids::GroupId, raft::Lineage};
+
+    use super::*;
+
+    fn empty() -> GroupState {
+        target::named(GroupId::zero(), None, false)
+    }
+
+    fn filled() -> GroupState {
+        GroupState { lineage: Some(Lineage([1; 16])), committed: 7, ..empty() }
+    }
+
+    #[test]
+    fn store_24_an_older_node_that_joins_during_the_sync_is_confirmed() {
+        assert_eq!(infer(&empty(), &filled()).unwrap().lineage, filled().lineage);
+        assert!(infer(&empty(), &empty()).is_none());
+    }
+
+    #[test]
+    fn store_24_an_older_node_in_a_split_brain_is_not_confirmed() {
+        let leader = GroupState { other_cluster: filled().lineage, ..filled() };
+        let follower = GroupState { warning: Some("split brain: ...".into()), ..filled() };
+        assert!(infer(&filled(), &leader).is_none());
+        assert!(infer(&filled(), &follower).is_none());
     }
 }

@@ -11,6 +11,8 @@ use super::hosts::{Command, Numbers, SETTLE, Site};
 use crate::common::simulated_nodes::Nodes;
 
 const STALE: &str = "warning: this backup may be stale";
+const UNCONFIRMED: &str = "warning: no quorum has confirmed this copy";
+const ALONE: &str = "note: no other node has confirmed";
 
 #[test]
 fn store_94_groups_that_are_open_only_on_other_nodes_are_named() {
@@ -49,7 +51,98 @@ fn store_24_a_group_without_its_founders_is_not_confirmed() {
     let _stock = site.filled("stock");
     let added = site.open("added", &[0]).remove(0);
     site.cluster.wait_until(|| added.admin().status().blocked == Some(Blocked::Founders));
-    assert_only_unconfirmed(&mut site, &added);
+    site.expect(0, Command::Backup, 0, &[UNCONFIRMED]);
+    let saved = site.cluster.wait(site.node(0).backup("/backup/file")).unwrap();
+    assert_eq!((saved.unconfirmed, saved.forming), (vec![], vec![*added.group_id()]));
+}
+
+#[test]
+fn store_24_an_empty_group_whose_data_is_elsewhere_is_not_new() {
+    let mut site = Site::new(3);
+    site.add();
+    let mend = site.cluster.isolate(HostId(3));
+    let empty = site.open("stock", &[3]).remove(0);
+    let stock = site.filled("stock");
+    site.close(stock);
+    site.cluster.wait_until(|| empty.admin().status().blocked == Some(Blocked::Founders));
+    site.cluster.world().inject(mend);
+    site.cluster.pass(10 * SETTLE);
+    let saved = site.cluster.wait(site.node(3).backup("/backup/file")).unwrap();
+    assert_eq!((saved.unconfirmed, saved.forming), (vec![*empty.group_id()], vec![]));
+}
+
+#[test]
+fn store_24_no_member_of_the_winner_of_a_split_brain_is_confirmed() {
+    let mut site = Site::new(7);
+    let _stock = site.filled("stock");
+    site.expect(2, Command::Backup, 0, &[]);
+    site.cluster.crash(HostId(2));
+    site.cluster.world().volume(HostId(2)).wipe();
+    site.expect(2, Command::RestoreInPlace, 0, &[]);
+    site.cluster.start(HostId(2));
+    let loser = site.open("stock", &[2]).remove(0);
+    site.cluster.wait_until(|| matches!(loser.admin().status().blocked, Some(Blocked::Stopped(_))));
+    site.cluster.pass(SETTLE);
+    for host in [0, 1] {
+        site.expect(host, Command::Backup, 0, &[UNCONFIRMED]);
+        let saved = site.cluster.wait(site.node(host).backup("/backup/file")).unwrap();
+        assert_eq!(saved.unconfirmed, [*loser.group_id()]);
+    }
+}
+
+#[test]
+fn store_24_a_sole_voter_does_not_vouch_for_other_groups() {
+    let mut site = Site::new(8);
+    let host = site.cluster.add_node(mosaik_sim::Role::Server, |builder| builder.with_founders(1));
+    site.cluster.start(host);
+    let maps = ["own", "late"].map(|name| site.open(name, &[3]).remove(0));
+    for map in &maps {
+        site.cluster.wait(map.when().online());
+        site.cluster.wait(map.insert(1, 100)).unwrap();
+    }
+    site.cluster.isolate(host);
+    site.expect(3, Command::Backup, 0, &[ALONE]);
+    site.restart(3);
+    let own = site.open("own", &[3]).remove(0);
+    site.assert_filled(&own);
+    site.expect(3, Command::Backup, 0, &[STALE, "has just started"]);
+}
+
+#[test]
+fn store_24_eventual_collections_and_empty_groups_cause_no_warning() {
+    let mut site = Site::new(9);
+    let notes = eventual::Map::<u32, u32>::new(&site.node(0), "notes");
+    site.cluster.wait(notes.insert(1, 1)).unwrap();
+    site.cluster.pass(mosaik::proto::limits::OPEN_GRACE);
+    for hosts in [&[][..], &[0, 1, 2]] {
+        let unused = site.open("unused", hosts);
+        site.cluster.wait_until(|| unused.iter().all(Map::is_online));
+        let output = site.expect(0, Command::Backup, 0, &[ALONE]);
+        assert!(!output.text.contains("warning"), "{output:?}");
+    }
+}
+
+#[test]
+fn store_24_a_timeout_names_the_group_that_has_no_quorum() {
+    let mut site = Site::new(10);
+    let _stock = site.filled("stock");
+    let config = CollectionConfig::default().non_voting();
+    let _orphan: Numbers = Map::new_with_config(&site.node(0), "orphan", config);
+    site.expect(0, Command::Backup, 2, &["orphan#"]);
+}
+
+#[test]
+fn store_24_a_failed_store_fails_the_backup_at_once() {
+    let mut site = Site::new(11);
+    let elsewhere = site.open("stock", &[1]).remove(0);
+    // A file takes the place of the store's directory.
+    let path = format!("/data/{}", elsewhere.group_id());
+    site.cluster.world().volume(HostId(0)).write(path, "").unwrap();
+    let map = site.open("stock", &[0]).remove(0);
+    site.cluster
+        .wait_until(|| matches!(map.admin().status().blocked, Some(Blocked::StoreFailed(_))));
+    let output = site.expect(0, Command::Backup, 2, &["failed disk"]);
+    assert!(output.elapsed < SETTLE, "{output:?}");
 }
 
 #[test]

@@ -3,14 +3,7 @@
 use std::{collections::BTreeSet, fmt, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
-use mosaik_proto::{
-    PeerId,
-    ids::GroupId,
-    inspect::{Membership, Role, Topic},
-    internal::PeerEntryExt,
-    limits,
-    time::Now,
-};
+use mosaik_proto::{PeerId, ids::GroupId, internal::PeerEntryExt, limits, time::Now};
 use mosaik_storage::internal::Background;
 
 use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};
@@ -136,15 +129,10 @@ impl Responder {
 
     async fn state(&self, admin: Admin) -> GroupState {
         let mut state = GroupState::of(&admin);
-        // The members of another cluster are connected, and are not among the voters.
-        if state.members.iter().any(|it| !it.voter && it.id != admin.member.me) {
-            let mut topic = Topic::new(Role::Member, state.id, "");
-            topic.membership = Some(Membership::new(&admin.status(), Default::default(), false));
-            let warning = self.registry.shared.query(move |node, now| {
-                node.inspect_topic(now, &mut topic);
-                topic.membership?.warning
-            });
-            state.warning = warning.await.flatten().or(state.warning);
+        let status = admin.status();
+        if status.blocked.is_none() {
+            let warning = self.registry.split_brain_warning(state.id, &status).await;
+            state.warning = warning.or(state.warning);
         }
         state
     }
@@ -163,7 +151,7 @@ impl Responder {
             return self.change(group, operation).await.map(|()| None);
         }
         let member = self.registry.find(&group).ok_or(NOT_OPEN)?;
-        member.flush().await.map_err(|error| error.to_string())
+        Ok(self.registry.flush(&member).await?.confirmation())
     }
 
     async fn change(&self, group: GroupId, operation: Operation) -> Result<(), String> {
