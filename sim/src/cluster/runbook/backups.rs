@@ -7,7 +7,7 @@ use mosaik_operator::internal::Goal;
 use super::{closed, hosts::start_empty};
 use crate::{
     cluster::{
-        backup_check,
+        backup_check::{self, Health},
         command::{Command, TIMEOUT},
         deployment::Flow,
         journal::Event,
@@ -32,12 +32,12 @@ pub(in crate::cluster) struct Backup {
 pub(super) fn back_up(operator: &mut Operator<'_>, server: HostId) -> Flow<Option<Backup>> {
     // The copy of a closed collection may lack its last writes, or be on other hosts.
     let closed = closed::open_all(operator)?;
-    back_up_and_close(operator, server, &closed)
+    back_up_and_close(operator, server, &closed, Health::Unknown)
 }
 
-/// Backs up a running server without opening closed collections, which needs every server.
+/// Backs up a healthy server without opening closed collections, which needs every server.
 pub(in crate::cluster) fn back_up_as_it_is(operator: &mut Operator<'_>, server: HostId) -> Flow {
-    back_up_and_close(operator, server, &[]).map(drop)
+    back_up_and_close(operator, server, &[], Health::Good).map(drop)
 }
 
 /// Takes the backup, and then closes the workloads that were opened for it.
@@ -45,13 +45,14 @@ fn back_up_and_close(
     operator: &mut Operator<'_>,
     server: HostId,
     opened: &[usize],
+    health: Health,
 ) -> Flow<Option<Backup>> {
     let mut attempts = operator.attempts();
     loop {
         operator.wait_until_up(server)?;
         let begun = operator.deployment.moment();
         let file = new_file(operator);
-        match backup_check::run(operator, server, file.clone(), TIMEOUT)? {
+        match backup_check::run(operator, server, file.clone(), TIMEOUT, health)? {
             Err(failure) if operator.has_nothing_to_do(&failure) => return Ok(None),
             Err(failure) => operator.retry(&mut attempts, server, "`mosaik backup`", &failure)?,
             Ok(_) => {

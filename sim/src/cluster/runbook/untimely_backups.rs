@@ -3,7 +3,12 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{backup_check, deployment::Flow, journal::Event, operator::Operator},
+    cluster::{
+        backup_check::{self, Health},
+        deployment::Flow,
+        journal::Event,
+        operator::Operator,
+    },
     net::HostId,
 };
 
@@ -20,8 +25,12 @@ pub(super) fn is_due(operator: &mut Operator<'_>) -> bool {
 /// Tries once to back up a server in any state. That may fail, but must lack nothing silently.
 pub(super) fn attempt(operator: &mut Operator<'_>, server: HostId, state: &str) -> Flow {
     let file = "/backup/untimely.backup".into();
-    let output = backup_check::run(operator, server, file, UNTIMELY_TIMEOUT)?;
-    let result = if output.is_ok() { "succeeds" } else { "fails" };
+    // Only a local command can back up a node that does not run.
+    let administrator = operator.administrator;
+    operator.administrator = administrator.filter(|_| operator.deployment.hosts.is_up(server));
+    let output = backup_check::run(operator, server, file, UNTIMELY_TIMEOUT, Health::Unknown);
+    operator.administrator = administrator;
+    let result = if output?.is_ok() { "succeeds" } else { "fails" };
     operator.deployment.record(Event::Note(format!("a backup of the {state} {server} {result}")));
     Ok(())
 }
