@@ -22,8 +22,8 @@ pub use crate::{
         maintenance::HereExt,
         member::backup::AdminRestore,
         sessions::{
-            admin::AdminSessions,
-            deleted_locks::{AdminDeletedLocks, LockLease},
+            admin::{AdminDeletedLocks, AdminSessions},
+            deleted_locks::LockLease,
             drain::Stopping,
             holders::AdminHolders,
             renewal::SessionHold,

@@ -7,7 +7,8 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{Blocked, Counter, Fact, Input, Output, Report},
+    PeerId,
+    groups::{Blocked, Counter, DeletionClaim, Fact, Input, Output, Report},
     ids::GroupId,
     internal::sorted::SortedMap,
     limits::BATCH_BYTES,
@@ -330,16 +331,19 @@ impl LoopHandler {
             }
             Report::DeletedLeases(leases) => self.registry.on_leases(leases),
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
-            Report::DeletionClaims { peer, claims } => {
-                let task = self.registry.on_claims(peer, claims);
-                task.into_iter().for_each(|task| self.runtime.spawn(task));
-            }
+            Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
             // The event loop passes this one to the process locks.
             Report::CheckProcess { .. } => {}
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
+    }
+
+    fn on_claims(&self, peer: PeerId, claims: Vec<DeletionClaim>) {
+        if let Some(task) = self.registry.on_claims(peer, claims) {
+            self.runtime.spawn(task);
+        }
     }
 
     fn on_mismatch(&self, member: &Arc<LocalMember>, why: &str, is_withdrawn: bool) {

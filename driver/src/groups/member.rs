@@ -147,14 +147,13 @@ impl LocalMember {
         let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
         let snapshots = Arc::new(snapshots);
         let tracer = Tracer::new(shared.me, config.id);
-        let callers = Client::new(
+        let callers = Arc::new(Client::new(
             (metrics, tracer),
             Arc::clone(&published),
             Arc::clone(&out),
             clock.clone(),
             &config.founders,
-        );
-        let callers = Arc::new(callers);
+        ));
         let renewal = Renewal::new(Arc::clone(&callers), shared);
         let [_, (_, name), _] = health_metrics::labels(&shared.metrics, &settings);
         let env = Environment {

@@ -194,6 +194,6 @@ fn assert_only_unconfirmed(site: &mut Site, map: &Numbers) {
     let output = site.expect(0, Command::Backup, 0, &[&warning]);
     assert_eq!(output.text.matches("warning").count(), 1, "{output:?}");
     let node = site.node(0);
-    let saved = site.cluster.wait(node.backup("/backup/file")).unwrap();
+    let saved = site.cluster.wait(node.backup("/backup/file")).expect("a backup");
     assert_eq!(saved.unconfirmed, [*map.group_id()]);
 }

@@ -225,7 +225,7 @@ impl Registry {
             store.resume();
         };
         let this = Arc::clone(self);
-        member.find_deleted_leases(tombstone.key, move |leases| {
+        member.deleted_locks.search(member.me, *member.id(), tombstone.key, move |leases| {
             this.deletions.report_leases(&leases, &this.shared);
             this.shared.background.run(move || persist(&leases));
         });

@@ -2,9 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mosaik_proto::groups::Fact;
+use mosaik_proto::{
+    groups::{DeletedLease, Fact},
+    ids::UniqueId,
+};
 
-use super::renewal::SessionHold;
+use super::{deleted_locks::public_id, renewal::SessionHold};
 use crate::groups::{Admin, GroupFuture};
 
 /// The methods of [`Admin`] for workers and locks.
@@ -81,5 +84,38 @@ impl AdminSessions for Admin {
     fn cancels_jobs(&self) -> bool {
         let stopping = self.member.drain.stopping();
         stopping.is_some_and(|stopping| stopping.cancel_at <= self.member.clock.mono())
+    }
+}
+
+/// The methods of [`Admin`] for the locks of a group that was deleted before.
+pub trait AdminDeletedLocks {
+    /// Returns a lease that keeps the lock with this [id](super::deleted_locks::LockLease::lock) from being granted.
+    #[must_use]
+    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease>;
+
+    /// Resolves when the leases may have changed.
+    #[must_use]
+    fn deleted_leases_changed(&self) -> GroupFuture<()>;
+
+    /// Ends a lease on behalf of its holder.
+    fn release_deleted_lease(&self, lease: DeletedLease);
+}
+
+impl AdminDeletedLocks for Admin {
+    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease> {
+        let withheld = &self.member.deleted_locks.withheld;
+        if withheld.read(Vec::is_empty) {
+            return None;
+        }
+        let id = public_id(self.id(), lock());
+        withheld.read(|leases| leases.iter().copied().find(|lease| lease.covers(id)))
+    }
+
+    fn deleted_leases_changed(&self) -> GroupFuture<()> {
+        Box::pin(self.member.deleted_locks.withheld.listen())
+    }
+
+    fn release_deleted_lease(&self, lease: DeletedLease) {
+        self.member.out.fact(Fact::DeletedLeases(vec![lease.released()]));
     }
 }

@@ -7,12 +7,12 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    groups::{DeletedLease, Fact},
+    groups::DeletedLease,
     ids::{GroupId, UniqueId},
 };
 
 use crate::{
-    groups::{Admin, GroupFuture, apply::jobs::Callback, member::LocalMember},
+    groups::apply::jobs::Callback,
     sync::watch::{Watched, lock},
 };
 
@@ -62,23 +62,21 @@ impl DeletedLocks {
             Search::Requested { .. } => None,
         }
     }
-}
 
-impl LocalMember {
     /// Calls `then` with the leases of this member's deleted replica, whose guards have ended.
-    pub(crate) fn find_deleted_leases(
+    pub(crate) fn search(
         &self,
+        me: PeerId,
+        group: GroupId,
         key: UniqueId,
         then: impl FnOnce(Vec<DeletedLease>) + Send + 'static,
     ) {
-        let DeletedLocks { find, search, .. } = &self.deleted_locks;
+        let Self { find, search, .. } = self;
         let requested = lock(search).take();
         let Some((Search::Requested { is_current }, find)) = requested.zip(find.get().cloned())
         else {
             return then(Vec::new());
         };
-        let me = self.me;
-        let group = *self.id();
         let convert = move |it: LockLease| {
             let lease = DeletedLease::new(&key, public_id(&group, it.lock), it.token, it.time);
             match it.member {
@@ -92,40 +90,7 @@ impl LocalMember {
     }
 }
 
-/// The methods of [`Admin`] for the locks of a group that was deleted before.
-pub trait AdminDeletedLocks {
-    /// Returns a lease that keeps the lock with this [id](LockLease::lock) from being granted.
-    #[must_use]
-    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease>;
-
-    /// Resolves when the leases may have changed.
-    #[must_use]
-    fn deleted_leases_changed(&self) -> GroupFuture<()>;
-
-    /// Ends a lease on behalf of its holder.
-    fn release_deleted_lease(&self, lease: DeletedLease);
-}
-
-impl AdminDeletedLocks for Admin {
-    fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease> {
-        let withheld = &self.member.deleted_locks.withheld;
-        if withheld.read(Vec::is_empty) {
-            return None;
-        }
-        let id = public_id(self.id(), lock());
-        withheld.read(|leases| leases.iter().copied().find(|lease| lease.covers(id)))
-    }
-
-    fn deleted_leases_changed(&self) -> GroupFuture<()> {
-        Box::pin(self.member.deleted_locks.withheld.listen())
-    }
-
-    fn release_deleted_lease(&self, lease: DeletedLease) {
-        self.member.out.fact(Fact::DeletedLeases(vec![lease.released()]));
-    }
-}
-
 /// Returns an id of a lock that tells a node outside its group nothing.
-fn public_id(group: &GroupId, lock: UniqueId) -> UniqueId {
+pub(super) fn public_id(group: &GroupId, lock: UniqueId) -> UniqueId {
     group.derive("mosaik deleted lock").derive(lock.as_bytes())
 }
