@@ -39,8 +39,11 @@ const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
 
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 
+If the command fails, the lock is kept until its children have ended; they get SIGTERM after 5s.
+A command that exits with 0 can leave a daemon running.
+
 The exit code is that of the command, or 128 plus the signal that ended it. It is 1 if --wait was over,
-2 or 3 if the lock could not be requested, and 4 if the lock was lost and the command was stopped.
+2 or 3 if the lock could not be requested, and 4 if the lock was lost and the command or a child was stopped.
 If the command fails after Ctrl-C, it is 130, and a script around `mosaik lock` ends.";
 
 #[derive(Args)]

@@ -97,6 +97,19 @@ fn json_41_a_request_for_a_lock_withdraws_its_claim_at_a_signal() {
 }
 
 #[test]
+fn a_command_that_succeeds_leaves_its_daemon_running() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let script = "exec 3<&0; (cat <&3; echo alive) & echo started";
+    let mut holder = Process::start("holder", &mut lock(&host, "--ttl 1h", script));
+    holder.next_line();
+    run(&host, "", "true").success();
+    holder.close_stdin();
+    assert_eq!(holder.next_line(), "alive");
+    assert_eq!(holder.finish().code, 0);
+}
+
+#[test]
 fn a_signal_ends_the_wait_although_the_request_cannot_be_withdrawn() {
     let host = Host::new();
     let service = Service::start(&host, "a");

@@ -23,6 +23,8 @@ pub(super) struct Supervision {
     signals: BTreeSet<i32>,
     /// True once the process group has got SIGINT, as from Ctrl-C.
     is_job_interrupted: bool,
+    /// True once the command is known to have left no process.
+    have_all_ended: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -37,8 +39,8 @@ enum State {
         terminate_at: Duration,
         explain_at: Option<Duration>,
     },
-    /// The lease is ending, and all processes have got SIGTERM. Holds the result to report.
-    Stopping(Exit),
+    /// The lease is ending, and all processes have got SIGTERM.
+    Stopping,
     Finished,
 }
 
@@ -118,7 +120,14 @@ impl Supervision {
     /// Returns `None` if too little of the lease is left to start a command.
     pub(super) fn new(now: Duration, ttl: Duration, until: Duration) -> Option<Self> {
         let signals = BTreeSet::new();
-        let new = Self { state: State::Running, ttl, until, signals, is_job_interrupted: false };
+        let new = Self {
+            state: State::Running,
+            ttl,
+            until,
+            signals,
+            is_job_interrupted: false,
+            have_all_ended: false,
+        };
         (!new.is_time_to_terminate(now)).then_some(new)
     }
 
@@ -140,9 +149,10 @@ impl Supervision {
             (Event::AllEnded, State::Draining { command, .. }) => {
                 self.finish(self.exit_after(command), out);
             }
-            (Event::AllEnded, State::Stopping(exit)) => self.finish(exit, out),
+            (Event::AllEnded, State::Stopping) => self.finish(Exit::LockLost, out),
+            (Event::AllEnded, State::Ended(_)) => self.have_all_ended = true,
             (Event::CommandEnded(_) | Event::AllEnded, _) => {}
-            (Event::Tick, State::Stopping(_)) => self.stop(now, out),
+            (Event::Tick, State::Stopping) => self.stop(now, out),
             (Event::Tick, _) if self.is_time_to_terminate(now) => self.stop(now, out),
             (Event::Tick, State::Draining { command, terminate_at, explain_at }) => {
                 if terminate_at <= now || self.is_interrupted(command) {
@@ -159,14 +169,17 @@ impl Supervision {
 
     /// Returns true if [`Event::AllEnded`] is awaited.
     pub(super) const fn awaits_descendants(&self) -> bool {
-        matches!(self.state, State::Draining { .. } | State::Stopping(_))
+        matches!(
+            self.state,
+            State::Ended(Exit::Code(1..)) | State::Draining { .. } | State::Stopping
+        )
     }
 
     fn finish_or_drain(&mut self, now: Duration, out: &mut Vec<Action>) {
         let State::Ended(command) = self.state else { return };
         if self.is_interrupted(command) {
             out.push(Action::TerminateOrphans);
-        } else if command == Exit::Code(0) {
+        } else if command == Exit::Code(0) || self.have_all_ended {
             // A command that succeeds may leave a daemon behind on purpose.
             return self.finish(command, out);
         }
@@ -195,16 +208,10 @@ impl Supervision {
     fn stop(&mut self, now: Duration, out: &mut Vec<Action>) {
         self.finish_or_drain(now, out);
         if matches!(self.state, State::Running | State::Draining { .. }) {
-            self.state = State::Stopping(match self.state {
-                // The command had failed while it had the lock, so its own code says more.
-                State::Draining { command, .. } if !self.is_interrupted(command) => {
-                    self.exit_after(command)
-                }
-                _ => Exit::LockLost,
-            });
+            self.state = State::Stopping;
             out.push(Action::TerminateAll);
         }
-        if matches!(self.state, State::Stopping(_)) && now + self.ttl / 10 >= self.until {
+        if matches!(self.state, State::Stopping) && now + self.ttl / 10 >= self.until {
             out.push(Action::KillAll);
         }
     }
@@ -333,23 +340,33 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_command_keeps_its_code_and_the_lock_until_its_children_have_ended() {
+    fn a_failed_command_keeps_its_code_unless_the_loss_of_the_lock_stops_a_child() {
         let failed = Event::CommandEnded(Exit::Code(3));
-        for is_lock_lost in [false, true] {
+        for loss in [Event::Instruction(Instruction::Stop), Event::Tick] {
+            for (events, exit) in [
+                ([failed, Event::AllEnded, loss], Exit::Code(3)),
+                ([failed, loss, Event::AllEnded], Exit::LockLost),
+            ] {
+                assert_eq!(at(&mut start(), 59, &events).last(), Some(&Action::Finish(exit)));
+            }
+        }
+    }
+
+    #[test]
+    fn a_failed_command_keeps_the_lock_until_its_children_have_ended() {
+        let failed = Event::CommandEnded(Exit::Code(3));
+        for exit in [Exit::Code(3), Exit::LockLost] {
             let mut supervision = start();
             assert_eq!(at(&mut supervision, 0, &[failed, ANSWER]), [Action::AskForSignals]);
             assert_eq!(at(&mut supervision, 4, &[Event::Tick]), []);
             assert_eq!(at(&mut supervision, 5, &[Event::Tick]), [Action::TerminateOrphans]);
-            if is_lock_lost {
+            if exit == Exit::LockLost {
                 assert_eq!(
                     at(&mut supervision, 54, &[Event::Tick]),
                     [Action::TerminateAll, Action::KillAll]
                 );
             }
-            assert_eq!(
-                at(&mut supervision, 54, &[Event::AllEnded]),
-                [Action::Finish(Exit::Code(3))]
-            );
+            assert_eq!(at(&mut supervision, 54, &[Event::AllEnded]), [Action::Finish(exit)]);
         }
     }
 

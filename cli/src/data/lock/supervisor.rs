@@ -93,12 +93,19 @@ impl Supervisor {
             };
             tree.track();
             let mut actions = Vec::new();
-            for event in tree.reap().map(Event::CommandEnded).into_iter().chain(event) {
-                supervision.handle(host_uptime(), event, &mut actions);
+            let ended = tree.reap().map(Event::CommandEnded);
+            let mut handle = |event: Option<Event>| {
+                if let Some(event) = event {
+                    supervision.handle(host_uptime(), event, &mut actions);
+                }
+                if supervision.awaits_descendants() && tree.is_gone() {
+                    supervision.handle(host_uptime(), Event::AllEnded, &mut actions);
+                }
+            };
+            if ended.is_some() {
+                handle(ended);
             }
-            if supervision.awaits_descendants() && tree.is_gone() {
-                supervision.handle(host_uptime(), Event::AllEnded, &mut actions);
-            }
+            handle(event);
             for action in actions {
                 execute(action, &mut tree, channel);
                 if matches!(action, Action::Finish(_)) {
