@@ -208,6 +208,8 @@ pub(crate) async fn start(
     let builder = validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
     let network = configure(tickets.apply(builder)).build().await;
     let network = network.map_err(|error| failed_start(error, arguments))?;
+    // The builder's predicate applies from the start, but does not see a delegate's own id (LINK-45).
+    network.admission().deny(arguments.access.deny.clone());
     for file in tickets.files(&network)?.into_iter().chain(key_file) {
         tokio::spawn(file.watch(&network));
     }

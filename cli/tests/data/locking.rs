@@ -4,9 +4,18 @@
 
 use std::{env, fs, os::unix::process::ExitStatusExt as _, path::Path};
 
-use mosaik_testkit::{CommandOutput, Process, blocking::eventually};
+use mosaik::{
+    Network, SecretKey,
+    inspect::GUEST,
+    json::{Client, ErrorKind},
+};
+use mosaik_proto::internal::delegation::delegate;
+use mosaik_testkit::{CommandOutput, Process, blocking::eventually, timeout};
 
-use crate::{data::service::Service, host::Host};
+use crate::{
+    data::{service::Service, serving::serve},
+    host::Host,
+};
 
 /// Prints the ids of itself, of a child in another session, and of an orphan. All ignore SIGTERM.
 const STUBBORN: &str =
@@ -212,4 +221,24 @@ fn a_copy_of_the_key_on_another_host_waits_behind_the_holder() {
     let holder = holder.finish();
     assert_eq!((holder.code, holder.err.as_str()), (0, ""));
     assert_eq!(waiter.finish().success(), "ran");
+}
+
+/// LINK-45
+#[tokio::test]
+async fn deny_applies_to_the_ids_of_a_delegate_and_of_its_principal() {
+    let host = Host::new();
+    let [admitted, denied] = [1, 2].map(|byte| SecretKey::from_bytes(&[byte; 32]));
+    let delegates = [(&admitted, 0), (&admitted, 1), (&denied, 0)]
+        .map(|(principal, slot)| delegate(principal, &"shop".into(), &[slot]));
+    let options = format!("a --deny {},{}", delegates[1].0.public(), denied.public());
+    let (_member, seed) = serve(&host, &options);
+    host.ok("create lock till");
+    let errors = delegates.map(async |(key, ticket)| {
+        let builder = host.builder("guest").with_tags(GUEST).with_bootstrap(seed.as_str());
+        let guest: Network =
+            builder.with_secret_key(key).with_ticket(ticket).build().await.unwrap();
+        Client::new(&guest).with_timeout(timeout()).kind("till").await.err().map(|it| it.kind())
+    });
+    let refused = Some(ErrorKind::NotPermitted);
+    assert_eq!(futures::future::join_all(errors).await, [None, refused, refused]);
 }
