@@ -72,7 +72,8 @@ impl Identity {
         self.locks.extend(lock);
         let mut slot = key.unwrap_or_else(SecretKey::generate).to_bytes().to_vec();
         // A cloned machine or container has a copy of the pool too.
-        slot.extend(fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
+        let boot = fs::read("/proc/sys/kernel/random/boot_id").ok().filter(|id| !id.is_empty());
+        slot.extend(boot.unwrap_or_else(|| SecretKey::generate().to_bytes().to_vec()));
         let namespace = fs::read_link("/proc/self/ns/net").unwrap_or_default();
         slot.extend(namespace.as_os_str().as_encoded_bytes());
         delegation::delegate(&self.key, network, &slot)
