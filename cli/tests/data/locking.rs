@@ -230,11 +230,11 @@ async fn deny_applies_to_the_ids_of_a_delegate_and_of_its_principal() {
     let [admitted, denied] = [1, 2].map(|byte| SecretKey::from_bytes(&[byte; 32]));
     let delegates = [(&admitted, 0), (&admitted, 1), (&denied, 0)]
         .map(|(principal, slot)| delegate(principal, &"shop".into(), &[slot]));
-    let options = format!("a --deny {},{}", delegates[1].0.public(), denied.public());
-    let (_member, seed) = serve(&host, &options);
+    let options = format!("a -n shop --deny {},{}", delegates[1].0.public(), denied.public());
+    let (_member, seeds) = serve(&host, &options);
     host.ok("create lock till");
     let errors = delegates.map(async |(key, ticket)| {
-        let builder = host.builder("guest").with_tags(GUEST).with_bootstrap(seed.as_str());
+        let builder = host.builder("guest").with_tags(GUEST).with_bootstrap(seeds.clone());
         let guest: Network =
             builder.with_secret_key(key).with_ticket(ticket).build().await.unwrap();
         Client::new(&guest).with_timeout(timeout()).kind("till").await.err().map(|it| it.kind())
