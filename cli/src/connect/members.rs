@@ -1,6 +1,6 @@
 //! The options that say which nodes a client trusts.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::OnceLock};
 
 use clap::Args;
 use mosaik::json::{Audience, Client};
@@ -21,6 +21,9 @@ pub(crate) struct Members {
     /// The key or JWKS that verifies the tickets of --members claim:NAME=VALUE
     #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
     require_ticket: Option<PathBuf>,
+    /// The members whose key came from a pipe, which a guest that rejoins cannot read again.
+    #[arg(skip)]
+    piped: OnceLock<Audience>,
 }
 
 impl Members {
@@ -30,11 +33,17 @@ impl Members {
         let (AudienceArg::Claim { .. }, Some(file)) = (members, &self.require_ticket) else {
             return Ok(Some(members.resolve(None)?));
         };
+        if let Some(members) = self.piped.get() {
+            return Ok(Some(members.clone()));
+        }
         let (validator, key_file) = input::issuer(file, None)?;
+        let members = members.resolve(Some(&validator))?;
         if let Some(key_file) = key_file {
             guest.runtime.spawn(key_file.watch(&guest.network));
+        } else {
+            _ = self.piped.set(members.clone());
         }
-        Ok(Some(members.resolve(Some(&validator))?))
+        Ok(Some(members))
     }
 
     pub(crate) fn client(&self, guest: &Guest) -> Fallible<Client> {
