@@ -6,7 +6,7 @@ pub use crate::{
         ClientExt,
         import::{ClientImports, Import},
         lines::LinesExt,
-        scope::{delegates_are_unknown, members_are_limited},
+        scope::{is_delegate_accepted, members_are_limited},
     },
     operations::{Class, Verb},
     wire::MAX_BATCH_BYTES,

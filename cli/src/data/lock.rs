@@ -37,6 +37,10 @@ use crate::{
 /// How long a signal waits for the withdrawal of a request, or for a release. An election takes less.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
 
+const LOST_AS_PRINCIPAL: &str = "the lock was lost. A node runs an older version of mosaik or refused a \
+    derived key, so this process connected with --key itself, and a copy of that key may have \
+    disconnected it. Upgrade the nodes, or give each host its own key";
+
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 
 If the command fails, the lock is kept until its children have ended; they get SIGTERM after 5s.
@@ -88,6 +92,9 @@ impl Lock {
                     process::end_by_signal_later(signal);
                 }
                 Ok(ExitCode::from(rules::exit_code(number)))
+            }
+            Exit::LockLost if self.nodes.options.has_key() && !session.guest.is_delegate() => {
+                Err(stopped(LOST_AS_PRINCIPAL).into())
             }
             Exit::LockLost => Err(stopped("the lock was lost").into()),
         }

@@ -7,7 +7,7 @@ use mosaik::{
     Network, PeerId,
     json::{
         self, Client, Description, ErrorKind, Kind,
-        internal::{ClientExt, Verb, delegates_are_unknown},
+        internal::{ClientExt, Verb, is_delegate_accepted},
     },
 };
 use tokio::runtime::Runtime;
@@ -71,7 +71,7 @@ impl Nodes {
     /// Connects, and waits for a node that serves `name`.
     pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
         let mut session = self.join(stay)?;
-        if session.guest.is_delegate() && !session.is_delegate_accepted(name)? {
+        if session.guest.is_delegate() && !self.accept_delegate(&session, name)? {
             session.guest.rejoin_as_principal(&self.options)?;
             session.client = self.client(&session.guest)?;
         }
@@ -89,7 +89,7 @@ impl Nodes {
     /// Waits for the node that `--node` names.
     pub(crate) async fn chosen(&self, network: &Network) -> Result<Option<PeerId>, Failure> {
         let Some(prefix) = &self.node else { return Ok(None) };
-        self.find_node(network, prefix).await.map(Some)
+        self.find_node(network, prefix, self.options.timeout()).await.map(Some)
     }
 
     fn join(&self, stay: Stay) -> Fallible<Session> {
@@ -102,6 +102,30 @@ impl Nodes {
         Ok(self.members.client(guest)?.with_timeout(self.options.timeout()))
     }
 
+    /// Returns false if one of these nodes serves the name with an earlier release, or the guest is refused.
+    fn accept_delegate(&self, session: &Session, name: &str) -> Result<bool, Failure> {
+        let timeout = self.options.timeout().max(REFUSAL_TIME);
+        let mut client = session.client.clone().with_timeout(timeout);
+        if let Some(prefix) = &self.node {
+            // A guest that the seeds refuse would never find the node.
+            let is_shut_out = async {
+                let kind = client.kind(name).await;
+                kind.is_err_and(|it| it.kind() == ErrorKind::NotPermitted) && session.is_alone()
+            };
+            let node = session.runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    true = is_shut_out => None,
+                    node = self.find_node(&session.guest.network, prefix, timeout) => Some(node),
+                }
+            });
+            let Some(node) = node else { return Ok(false) };
+            client = client.with_node(node?);
+        }
+        let accepted = session.runtime.block_on(is_delegate_accepted(&client, name));
+        accepted.map_err(|error| session.explain_first(&error))
+    }
+
     /// Applies `--node`.
     fn pin(&self, mut session: Session) -> Fallible<Session> {
         if let Some(node) = session.runtime.block_on(self.chosen(&session.guest.network))? {
@@ -110,8 +134,13 @@ impl Nodes {
         Ok(session)
     }
 
-    async fn find_node(&self, network: &Network, prefix: &str) -> Result<PeerId, Failure> {
-        let deadline = tokio::time::sleep(self.options.timeout());
+    async fn find_node(
+        &self,
+        network: &Network,
+        prefix: &str,
+        timeout: Duration,
+    ) -> Result<PeerId, Failure> {
+        let deadline = tokio::time::sleep(timeout);
         tokio::pin!(deadline);
         loop {
             let changed = network.discovery().catalog_changed();
@@ -176,7 +205,7 @@ impl Session {
 
     /// Like [`explain`](Self::explain), for the first request, which also has to connect.
     pub(super) fn explain_first(&self, error: &json::Error) -> Failure {
-        let is_alone = self.guest.network.discovery().catalog().peers().next().is_none();
+        let is_alone = self.is_alone();
         match error.kind() {
             // A refused connection names its own cause.
             _ if is_alone && error.message().contains("refused") => {
@@ -208,20 +237,8 @@ impl Session {
         Failure::new(exit_code(error.kind()), message)
     }
 
-    /// Returns false if a node of an earlier release serves the name, or may be what refuses this guest.
-    fn is_delegate_accepted(&self, name: &str) -> Result<bool, Failure> {
-        let client = self.client.clone().with_timeout(self.options.timeout().max(REFUSAL_TIME));
-        let accepted = self.runtime.block_on(async {
-            tokio::select! {
-                biased;
-                () = delegates_are_unknown(&self.guest.network, name) => Ok(false),
-                kind = client.kind(name) => kind.map(|_| true),
-            }
-        });
-        match accepted {
-            Err(error) if error.kind() == ErrorKind::NotPermitted => Ok(false),
-            accepted => accepted.map_err(|error| self.explain_first(&error)),
-        }
+    fn is_alone(&self) -> bool {
+        self.guest.network.discovery().catalog().peers().next().is_none()
     }
 
     fn suggest_names(&self) -> Option<String> {

@@ -1,7 +1,8 @@
 //! Which nodes a client may use.
 
-use std::future::pending;
+use std::future::{pending, ready};
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use mosaik_driver::{Datum, Network, functions::caller::Builder};
 use mosaik_proto::{
     PeerId,
@@ -11,9 +12,11 @@ use mosaik_proto::{
     tickets::Zone,
 };
 
+use super::Client;
 use crate::{
     audience::{Audience, AudienceExt},
     error::{Error, ErrorKind},
+    wait::before,
     wire::Function,
 };
 
@@ -36,11 +39,8 @@ impl Scope {
     /// Returns the usable nodes that advertise a function.
     pub(super) fn nodes(&self, function: &str) -> Vec<PeerId> {
         let id = self.id(function);
-        let is_usable = |peer: &&PeerEntry| {
-            peer.serves(&id)
-                && self.node.is_none_or(|node| node == peer.id())
-                && self.members.as_ref().is_none_or(|members| members.includes(peer))
-        };
+        let is_usable = |peer: &&PeerEntry| self.is_usable(peer, &id);
+        // `iter` leaves out guests, and so delegates (LINK-46).
         self.network.discovery().catalog().iter().filter(is_usable).map(PeerEntry::id).collect()
     }
 
@@ -69,6 +69,20 @@ impl Scope {
         }
     }
 
+    fn is_usable(&self, peer: &PeerEntry, function: &FunctionId) -> bool {
+        peer.serves(function)
+            && self.node.is_none_or(|node| node == peer.id())
+            && self.members.as_ref().is_none_or(|members| members.includes(peer))
+    }
+
+    /// Resolves when one node of a function has sent its catalog, or all have failed to.
+    async fn sync(&self, function: &str) {
+        let nodes = self.nodes(function).into_iter();
+        let rounds: FuturesUnordered<_> =
+            nodes.map(|node| self.network.discovery().sync_with(node)).collect();
+        rounds.any(|round| ready(round.is_ok())).await;
+    }
+
     fn id(&self, function: &str) -> FunctionId {
         let id = FunctionId::from(function);
         self.zone.as_ref().map_or(id, |zone| zone.id_of(&id))
@@ -84,12 +98,26 @@ pub async fn members_are_limited(network: &Network, function: FunctionId) -> Err
     Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS)
 }
 
-/// Resolves when a node that takes a delegate for a stranger serves the writes of this name (LINK-45).
-pub async fn delegates_are_unknown(network: &Network, name: &str) {
-    let function = FunctionId::from(Function::Write.of(name).as_str());
-    let is_older =
-        |peer: &PeerEntry| peer.serves(&function) && !peer.abilities().has(abilities::DELEGATES);
-    until_peer(network, is_older).await;
+/// Returns false if this delegate is refused, or if the client may send the writes of this name to a
+/// node that takes a delegate for a stranger (LINK-45).
+///
+/// # Errors
+/// Those of [`Client::kind`], except for a refusal.
+pub async fn is_delegate_accepted(client: &Client, name: &str) -> Result<bool, Error> {
+    let scope = &client.router.scope;
+    let function = Function::Write.of(name);
+    let id = scope.id(&function);
+    let is_older = |peer: &PeerEntry| {
+        scope.is_usable(peer, &id) && !peer.abilities().has(abilities::DELEGATES)
+    };
+    match before(until_peer(&scope.network, is_older), client.kind(name)).await {
+        Some(Ok(_)) => {}
+        Some(Err(error)) if error.kind() != ErrorKind::NotPermitted => return Err(error),
+        Some(Err(_)) | None => return Ok(false),
+    }
+    // A node can answer before it has sent the records of the others.
+    before(client.router.clock.sleep(client.timeout), scope.sync(&function)).await;
+    Ok(!scope.network.discovery().catalog().iter().any(is_older))
 }
 
 async fn until_peer(network: &Network, matches: impl Fn(&PeerEntry) -> bool) {

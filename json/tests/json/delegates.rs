@@ -5,9 +5,9 @@ use mosaik::{
     NetworkId, SecretKey,
     collections::{Counter, Lock},
     inspect::GUEST,
-    json::{Audience, ErrorKind},
+    json::{Audience, ErrorKind, internal::is_delegate_accepted},
     proto::{
-        discovery::{LocalEntry, UnverifiedEntry},
+        discovery::{Abilities, LocalEntry, UnverifiedEntry},
         internal::delegation::{authorized_id, delegate},
         time::UnixMillis,
         wire,
@@ -122,6 +122,32 @@ fn link_45_a_delegate_loses_access_with_its_principal() {
         withdraw(&mut site);
         site.cluster.run_for(2 * SECOND).unwrap();
         assert!(site.write(&guest).is_err());
+    }
+}
+
+#[test]
+fn link_45_an_older_node_counts_only_if_the_client_may_use_it() {
+    let mut site = Site::new();
+    let service = site.service.network.discovery().me();
+    let now = site.service.host.now().wall;
+    let mut older = LocalEntry::new(*service.network_id(), SecretKey::from_bytes(&[4; 32]), now);
+    let edited = older.edit(now, |draft| {
+        draft.set_abilities(Abilities::NONE);
+        draft.functions().extend(service.functions().iter().copied());
+    });
+    edited.unwrap();
+    let guest = site.delegate(0);
+    assert!(guest.network.discovery().insert(older.signed().entry().clone()));
+    for (client, expected) in [
+        (guest.client(), false),
+        (guest.client().with_node(service.id()), true),
+        (guest.client().with_members(Audience::only(service.id())), true),
+        (guest.client().with_node(older.id()), false),
+    ] {
+        assert_eq!(
+            run(&mut site.cluster, is_delegate_accepted(&client, "lock")).unwrap(),
+            expected
+        );
     }
 }
 
