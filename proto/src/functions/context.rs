@@ -231,12 +231,33 @@ impl<'a> Cx<'a> {
         was_unsent
     }
 
-    /// Checks a peer against the predicate and ticket requirements, and schedules the next check.
-    /// The error is the code to refuse it with.
-    pub(super) fn check_peer(
+    /// Checks a peer that calls this node. A delegate counts as its principal (LINK-45).
+    pub(super) fn check_caller(
         &mut self,
         demands: &Demands,
         entry: &PeerEntry,
+        stage: Stage,
+    ) -> Result<(), CloseCode> {
+        self.check_peer(demands, entry, entry.as_authorized(), stage)
+    }
+
+    /// Checks a peer that this node calls. A delegate meets no requirement (LINK-46).
+    pub(super) fn check_handler(
+        &mut self,
+        demands: &Demands,
+        entry: &PeerEntry,
+        stage: Stage,
+    ) -> Result<(), CloseCode> {
+        self.check_peer(demands, entry, entry, stage)
+    }
+
+    /// Checks a peer against the predicate and ticket requirements, which see it as `authorized`, and
+    /// schedules the next check. The error is the code to refuse it with.
+    fn check_peer(
+        &mut self,
+        demands: &Demands,
+        entry: &PeerEntry,
+        authorized: &PeerEntry,
         stage: Stage,
     ) -> Result<(), CloseCode> {
         if !demands.can_refuse() {
@@ -244,8 +265,7 @@ impl<'a> Cx<'a> {
         }
         let peer = entry.id();
         let mut subject = Subject::new(entry, stage, self.env.paths);
-        // A delegate is never a handler, so this affects only callers.
-        subject.entry = entry.as_authorized();
+        subject.entry = authorized;
         subject.rtt = subject.rtt.or_else(|| self.rtt(&peer));
         let decision =
             demands.requirements().check(subject, &mut self.shared.resources, self.env.now);

@@ -197,7 +197,7 @@ impl Server {
             return Ok(None);
         }
         let served = self.served.get(&call.function).ok_or(CloseCode::FUNCTION_NOT_FOUND)?;
-        cx.check_peer(&served.demands, entry, Stage::New)?;
+        cx.check_caller(&served.demands, entry, Stage::New)?;
         if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
             return Err(CloseCode::FUNCTION_OTHER_FORM);
         }
@@ -228,7 +228,7 @@ impl Server {
         let ((channel, number), function) = (incoming.number(), incoming.call.function);
         let (served, of) =
             (self.served.get(&function), (Direction::Served, function, incoming.peer));
-        if let Some(Err(code)) = served.map(|it| cx.check_peer(&it.demands, entry, Stage::Open)) {
+        if let Some(Err(code)) = served.map(|it| cx.check_caller(&it.demands, entry, Stage::Open)) {
             cx.refused(of, By::Us, code);
             cx.deny((channel, number), code);
             return;

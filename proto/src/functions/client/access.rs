@@ -43,7 +43,7 @@ impl Client {
             return;
         }
         let record = cx.entry(peer).cloned().unwrap_or(last);
-        let Err(code) = cx.check_peer(&caller.demands, &record, Stage::Open) else {
+        let Err(code) = cx.check_handler(&caller.demands, &record, Stage::Open) else {
             self.former.insert((*peer, id), record);
             return;
         };

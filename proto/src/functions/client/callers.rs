@@ -161,7 +161,7 @@ impl Client {
         let entry = entry.filter(|_| remote || caller.own);
         let known = caller.handlers.contains_key(peer);
         let stage = Stage::open_if(known);
-        let entry = entry.filter(|entry| cx.check_peer(&caller.demands, entry, stage).is_ok());
+        let entry = entry.filter(|entry| cx.check_handler(&caller.demands, entry, stage).is_ok());
         let room = caller.handlers.len() < limits::HANDLERS;
         let was_available = caller.handlers.get(peer).is_some_and(|it| it.available);
         let changed = match (entry, caller.handlers.get_mut(peer)) {

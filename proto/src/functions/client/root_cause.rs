@@ -20,7 +20,7 @@ pub(super) fn refusal(caller: &Caller, cx: &mut Cx<'_>) -> Option<Refusal> {
         }
         let serving = catalog.peers().filter(|entry| entry.serves(&caller.function));
         let codes =
-            serving.filter_map(|entry| cx.check_peer(&caller.demands, entry, Stage::New).err());
+            serving.filter_map(|entry| cx.check_handler(&caller.demands, entry, Stage::New).err());
         codes.map(|code| Refusal { by: By::Us, code }).find(|it| it.remedy().is_some())
     })
 }
