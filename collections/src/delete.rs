@@ -18,6 +18,7 @@ use mosaik_proto::{
 use crate::{
     Error, SyncError, Version, catalog,
     part_id::Part,
+    request_ids::forgetting::Doomed,
     store_binding::Binding,
     store_machine::{Command, StoreMachine},
 };
@@ -101,6 +102,9 @@ async fn submit(
     if let Some(deleted) = wait_for_holders(group, &prefix, part).await {
         return Ok(Version(deleted));
     }
+    // COL-46: the deletion erases from the files only what was removed before it.
+    let responses = Doomed::new(group, &prefix, part);
+    responses.forget(group, None).await.map_err(DeleteError::Write)?;
     let are_ahead = group.read_at(|machine, at| Some(machine.highest_id(&prefix, part)? > at.0));
     let command = Command::Delete { prefix: prefix.clone(), part };
     let mut command = match group.admin().check_last_known(abilities::DELETED_LOCKS).await {
@@ -123,6 +127,8 @@ async fn submit(
     }
     let deleted = WriteContext::EXEMPT.enter(|| group.execute(command)).await;
     let deleted = deleted.map_err(|error| DeleteError::Write(Error::of_command(error)))?;
+    // Requests may have ended meanwhile. The collection is deleted even if this fails.
+    _ = responses.forget(group, Some(deleted)).await;
     wait_for_release(group, &prefix).await;
     Ok(Version(deleted))
 }

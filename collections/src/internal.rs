@@ -11,7 +11,7 @@ pub use crate::{
     log::LogExt,
     map::MapExt,
     queue::{QueueExt, job::TransactionReceipts, scan::QueueScan},
-    request_ids::{Attempt, Progress, RequestId},
+    request_ids::{Applied, Attempt, Progress, RequestId, Retention},
     selection::KeySelection,
     set::SetExt,
     store::StoreExt,

@@ -4,6 +4,7 @@
 //! record, on the condition that it is the one which the attempt last saw. So of two attempts, one
 //! applies its command, and the other is *overtaken*, and begins again from the new record.
 
+pub(crate) mod forgetting;
 mod table;
 
 use std::{
@@ -18,11 +19,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_driver::{
+    Datum,
     groups::{Group, Index},
     internal::{AdminExt, GroupCalls, GroupExt, WriteOptions},
 };
 use mosaik_proto::{
-    collections::{Blob, Table, table::v2::Condition},
+    collections::{Blob, Exchanged, Table, table::v2::Condition},
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -48,6 +50,8 @@ pub struct Attempt(Arc<Shared>);
 struct Shared {
     binding: Arc<Binding>,
     request: RequestId,
+    /// False if its commands only require that there is no record.
+    is_recorded: bool,
     state: Mutex<State>,
 }
 
@@ -72,8 +76,30 @@ pub struct RequestId {
     pub fingerprint: [u8; 16],
     /// For how long its client may repeat it by itself.
     pub remaining: Duration,
-    /// True if nobody can repeat it after that.
-    pub is_brief: bool,
+    /// For how long its record is kept after that.
+    pub retention: Retention,
+}
+
+/// When a record is evicted from a map that is not full. The number is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// After its deadline.
+    Brief = 1,
+    /// Never.
+    Lasting = 2,
+    /// An hour after its deadline.
+    Hour = 3,
+}
+
+/// The last command that an earlier attempt has applied.
+#[derive(Clone, Copy, Debug)]
+pub struct Applied {
+    /// Its version.
+    pub version: Version,
+    /// Its [note](Attempt::note).
+    pub note: u64,
+    /// Whether its own condition held, if it had one and this member has its response.
+    pub matched: Option<bool>,
 }
 
 /// What the attempts at a request have done.
@@ -85,6 +111,8 @@ pub enum Progress {
     Applied(u64),
     /// The request has ended with this response.
     Done(String),
+    /// The request has ended, and its response is not stored.
+    Forgotten,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,6 +120,8 @@ struct Record {
     fingerprint: [u8; 16],
     /// Makes the record differ from that of every other command.
     writer: (SessionNumber, u64),
+    /// The collection that a response is from, and the store's last deletion before it.
+    source: Option<(Part, Index)>,
     progress: Progress,
 }
 
@@ -102,7 +132,26 @@ impl Attempt {
     /// Returns `None` unless these are the conditions of a collection in a store.
     #[must_use]
     pub fn new(when: &When, request: RequestId) -> Option<Self> {
-        Some(Self(Arc::new(Shared { binding: when.binding()?, request, state: Mutex::default() })))
+        let binding = when.binding()?;
+        Some(Self(Arc::new(Shared {
+            binding,
+            request,
+            is_recorded: true,
+            state: Mutex::default(),
+        })))
+    }
+
+    /// Like [`new`](Self::new), for a request that records nothing, and can only be [run](Self::run). Its
+    /// commands are void once the id has a record, and their responses then mean nothing.
+    #[must_use]
+    pub fn revocable(when: &When, request: RequestId) -> Option<Self> {
+        let binding = when.binding()?;
+        Some(Self(Arc::new(Shared {
+            binding,
+            request,
+            is_recorded: false,
+            state: Mutex::default(),
+        })))
     }
 
     /// Returns the attempt that the caller [runs](Self::run) in.
@@ -121,7 +170,22 @@ impl Attempt {
         *self.state() = State { seen: found.clone().map(|(record, _)| record), ..State::default() };
         let Some((record, at)) = found else { return Some((Progress::Open, Version(Index::ZERO))) };
         let record: Record = wire::decode(&record).ok()?;
-        (record.fingerprint == self.0.request.fingerprint).then_some((record.progress, Version(at)))
+        let is_deleted = self.group().read(|machine| {
+            let (part, since) = record.source.unwrap_or_else(|| (self.0.binding.part(machine), at));
+            machine.deleted_after(part, since).is_some()
+        });
+        let is_forgotten = is_deleted && record.progress != Progress::Open;
+        let progress = if is_forgotten { Progress::Forgotten } else { record.progress };
+        (record.fingerprint == self.0.request.fingerprint).then_some((progress, Version(at)))
+    }
+
+    /// Reads the record again, and returns whether the attempt [is overtaken](Self::is_overtaken).
+    #[must_use]
+    pub fn refresh(&self) -> bool {
+        let found = self.read(|table| table::find(table, &self.0.request));
+        let mut state = self.state();
+        state.is_overtaken |= found.is_some_and(|(record, _)| Some(record) != state.seen);
+        state.is_overtaken
     }
 
     /// Evicts old records if that is due. Returns false if there is no room for this request.
@@ -134,14 +198,25 @@ impl Attempt {
         }
         let now = self.group().admin().wall_time();
         match self.read(|table| table::eviction(table, now)) {
-            Some(eviction) => self.execute(eviction).await.map(|()| true),
+            Some(eviction) => execute(self.group(), eviction).await.map(|()| true),
             None => Ok(!self.read(table::is_full)),
         }
     }
 
     /// Makes the next write return the result of the command with this version, and send nothing.
-    pub fn replay(&self, version: Version) {
-        self.state().replay = Some(version.0);
+    pub fn replay(&self, version: Version, note: u64) {
+        let mut state = self.state();
+        state.replay = Some(version.0);
+        state.note = note;
+    }
+
+    /// Takes the command to [replay](Self::replay), for a request that would not make the same write again.
+    #[must_use]
+    pub fn take_applied(&self) -> Option<Applied> {
+        let (version, response) = self.take_replay()?;
+        let exchanged = response.and_then(|response| Exchanged::decode(&response).ok());
+        let matched = exchanged.map(|exchanged| exchanged == Exchanged::Yes);
+        Some(Applied { version, note: self.state().note, matched })
     }
 
     /// Runs `work`, and records its writes to the store.
@@ -159,21 +234,21 @@ impl Attempt {
     }
 
     /// Records the end of the attempt, which voids the commands of all others that are in flight. A large
-    /// response is left out if there is no room for it.
+    /// response displaces the oldest such ones.
     ///
     /// # Errors
     /// If the write fails, or the attempt is overtaken.
     pub async fn end(&self, progress: Progress) -> Result<(), Error<()>> {
-        if let Progress::Done(response) = &progress
-            && self.has_record()
-            && !self.read(|table| table::has_room_for(table, response.len()))
-        {
-            return Ok(());
+        if let Progress::Done(response) = &progress {
+            if self.has_record() && response.len() as u64 > forgetting::TABLE_BYTES {
+                return Ok(());
+            }
+            forgetting::make_room(self.group(), response.len()).await?;
         }
         let mut command =
             Command::Transact { when: Vec::new(), then: Vec::new(), or_else: Vec::new() };
         self.add_record(&mut command, progress);
-        self.execute(command).await?;
+        execute(self.group(), command).await?;
         self.on_applied()
     }
 
@@ -215,6 +290,9 @@ impl Attempt {
 
     /// Fails if the attempt was overtaken. The response to its command then means nothing.
     pub(crate) fn on_applied(&self) -> Result<(), Error<()>> {
+        if !self.0.is_recorded {
+            return Ok(());
+        }
         let record =
             self.read(|table| table::find(table, &self.0.request)).map(|(record, _)| record);
         let mut state = self.state();
@@ -234,6 +312,9 @@ impl Attempt {
                 *command = Command::answering(vec![(*part, std::mem::take(write))]);
                 self.add_record(command, progress);
             }
+            Command::Transact { when, .. } if !self.0.is_recorded => {
+                when.push((Part::REQUESTS, table::absence(&self.0.request)));
+            }
             Command::Transact { when, then, .. } => {
                 let (condition, step) = self.replacement(progress);
                 when.push((Part::REQUESTS, condition));
@@ -247,28 +328,28 @@ impl Attempt {
     }
 
     /// Returns the condition that the record is unchanged, and the step that replaces it.
-    fn replacement(&self, progress: Progress) -> (Condition, Bytes) {
+    fn replacement(&self, mut progress: Progress) -> (Condition, Bytes) {
         let request = &self.0.request;
         let admin = self.group().admin();
         let writer = (self.group().read(StoreMachine::session), admin.next_serial());
-        let record = Record { fingerprint: request.fingerprint, writer, progress };
+        let mut source = None;
+        if matches!(progress, Progress::Done(_)) {
+            let binding = &self.0.binding;
+            let since = binding.last_deletion();
+            source = Some((self.group().read(|machine| binding.part(machine)), since));
+            if binding.generation.deleted().is_some() {
+                progress = Progress::Forgotten;
+            }
+        }
+        let record = Record { fingerprint: request.fingerprint, writer, source, progress };
         let record = Blob::from(wire::encode(&record));
         let mut state = self.state();
         state.proposed = Some(record.clone());
         table::replacement(request, state.seen.clone(), record, admin.wall_time())
     }
 
-    async fn execute(&self, command: Command) -> Result<(), Error<()>> {
-        let command = command.since(self.0.binding.last_deletion());
-        let group = self.group();
-        let sent = group.call_with(&group.scope().detached(), command, WriteOptions::default());
-        StoreMachine::check_response(&sent.await.map_err(Error::of_call)?.1)
-    }
-
     fn read<R>(&self, f: impl FnOnce(&Table) -> R) -> R {
-        self.group().read(|machine| {
-            machine.read::<Entries<Raw, Raw>, R>(&Part::REQUESTS, |it| f(&it.content().table))
-        })
+        read(self.group(), f)
     }
 
     fn group(&self) -> &Group<StoreMachine> {
@@ -284,6 +365,18 @@ impl Attempt {
 pub(crate) fn unrecorded<T>(submit: impl FnOnce() -> T) -> T {
     let _entered = Entered(CURRENT.take());
     submit()
+}
+
+async fn execute(store: &Group<StoreMachine>, command: Command) -> Result<(), Error<()>> {
+    let command = command.since(store.read(|machine| machine.handles().last_deletion()));
+    let sent = store.call_with(&store.scope().detached(), command, WriteOptions::default());
+    StoreMachine::check_response(&sent.await.map_err(Error::of_call)?.1)
+}
+
+fn read<R>(store: &Group<StoreMachine>, f: impl FnOnce(&Table) -> R) -> R {
+    store.read(|machine| {
+        machine.read::<Entries<Raw, Raw>, R>(&Part::REQUESTS, |it| f(&it.content().table))
+    })
 }
 
 impl fmt::Debug for Attempt {

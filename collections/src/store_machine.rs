@@ -545,6 +545,8 @@ impl StoreMachine {
         let (session, parts) = (self.session, self.parts());
         let holds = when.iter().all(|(part, condition)| match parts.get(&actual(part)) {
             Some(replica) => replica.holds(condition),
+            // Every write of a client asks this, so it must not build a replica.
+            None if *part == Part::REQUESTS && matches!(condition, Condition::Is(_, None)) => true,
             None => part.kind.untyped(0, session).holds(condition),
         });
         let steps = if holds { then } else { or_else };
@@ -556,7 +558,9 @@ impl StoreMachine {
             last = self.write_as(Form::Step, actual(part), command, context);
         }
         if matches!(or_else, [(Part::CATALOG, step)] if step.is_empty()) {
-            if let ([(Part::REQUESTS, _)], Some(response)) = (when, &last) {
+            if let ([(Part::REQUESTS, _)], Some(response)) = (when, &last)
+                && then.iter().any(|(part, _)| *part == Part::REQUESTS)
+            {
                 self.responses.push(context.index(), response);
             }
             return Some([&[DECLARED], &last.unwrap_or_default()[..]].concat().into());
@@ -680,7 +684,9 @@ impl StateMachine for StoreMachine {
 
     fn live_entries(&self) -> u64 {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        parts.values().map(|replica| replica.entry_count() as u64).sum()
+        // COL-45: no write of a user could free the records of requests.
+        let counted = parts.iter().filter(|(part, _)| **part != Part::REQUESTS);
+        counted.map(|(_, replica)| replica.entry_count() as u64).sum()
     }
 
     fn bytes_in(command: &Command) -> u64 {

@@ -70,7 +70,7 @@ impl Client {
     /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
     /// stream, it limits the start and each change of node. A `take` has its `wait_ms` in addition.
     /// It can be exceeded by a second, and by two more while a repeated write awaits its response.
-    /// No leader accepts a write after the timeout, but one that it has accepted can still commit.
+    /// No leader accepts a write after the timeout or an unknown outcome, but one that it has accepted can still commit.
     #[must_use]
     pub const fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;

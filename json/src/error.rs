@@ -12,6 +12,9 @@ const FIELD_CHARS: usize = 256;
 /// What to do about an unknown outcome of a write without an id. A leader may have appended it, so a read
 /// that does not show it proves nothing.
 const ADVICE: &str = "; repeat it only if that is harmless";
+/// What to do about one that no repetition under its id can resolve.
+const FINAL_ADVICE: &str =
+    "; its idempotency key is used up, so check the data before you send a new request";
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -105,12 +108,18 @@ impl Error {
         self.message().ends_with(ADVICE)
     }
 
+    /// Returns true for the errors of [`unknown_for_good`].
+    pub(crate) fn is_unknown_for_good(&self) -> bool {
+        self.kind() == ErrorKind::UnknownOutcome && self.message().ends_with(FINAL_ADVICE)
+    }
+
     /// Replaces the advice of an unknown outcome, for a write that has this idempotency key.
-    pub(crate) fn repeatable_with(self, key: &str) -> Self {
+    pub(crate) fn repeatable_with(self, key: &str, is_chosen: bool) -> Self {
+        let when = if is_chosen { "" } else { " within an hour" };
         match self.message().strip_suffix(ADVICE) {
             Some(why) => Self::new(
                 self.kind(),
-                format_args!("{why}; repeat it with the idempotency key {key}"),
+                format_args!("{why}; repeat it{when} with the idempotency key {key}"),
             ),
             None => self,
         }
@@ -170,6 +179,10 @@ pub(crate) fn unknown_outcome(why: impl fmt::Display) -> Error {
         ErrorKind::UnknownOutcome,
         format_args!("the write may have been applied: {why}{ADVICE}"),
     )
+}
+
+pub(crate) fn unknown_for_good(why: &str) -> Error {
+    Error::new(ErrorKind::UnknownOutcome, format_args!("{why}{FINAL_ADVICE}"))
 }
 
 /// Keeps a `null`, which `Option` would read as absent.

@@ -9,6 +9,7 @@ pub(crate) mod names;
 pub(crate) mod once;
 mod queue;
 mod reopening;
+pub(crate) mod revocation;
 mod selection;
 mod sequences;
 mod streams;

@@ -26,9 +26,9 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::Verb,
-    resource::{Context, Line, Replica, Request, Resource, Response, once::Once},
+    resource::{Context, Line, Replica, Request, Resource, Response, once::Once, revocation},
     wait::{SECOND, before},
-    wire::{self, BatchHeader, Failure, Frame, Function, KIND, WriteHeader},
+    wire::{self, BatchHeader, Failure, Frame, Function, KIND, REVOKE, Validity, WriteHeader},
 };
 
 /// The streams that one `Api` keeps open.
@@ -37,8 +37,6 @@ pub(crate) const OPEN_STREAMS: usize = 4_096;
 const PART_BYTES: usize = 16 * 1024;
 /// How long a request waits for a new leader.
 const ELECTION: Duration = Duration::from_millis(500);
-/// The longest time that a write can have.
-const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
 
 pub(crate) struct Server {
     pub(crate) node: PeerId,
@@ -128,6 +126,12 @@ impl Server {
         if sent.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
+        let validity = sent.cursor.map(Validity::from_cursor);
+        if sent.operation == REVOKE
+            && let Some(validity) = validity
+        {
+            return revocation::revoke(&self.resource.replica, caller.id(), validity).boxed().await;
+        }
         let request = self.parse(sent, caller, true)?;
         let successor = self.resource.successor()?;
         let resource = successor.as_deref().unwrap_or(&self.resource);
@@ -141,13 +145,16 @@ impl Server {
         resource.replica.check()?;
         let peer = caller.id();
         tracing::debug!(%peer, name = self.name, operation = request.verb.name(), "JSON write");
-        let time = sent.cursor.map(|time_ms| Duration::from_millis(time_ms).min(WRITE_TIME_MAX));
+        let time = validity.map(|validity| validity.time);
         let write = match &request.id {
             Some(id) => {
                 let parts = [&self.name, " ", request.verb.name(), " ", sent.arguments.trim()];
                 let fingerprint = wire::short_hash(&parts);
                 let remaining = time.unwrap_or_default();
                 Once { resource, request: &request, id, fingerprint, remaining }.run(write).boxed()
+            }
+            None if let Some(validity) = validity => {
+                revocation::guard(&resource.replica, peer, validity, write)
             }
             None => write,
         };

@@ -2,6 +2,8 @@
 //!
 //! The messages are released formats. New arguments and results go into their JSON text.
 
+use std::{num::NonZeroU32, time::Duration};
+
 use mosaik_proto::{Digest, PeerId};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
@@ -37,6 +39,10 @@ pub(crate) const RESET: u64 = u64::MAX;
 const BATCH: &str = "batch ";
 /// What precedes the JSON of a [`WriteHeader`].
 const WRITE: &str = "write ";
+/// The operation that voids the write with the same [`Validity`] (JSON-42).
+pub(crate) const REVOKE: &str = "revoke";
+/// The longest time that a write can have.
+pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
 /// The field of the errors that concern an idempotency key.
 pub(crate) const KEY_FIELD: &str = "Idempotency-Key";
 const KEY_BYTES: usize = 255;
@@ -78,8 +84,7 @@ pub(crate) struct Request {
     pub(crate) operation: String,
     pub(crate) arguments: String,
     /// The last cursor of a stream that is resumed. For a `call`, the client's timeout in milliseconds.
-    /// For a `pub`, any value asks a node that is cut off to refuse it. For any other write, the
-    /// milliseconds for which the client still waited when the node had accepted the upload (JSON-38).
+    /// For a `pub`, any value asks a node that is cut off to refuse it. For any other write, its [`Validity`].
     pub(crate) cursor: Option<u64>,
 }
 
@@ -103,6 +108,16 @@ pub(crate) struct WriteHeader {
     pub(crate) operation: String,
     pub(crate) id: Option<WriteId>,
     pub(crate) stage: Option<Stage>,
+}
+
+/// Until when a write may be accepted. It is sent as the cursor, which older releases ignore.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Validity {
+    /// For how long the client still waited when the node had accepted the upload (JSON-38). The lower
+    /// half of the cursor has it in milliseconds.
+    pub(crate) time: Duration,
+    /// The random number by which the client can revoke it earlier (JSON-42), in the upper half.
+    pub(crate) tag: Option<NonZeroU32>,
 }
 
 /// The id of a write (JSON-39).
@@ -185,6 +200,18 @@ impl WriteHeader {
     /// Returns true if this is the answer of a release that takes the header for an unknown operation.
     pub(crate) fn is_unknown_to(error: &Error) -> bool {
         refuses_batches(error) && error.message().contains(&format!("which has no `{WRITE}"))
+    }
+}
+
+impl Validity {
+    pub(crate) fn from_cursor(cursor: u64) -> Self {
+        let time = Duration::from_millis(cursor & u64::from(u32::MAX)).min(WRITE_TIME_MAX);
+        Self { time, tag: NonZeroU32::new((cursor >> 32) as u32) }
+    }
+
+    pub(crate) fn to_cursor(self) -> u64 {
+        let tag = u64::from(self.tag.map_or(0, NonZeroU32::get));
+        (tag << 32) | self.time.min(WRITE_TIME_MAX).as_millis() as u64
     }
 }
 

@@ -11,20 +11,18 @@ use mosaik_proto::{
         Blob, Lease, Table,
         table::v2::{self, Condition, Step},
     },
+    internal::sorted,
     time::UnixMillis,
 };
 
-use super::RequestId;
+use super::{RequestId, Retention};
 use crate::{part_id::Part, store_machine::Command};
 
 /// The number of requests at which the oldest are evicted.
 const REQUESTS: usize = 32_768;
 /// The requests that one command evicts.
 const EVICTED: usize = 256;
-/// The size up to which a response is always recorded.
-const SMALL_RESPONSE_BYTES: usize = 256;
-/// The size of the map up to which larger responses are recorded.
-const TABLE_BYTES: u64 = 8 << 20;
+const HOUR_MS: u64 = 3_600_000;
 /// For how long a record is safe from eviction after its client's deadline. Wall clocks differ.
 const MARGIN_MS: u64 = 2_000;
 /// The TTL of a record. It needs one only to have a lease index.
@@ -32,10 +30,10 @@ const CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
 /// The first byte of a record's key, which the id follows.
 const RECORD: u8 = 0;
-/// The first bytes of the other keys. The time from which the record may be evicted follows, and the id.
-const BRIEF: u8 = 1;
-const LASTING: u8 = 2;
+/// The other keys have the retention, the time from which the record may be evicted, and the id.
 const ID_OFFSET: usize = 9;
+/// The size of both keys of a request.
+const KEYS_BYTES: usize = 1 + ID_OFFSET + 2 * 16;
 
 /// Returns the record of a request, and the index of the command that wrote it.
 pub(super) fn find(table: &Table, request: &RequestId) -> Option<(Blob, Index)> {
@@ -53,10 +51,9 @@ pub(super) fn replacement(
     let key = record_key(&request.id);
     let mut steps = vec![Step::Lend(key.clone(), new, Lease::of(CENTURY))];
     if old.is_none() {
-        let class = if request.is_brief { BRIEF } else { LASTING };
         let until =
             now.0.saturating_add(request.remaining.as_millis() as u64).saturating_add(MARGIN_MS);
-        steps.push(Step::Set(order_key(class, until, &request.id), Blob::new()));
+        steps.push(Step::Set(order_key(request.retention, until, &request.id), Blob::new()));
     }
     (Condition::Is(key, old), encode(&v2::Command::of(Vec::new(), steps)))
 }
@@ -65,20 +62,45 @@ pub(super) fn is_full(table: &Table) -> bool {
     table.len() >= 2 * REQUESTS
 }
 
-pub(super) fn has_room_for(table: &Table, response_bytes: usize) -> bool {
-    response_bytes <= SMALL_RESPONSE_BYTES || table.bytes() + response_bytes as u64 <= TABLE_BYTES
+/// Returns the size that the map would have if each record had this one.
+pub(super) fn bytes_with(table: &Table, record_bytes: usize) -> u64 {
+    (table.len() / 2 * (KEYS_BYTES + record_bytes)) as u64
+}
+
+/// Returns the records with their keys.
+pub(super) fn records(table: &Table) -> impl Iterator<Item = (&Blob, &Blob)> {
+    table.iter().take_while(|(key, _)| key.first() == Some(&RECORD))
+}
+
+/// Returns the condition that a request has no record.
+pub(super) fn absence(request: &RequestId) -> Condition {
+    Condition::Is(record_key(&request.id), None)
+}
+
+/// Returns the step that replaces a record, unless it was evicted.
+pub(super) fn overwrite(key: &Blob, record: Blob) -> Bytes {
+    let step = Step::Lend(key.clone(), record, Lease::of(CENTURY));
+    encode(&v2::Command::of(vec![Condition::Present(key.clone())], vec![step]))
 }
 
 /// Returns the command that evicts records, if one is due.
 pub(super) fn eviction(table: &Table, now: UnixMillis) -> Option<Command> {
-    let evictable = |class| {
-        let from = Bound::Included(order_key(class, 0, &[]));
-        table.range(from, Bound::Excluded(order_key(class, now.0, &[]))).map(|(key, _)| key)
+    let older = |retention, age_ms| {
+        let from = Bound::Included(order_key(retention, 0, &[]));
+        let to = Bound::Excluded(order_key(retention, now.0.saturating_sub(age_ms), &[]));
+        table.range(from, to).map(|(key, _)| key).take(EVICTED)
     };
-    if !is_full(table) {
-        evictable(BRIEF).nth(EVICTED - 1)?;
+    let mut oldest: Vec<_> = older(Retention::Brief, 0).collect();
+    if is_full(table) {
+        let mut others: Vec<_> =
+            older(Retention::Hour, 0).chain(older(Retention::Lasting, 0)).collect();
+        sorted::sort_by_key(&mut others, |key| key.get(1..).map(Blob::from));
+        oldest.extend(others);
+    } else {
+        oldest.extend(older(Retention::Hour, HOUR_MS));
+        oldest.get(EVICTED - 1)?;
     }
-    let oldest: Vec<_> = evictable(BRIEF).chain(evictable(LASTING)).take(EVICTED).collect();
+    oldest.truncate(EVICTED);
     // A command that is delayed must not remove the records of ids that were used again.
     let when = vec![(Part::REQUESTS, Condition::Present((*oldest.first()?).clone()))];
     let both = |key: &Blob| [key.clone(), record_key(key.get(ID_OFFSET..).unwrap_or_default())];
@@ -94,8 +116,8 @@ fn record_key(id: &[u8]) -> Blob {
     [&[RECORD], id].concat().into()
 }
 
-fn order_key(class: u8, time_ms: u64, id: &[u8]) -> Blob {
-    [&[class][..], &time_ms.to_be_bytes(), id].concat().into()
+fn order_key(retention: Retention, time_ms: u64, id: &[u8]) -> Blob {
+    [&[retention as u8][..], &time_ms.to_be_bytes(), id].concat().into()
 }
 
 fn encode(command: &v2::Command) -> Bytes {
@@ -106,9 +128,9 @@ fn encode(command: &v2::Command) -> Bytes {
 mod tests {
     use super::*;
 
-    fn request(number: usize, is_brief: bool) -> RequestId {
+    fn request(number: usize, retention: Retention) -> RequestId {
         let id = (number as u128).to_le_bytes();
-        RequestId { id, fingerprint: id, remaining: Duration::from_secs(60), is_brief }
+        RequestId { id, fingerprint: id, remaining: Duration::from_secs(60), retention }
     }
 
     fn apply(table: &mut Table, step: &[u8]) {
@@ -123,10 +145,10 @@ mod tests {
         true
     }
 
-    fn filled(count: usize, is_brief: fn(usize) -> bool) -> Table {
+    fn filled(count: usize, retention: fn(usize) -> Retention) -> Table {
         let mut table = Table::default();
         for number in 0..count {
-            let request = request(number, is_brief(number));
+            let request = request(number, retention(number));
             apply(
                 &mut table,
                 &replacement(&request, None, Blob::new(), UnixMillis(number as u64)).1,
@@ -137,17 +159,29 @@ mod tests {
 
     #[test]
     fn col_45_a_full_map_evicts_its_oldest_records_but_none_before_its_deadline() {
-        let mut table = filled(REQUESTS, |_| false);
+        let mut table =
+            filled(REQUESTS, |number| [Retention::Lasting, Retention::Hour][number % 2]);
         assert!(is_full(&table) && !evict(&mut table, 60_000));
         assert!(evict(&mut table, 1_000_000) && !evict(&mut table, 1_000_000));
-        let is_kept = |number| find(&table, &request(number, false)).is_some();
+        let is_kept = |number| find(&table, &request(number, Retention::Lasting)).is_some();
         assert_eq!([0, EVICTED - 1, EVICTED].map(is_kept), [false, false, true]);
     }
 
     #[test]
+    fn col_45_random_ids_are_kept_for_an_hour() {
+        let mut table = filled(EVICTED, |_| Retention::Hour);
+        assert!(!evict(&mut table, HOUR_MS + 60_000) && evict(&mut table, HOUR_MS + 70_000));
+        assert!(table.is_empty());
+    }
+
+    #[test]
     fn col_45_brief_records_do_not_fill_the_map() {
-        let mut table = filled(EVICTED + 1, |number| number > 0);
+        let mut table =
+            filled(
+                EVICTED + 1,
+                |number| if number > 0 { Retention::Brief } else { Retention::Lasting },
+            );
         assert!(!evict(&mut table, 60_000) && evict(&mut table, 1_000_000));
-        assert!(table.len() == 2 && find(&table, &request(0, false)).is_some());
+        assert!(table.len() == 2 && find(&table, &request(0, Retention::Lasting)).is_some());
     }
 }

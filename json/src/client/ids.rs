@@ -1,6 +1,6 @@
 //! Which writes of a client have ids (JSON-39).
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
 use mosaik_driver::internal::GroupsExt;
 
@@ -50,6 +50,12 @@ impl Client {
         matches!(self.ids, Ids::Chosen(_))
     }
 
+    /// Returns the tag for a new write without an id.
+    pub(super) fn new_tag(&self) -> NonZeroU32 {
+        let digest = self.router.scope.network.groups().draw();
+        NonZeroU32::MIN | u32::from_le_bytes(std::array::from_fn(|at| digest.as_bytes()[at]))
+    }
+
     /// Returns the id for a new write.
     pub(super) fn new_id(&self) -> WriteId {
         let key = match &self.ids {
@@ -93,7 +99,7 @@ impl Client {
                 Ok((Box::pin(Write::new(verb, request).send(&client, name)).await?, false))
             }
             Err(error) if verb == Verb::Lock && !id.is_chosen => Err(error),
-            Err(error) => Err(error.repeatable_with(&id.key)),
+            Err(error) => Err(error.repeatable_with(&id.key, id.is_chosen)),
         }
     }
 }

@@ -45,8 +45,8 @@ pub struct Lock {
 pub struct Lease {
     lock: Lock,
     token: u64,
-    /// The uptime of this node before which the claim cannot expire.
-    until: Mutex<Duration>,
+    /// The uptime of this node before which the claim cannot expire. `None` once it is released or lost.
+    until: Mutex<Option<Duration>>,
 }
 
 /// Where a claim is in the queue of its lock.
@@ -215,7 +215,7 @@ impl Lock {
         let lease = Lease {
             lock: self.clone().with_ttl(ttl),
             token: claimed.token,
-            until: Mutex::new(until),
+            until: Mutex::new(Some(until)),
         };
         Ok(Some((lease, claimed.place())))
     }
@@ -248,7 +248,7 @@ impl Lease {
     /// Returns the time before which the lease cannot expire, if all clocks run at the same rate. Time
     /// during which the host is suspended counts.
     pub fn remaining(&self) -> Duration {
-        lock(&self.until).saturating_sub(self.lock.client.uptime())
+        lock(&self.until).unwrap_or_default().saturating_sub(self.lock.client.uptime())
     }
 
     /// Renews the lease five times per TTL, and resolves when the protected work has to stop. Cancel safe.
@@ -262,7 +262,7 @@ impl Lease {
             match self.renew(None, self.until_remaining(ttl / 4)).await {
                 Ok(Place::Holding) => {}
                 Ok(Place::Waiting | Place::Gone) => {
-                    *lock(&self.until) = Duration::ZERO;
+                    *lock(&self.until) = None;
                     let why = "the lock is lost: it has expired, or was released or deleted";
                     return Error::new(ErrorKind::Conflict, why);
                 }
@@ -276,7 +276,7 @@ impl Lease {
     /// # Errors
     /// As for [`request`](Client::request). The lock is then free when its TTL is over.
     pub async fn release(&self) -> Result<()> {
-        *lock(&self.until) = Duration::ZERO;
+        *lock(&self.until) = None;
         let timeout = self.lock.client.router.clock.sleep(self.lock.client.timeout);
         self.send(Verb::Unlock, None, timeout).await.map(drop)
     }
@@ -322,9 +322,10 @@ impl Lease {
 
     async fn renew(&self, stage: Option<Stage>, limit: impl Future) -> Result<Place> {
         let (place, sent) = self.send(Verb::Renew, stage, limit).await?;
-        let mut until = lock(&self.until);
         // A release in between is final.
-        if !until.is_zero() && place != Place::Gone {
+        if let Some(until) = &mut *lock(&self.until)
+            && place != Place::Gone
+        {
             *until = sent.saturating_add(self.lock.ttl).max(*until);
         }
         Ok(place)

@@ -1,6 +1,6 @@
 //! Sends a write, and again where that cannot apply it twice (JSON-05, JSON-14).
 
-use std::time::Duration;
+use std::{num::NonZeroU32, time::Duration};
 
 use mosaik_driver::{
     functions::{CallError, Caller},
@@ -19,13 +19,19 @@ use crate::{
     error::{Error, ErrorKind, Result, unknown_outcome},
     operations::{Class, Verb},
     resource::once::is_recorded,
-    wire::{self, Failure, Frame, Function, KEY_FIELD, Request, Stage, WriteHeader, WriteId},
+    wait::{SECOND, before},
+    wire::{
+        self, Failure, Frame, Function, KEY_FIELD, REVOKE, Request, Stage, Validity,
+        WRITE_TIME_MAX, WriteHeader, WriteId,
+    },
 };
 
 /// The size up to which a write gives up on a silent node. Converting a larger one can keep a node silent.
 const QUICK_WRITE_BYTES: usize = 2 << 20;
 /// The same for `entries` or `values` that cannot be repeated, whose unknown outcome is costly to resolve.
 const QUICK_BATCH_BYTES: usize = 4 << 10;
+/// For how long a write with a random id looks for a node that knows ids, once it has met an older one.
+const ID_SEARCH: Duration = SECOND;
 
 /// A write, and how it treats a node that does not answer.
 pub(super) struct Write<'a> {
@@ -41,12 +47,22 @@ pub(super) struct Write<'a> {
 /// The writes whose refusal needs more than a retry.
 enum Role {
     Plain,
+    /// It cannot be repeated, and is revoked if its outcome is unknown.
+    Revocable,
     /// It has to look for a node with consumers.
     Publication,
     /// Some nodes do not know this form of request.
     NumberedBatch,
     /// The same for this header.
     WithHeader(WriteHeader),
+}
+
+/// The nodes that have refused a random id, because they run an older release.
+#[derive(Default)]
+struct OlderNodes {
+    nodes: Vec<PeerId>,
+    /// The uptime at the first refusal.
+    since: Option<Duration>,
 }
 
 impl<'a> Write<'a> {
@@ -110,6 +126,8 @@ impl<'a> Write<'a> {
         let mut publishing = matches!(self.role, Role::Publication)
             .then(|| publish::Attempts::new(client.timeout, may_choose_node));
         let until = client.uptime().saturating_add(client.timeout);
+        let tag = matches!(self.role, Role::Revocable).then(|| client.new_tag());
+        let mut older = OlderNodes::default();
         let mut run = Run::new(client, name, Function::Write, self.effect);
         loop {
             let route = run.route(self.once.as_deref()).await?;
@@ -124,7 +142,7 @@ impl<'a> Write<'a> {
                 }
                 request.operation = header.to_operation();
             }
-            let request = || self.with_time(request, until.saturating_sub(client.uptime()));
+            let request = || self.with_time(request, until.saturating_sub(client.uptime()), tag);
             let result = match self.attempt(&mut run, &route, request).await? {
                 Err(Setback::Refused(error, node))
                     if let Some(attempts) = &mut publishing
@@ -132,18 +150,42 @@ impl<'a> Write<'a> {
                 {
                     Err(Setback::Final(error))
                 }
+                Err(Setback::Unsupported(error, node))
+                    if matches!(self.role, Role::WithHeader(_))
+                        && older.may_find_newer(client, &route, node) =>
+                {
+                    Err(Setback::Refused(Error::unavailable(error.message()), node))
+                }
                 result => result,
             };
-            if let Some(line) = run.conclude(&route, result).await? {
-                return Ok(line);
+            match run.conclude(&route, result).await {
+                Ok(Some(line)) => return Ok(line),
+                Ok(None) => {}
+                Err(error) => {
+                    if self.may_land_after(&error) {
+                        let time = until.saturating_sub(client.uptime()).min(WRITE_TIME_MAX);
+                        Box::pin(invalidate(client, name, Validity { time, tag })).await;
+                    }
+                    return Err(error);
+                }
             }
         }
     }
 
+    /// Returns true if a leader could still accept the write, and it could then replace a later one.
+    fn may_land_after(&self, error: &Error) -> bool {
+        let is_open = error.kind() == ErrorKind::UnknownOutcome && !error.is_unknown_for_good();
+        match &self.role {
+            Role::Revocable | Role::NumberedBatch => is_open,
+            Role::WithHeader(header) => is_open && header.id.is_some(),
+            Role::Plain | Role::Publication => false,
+        }
+    }
+
     /// JSON-38: adds the remaining time, unless the cursor has another meaning.
-    fn with_time(&self, mut request: Request, time: Duration) -> Request {
+    fn with_time(&self, mut request: Request, time: Duration, tag: Option<NonZeroU32>) -> Request {
         if !matches!(self.role, Role::Publication) {
-            request.cursor.get_or_insert_with(|| time.as_millis().try_into().unwrap_or(u64::MAX));
+            request.cursor.get_or_insert_with(|| Validity { time, tag }.to_cursor());
         }
         request
     }
@@ -195,6 +237,38 @@ impl<'a> Write<'a> {
     }
 }
 
+impl OlderNodes {
+    /// Records a refusal, and returns true if the write should try other nodes with its id.
+    fn may_find_newer(&mut self, client: &Client, route: &Route, node: PeerId) -> bool {
+        if !self.nodes.contains(&node) {
+            self.nodes.push(node);
+        }
+        let now = client.uptime();
+        let serving = client.router.scope.nodes(route.function());
+        now < *self.since.get_or_insert(now) + ID_SEARCH.min(client.timeout / 4)
+            && serving.iter().any(|node| !self.nodes.contains(node))
+    }
+}
+
+/// JSON-42: resolves when a write is revoked, or else when its time is over.
+async fn invalidate(client: &Client, name: &str, validity: Validity) {
+    let revoked = async {
+        let cursor = Some(validity.to_cursor());
+        let request = &Request { operation: REVOKE.into(), arguments: String::new(), cursor };
+        let write = Write {
+            request,
+            effect: Effect::Once,
+            is_patient: false,
+            role: Role::Plain,
+            once: None,
+        };
+        if validity.tag.is_none() || write.send(client, name).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    before(client.router.clock.sleep(validity.time), revoked).await;
+}
+
 /// Classifies a node's answer to a write with a header.
 fn on_header_error(header: &WriteHeader, route: &Route, node: PeerId, error: Error) -> Setback {
     if WriteHeader::is_unknown_to(&error) {
@@ -208,7 +282,8 @@ fn on_header_error(header: &WriteHeader, route: &Route, node: PeerId, error: Err
     if error.kind() == ErrorKind::UnknownOutcome {
         route.avoid(Some(node));
     }
-    if header.id.is_some() && is_recorded(&error) {
+    // A name that refuses the id has refused it in every earlier attempt too.
+    if header.id.is_some() && (is_recorded(&error) || error.field() == Some(KEY_FIELD)) {
         return Setback::Recorded(error);
     }
     route.on_answer(node, error)
@@ -222,6 +297,12 @@ const fn effect_of(verb: Verb) -> Effect {
     }
 }
 
-fn role_of(verb: Verb) -> Role {
-    if verb.class() == Class::Publish { Role::Publication } else { Role::Plain }
+const fn role_of(verb: Verb) -> Role {
+    match verb.class() {
+        Class::Publish => Role::Publication,
+        Class::Write | Class::Take | Class::Lock => Role::Revocable,
+        Class::Read | Class::Stream | Class::Follow | Class::IdempotentWrite | Class::Call => {
+            Role::Plain
+        }
+    }
 }

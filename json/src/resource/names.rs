@@ -16,14 +16,14 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture, lock::Mutex};
-use mosaik_collections::{Cell, Store, Version};
+use mosaik_collections::{Cell, Store, Version, internal::Attempt};
 use mosaik_driver::{Cbor, LocalNode, Network, streams::Streams};
 use mosaik_proto::tickets::Zone;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::kinds::Opened;
 use self::members::Members;
-use super::{Replica, Request, Resource, Write, read_error, write_error};
+use super::{Replica, Request, Resource, Write, once::no_response, read_error, write_error};
 use crate::{
     arguments::Arguments,
     convert::Object,
@@ -34,6 +34,13 @@ use crate::{
 
 /// The time after which other members finish a drop.
 const DROP_TIME: Duration = Duration::from_secs(3);
+
+/// The steps of a `create` with an id, as bits of its note. Without any, its command was to list the name.
+const LISTED: u64 = 1;
+/// It has listed the name itself.
+const NEW: u64 = 2;
+/// It has set `max_bytes`.
+const LIMITED: u64 = 4;
 
 pub(crate) type Entries = BTreeMap<String, Entry>;
 
@@ -188,6 +195,17 @@ impl Names {
     /// JSON-30
     async fn create(&self, name: &str, kind: Kind, max_bytes: Option<u64>) -> Result<String> {
         self.replica().sync().await?;
+        // JSON-39: no step of an earlier attempt is taken again, and none on a successor of the name.
+        if let Some(applied) = Attempt::current().and_then(|attempt| attempt.take_applied())
+            && (applied.note != 0 || applied.matched.ok_or_else(no_response)?)
+        {
+            let steps = if applied.note == 0 { LISTED | NEW } else { applied.note };
+            let is_same = |entry: &Entry| !entry.is_dropping && entry.stamp < applied.version.0.0;
+            if steps & LIMITED != 0 || !self.entries()?.get(name).is_some_and(is_same) {
+                return created(steps);
+            }
+            return self.finish_create(name, max_bytes, steps).await;
+        }
         let turn = self.turn.lock().await;
         let is_new = loop {
             let entries = self.entries()?;
@@ -208,17 +226,28 @@ impl Names {
             }
         };
         drop(turn);
+        self.finish_create(name, max_bytes, if is_new { LISTED | NEW } else { LISTED }).await
+    }
+
+    /// Continues a `create` whose name is listed.
+    async fn finish_create(
+        &self,
+        name: &str,
+        max_bytes: Option<u64>,
+        steps: u64,
+    ) -> Result<String> {
+        note(steps);
         if !self.members.wait_until_served(name, true).await {
             let why = format_args!("`{name}` exists, but is not served yet; repeat the request");
             return Err(Error::new(ErrorKind::UnknownOutcome, why));
         }
         if let Some(bytes) = max_bytes {
-            self.limit_log(name, bytes).await.map_err(|error| {
+            self.limit_log(name, bytes, steps | LIMITED).await.map_err(|error| {
                 let why = format_args!("`{name}` may lack its limit: {error}; repeat the request");
                 Error::new(ErrorKind::UnknownOutcome, why)
             })?;
         }
-        Object::of("created", &is_new).finish()
+        created(steps)
     }
 
     fn check_new(&self, name: &str, entries: &Entries) -> Result<()> {
@@ -307,6 +336,17 @@ impl Names {
     fn replica(&self) -> Replica {
         Replica::Raft(self.cell.admin(), self.cell.when().clone())
     }
+}
+
+/// Records these steps with the next write, if the request has an id.
+fn note(steps: u64) {
+    if let Some(attempt) = Attempt::current() {
+        attempt.note(steps);
+    }
+}
+
+fn created(steps: u64) -> Result<String> {
+    Object::of("created", &(steps & NEW != 0)).finish()
 }
 
 fn being_dropped(name: &str) -> Error {

@@ -4,18 +4,21 @@ use std::time::Duration;
 
 use mosaik_collections::{
     Version,
-    internal::{Attempt, Progress, RequestId},
+    internal::{Attempt, Progress, RequestId, Retention},
 };
 
-use super::{Replica, Request, Resource, Write, versioned, write_error};
+use super::{Replica, Request, Resource, Write, locks::not_held, versioned, write_error};
 use crate::{
-    error::{Error, ErrorKind, Result, unknown_outcome},
+    error::{Error, ErrorKind, Result, unknown_for_good, unknown_outcome},
     operations::Verb,
+    wait::TICK,
     wire::{KEY_FIELD, NO_JOB, WriteId},
 };
 
 /// How often a request begins again because another node executes it too.
 const RESTARTS: usize = 8;
+/// For how many ticks a `purge` or `drop` waits for progress of the node that has begun it.
+const PATIENCE_TICKS: usize = 10;
 /// How the recorded response of a failed request begins.
 const FAILED: &str = r#"{"error":"#;
 
@@ -35,9 +38,11 @@ impl Once<'_> {
         let Self { resource, request, id, fingerprint, remaining } = self;
         // LOCK-10: the lock itself knows the id for as long as the claim lasts.
         let is_brief = request.verb == Verb::Lock && !id.is_chosen;
+        let random = if is_brief { Retention::Brief } else { Retention::Hour };
+        let retention = if id.is_chosen { Retention::Lasting } else { random };
         let attempt = match &resource.replica {
             Replica::Raft(_, when) => {
-                Attempt::new(when, RequestId { id: id.hash(), fingerprint, remaining, is_brief })
+                Attempt::new(when, RequestId { id: id.hash(), fingerprint, remaining, retention })
             }
             Replica::Eventual(_) | Replica::None => None,
         };
@@ -57,6 +62,11 @@ impl Once<'_> {
                     return Err(Error::from_json(&line));
                 }
                 Progress::Done(line) => return Ok(line),
+                Progress::Forgotten if request.verb == Verb::Lock => return Err(not_held()),
+                Progress::Forgotten => {
+                    let why = "the request was executed before, and its result is no longer stored";
+                    return Err(unknown_for_good(why));
+                }
                 Progress::Applied(note) => self.resume(&attempt, write, version, note).await,
                 Progress::Open => attempt.run(write).await,
             };
@@ -77,39 +87,45 @@ impl Once<'_> {
         version: Version,
         note: u64,
     ) -> Result<String> {
+        attempt.replay(version, note);
         match self.request.verb {
             // A transaction is recorded only if its conditions hold.
             Verb::Txn => versioned(version)?.finish(),
-            // The claim has ended either way.
-            Verb::Unlock => versioned(version)?.finish(),
+            Verb::Unlock => match attempt.take_applied().and_then(|applied| applied.matched) {
+                Some(true) => versioned(version)?.finish(),
+                Some(false) => Err(not_held()),
+                None => Err(no_response()),
+            },
             Verb::DelPrefix => versioned(version)?.with("count", &note).finish(),
-            Verb::Create => attempt.run(write).await,
             // These take several writes, and would now remove what was added since the first.
             Verb::Purge | Verb::Drop => {
-                let why = "the request has begun, and may be incomplete; check what is left";
-                Err(Error::new(ErrorKind::UnknownOutcome, why))
+                for _ in 0..PATIENCE_TICKS {
+                    self.request.context.clock.sleep(TICK).await;
+                    if attempt.refresh() {
+                        break;
+                    }
+                }
+                // Recording this stops the other node.
+                Err(unknown_for_good("the request has begun, and may be incomplete"))
             }
-            _ => {
-                attempt.replay(version);
-                attempt.run(write).await
-            }
+            _ => attempt.run(write).await,
         }
     }
 
     /// Records a result, if another attempt may be in flight or may follow.
     async fn end(&self, attempt: &Attempt, result: Result<String>) -> Result<String> {
         let WriteId { is_chosen, is_repeated, .. } = *self.id;
-        // The result of a `lock` is the state of its claim, which changes.
-        if attempt.is_overtaken() || !(is_chosen || is_repeated) || self.request.verb == Verb::Lock
-        {
+        if attempt.is_overtaken() || !(is_chosen || is_repeated) {
             return result;
         }
         let progress = match &result {
+            // The result of a `lock` is the state of its claim, which changes.
+            _ if self.request.verb == Verb::Lock => return self.unrecorded(attempt, result).await,
             // A client that waits for a job asks again with the same key.
             Ok(line) if line == NO_JOB && (is_repeated || attempt.has_record()) => Progress::Open,
             Ok(line) if line != NO_JOB => Progress::Done(line.clone()),
             Err(error) if is_recorded(error) => Progress::Done(error.to_json()),
-            _ => return result,
+            _ => return self.unrecorded(attempt, result).await,
         };
         let has_taken_effect = result.is_ok() && attempt.has_record() && progress != Progress::Open;
         match attempt.end(progress).await {
@@ -117,11 +133,28 @@ impl Once<'_> {
             _ => result,
         }
     }
+
+    /// Checks a result that no command vouches for. The replica may have lacked the record when the attempt began.
+    async fn unrecorded(&self, attempt: &Attempt, result: Result<String>) -> Result<String> {
+        // A success follows a write or a read barrier, but a refusal may be local.
+        if let Err(error) = &result
+            && !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::UnknownOutcome)
+        {
+            self.resource.replica.sync().await?;
+        }
+        _ = attempt.refresh();
+        result
+    }
 }
 
 /// Returns true if an error is final for the id of its write. After any other, a repetition may succeed.
-pub(crate) const fn is_recorded(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound)
+pub(crate) fn is_recorded(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) || error.is_unknown_for_good()
+}
+
+/// Returns the error of a node that lacks the response to another node's command (COL-44).
+pub(super) fn no_response() -> Error {
+    unknown_outcome("the serving node no longer has its result")
 }
 
 fn reused() -> Error {
@@ -132,6 +165,8 @@ fn no_store(verb: Verb) -> Error {
     let hint = if verb == Verb::Call { ", and a call has the argument `once`" } else { "" };
     Error::invalid(
         KEY_FIELD,
-        format_args!("only a write to a collection of a store can have a key{hint}"),
+        format_args!(
+            "only a write to a collection of a store can have a key{hint}; no request with this key has changed anything here, so send it without one"
+        ),
     )
 }

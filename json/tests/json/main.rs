@@ -28,4 +28,5 @@ mod support;
 mod tickets;
 mod transactions;
 mod typed;
+mod unknown_outcomes;
 mod watches;

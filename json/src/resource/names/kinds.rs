@@ -6,7 +6,7 @@ use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{DeleteError, When, internal::StoreExt};
 use mosaik_driver::streams::producer::BuilderError;
 
-use super::{Entry, Names};
+use super::{Entry, Names, note};
 use crate::{
     document::Document,
     error::{Error, Result},
@@ -100,13 +100,14 @@ impl Names {
         })
     }
 
-    /// Sets the size beyond which a log removes its oldest entries.
-    pub(super) async fn limit_log(&self, name: &str, bytes: u64) -> Result<()> {
+    /// Sets the size beyond which a log removes its oldest entries, which completes these `steps`.
+    pub(super) async fn limit_log(&self, name: &str, bytes: u64, steps: u64) -> Result<()> {
         // Opening the log of a name that was dropped meanwhile would create it again.
         if !self.is_listed(name)? {
             return Err(Error::unavailable("it was dropped"));
         }
         let log = self.store.log::<Document>(name).await.map_err(Error::unavailable)?;
+        note(steps);
         log.set_max_bytes(bytes).await.map(drop).map_err(write_error)
     }
 
