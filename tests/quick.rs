@@ -34,6 +34,7 @@ mod collections {
     }
     mod deployment_helpers;
     mod eventual;
+    mod failure_scopes;
     mod leases;
     mod locks;
     mod logs;
