@@ -450,7 +450,7 @@ impl StoreMachine {
             typed.set_recent(replica.take_recent());
             // Timers and checkpoints are not in the bytes; without them every TTL would start again.
             if let Some((new, old)) = typed.expiry().zip(replica.expiry()) {
-                std::mem::swap(new, old);
+                new.take_over(old);
             }
         }
         self.journal_start().inspect(|from| typed.start_journal(*from, &self.histories));

@@ -14,7 +14,8 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Growth, Lease, Leased, RestoreError, Session, Table,
+        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, Leased, RestoreError, Session,
+        Table,
         table::v2::{Command, Condition},
     },
     ids::UniqueId,
@@ -221,6 +222,10 @@ impl Content for LockContent {
 
     fn holders(&self) -> Vec<PeerId> {
         self.table.sessions().map(|session| session.peer).collect()
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        Some(&mut self.leases.expiry)
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {

@@ -83,6 +83,15 @@ impl Expiry {
         Self { timers: self.timers.restored(), ..Self::new(self.session) }
     }
 
+    /// Takes over the timers of another state for the same table, which may have another session.
+    pub fn take_over(&mut self, other: &mut Self) {
+        core::mem::swap(self, other);
+        if self.session != other.session {
+            core::mem::swap(&mut self.session, &mut other.session);
+            core::mem::swap(&mut self.holders, &mut other.holders);
+        }
+    }
+
     /// The number of this process's session.
     #[must_use]
     pub const fn session(&self) -> [u8; 8] {
