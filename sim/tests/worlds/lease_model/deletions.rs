@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use mosaik_collections::{Lock, Store};
 use mosaik_driver::Network;
+use mosaik_proto::groups::{Blocked, ConsensusConfig};
 use mosaik_sim::{Cluster, HostId, Role};
 
 use super::{Members, Schedule, add_node, ms, search};
@@ -94,7 +95,14 @@ impl Model {
 
         let successors = self.recreate(cluster, &hosts[..3], &newcomers)?;
         let limit = if self.holder == Holder::Connected { 15_000 } else { TIMEOUT_MS + 10_000 };
-        match cluster.within(ms(limit), successors[0].lock()) {
+        let mut granted = cluster.within(ms(limit), successors[0].lock());
+        // Nodes without the tombstone bootstrap only once they have given up on the holder.
+        if matches!(successors[0].admin().status().blocked, Some(Blocked::AwaitingMembers(_))) {
+            let timeout = ConsensusConfig::default().dead_voter_timeout;
+            cluster.within(timeout, successors[0].when().online());
+            granted = cluster.within(ms(limit), successors[0].lock());
+        }
+        match granted {
             Some(Ok(_)) if guard.is_lost() => Ok(()),
             Some(Ok(_)) => Err("two holders".into()),
             other => Err(format!("the lock was not granted: {other:?}")),
