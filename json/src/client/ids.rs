@@ -28,7 +28,7 @@ impl Client {
     /// Returns a client for one write to a collection of a store. The write takes effect once, however
     /// often and through whichever nodes it is sent with this key, and a repetition gets the first result.
     /// So it can be repeated after [`UnknownOutcome`](crate::ErrorKind::UnknownOutcome), and the client
-    /// does that by itself until its timeout. Reads ignore the key.
+    /// does that by itself until its timeout. Reads and renewals ignore the key.
     ///
     /// A key has 1 to 255 printable ASCII characters, and is unique among all clients of the store, which
     /// remembers about the latest 32,000. A different write with the same key is
@@ -71,8 +71,9 @@ impl Client {
     pub(super) async fn write(&self, name: &str, verb: Verb, request: &Request) -> Result<String> {
         let has_id = match self.ids {
             Ids::None => false,
-            // Renewals are frequent, and can be repeated as they are.
-            Ids::Drawn => verb.has_deadline() && !matches!(verb, Verb::Renew | Verb::Extend),
+            // Its client counts from this request, so the result of an earlier one must not answer it.
+            _ if matches!(verb, Verb::Renew | Verb::Extend | Verb::Touch) => false,
+            Ids::Drawn => verb.has_deadline(),
             Ids::Chosen(_) => true,
         };
         if !has_id {

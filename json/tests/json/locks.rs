@@ -117,6 +117,23 @@ fn a_deleted_lock_waits_until_its_client_has_released_it_or_its_ttl_is_over() {
     }
 }
 
+#[test]
+fn json_40_a_renewal_is_executed_whenever_its_key_is_repeated() {
+    simulate(|[service, tool]| async move {
+        let store = <Store>::new(&service.network, "shop");
+        service.serve(service.api().with("lock", store.lock("lock")));
+        let lease = tool.client().lock("lock").with_ttl(3 * SECOND).acquire().await.unwrap();
+        let client = tool.client().with_idempotency_key("renewal");
+        let renew = format!(r#"lock renew {{"token":{}}}"#, lease.token());
+        for _ in 0..3 {
+            tool.host.sleep(2 * SECOND).await;
+            script(&client, &format!(r#"{renew} => {{"version":_}}"#)).await;
+        }
+        tool.host.sleep(5 * SECOND).await;
+        script(&client, &format!("{renew} => Conflict")).await;
+    });
+}
+
 /// LOCK-07
 #[test]
 fn json_23_the_lock_of_a_client_that_stops_renewing_is_freed_and_fenced() {
