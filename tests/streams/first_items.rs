@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use mosaik::driver::Network;
-use mosaik_sim::{Cluster, Role};
+use mosaik_sim::{Cluster, HostId, Role};
 
 use super::exclusion::{leads, received, send};
 use crate::common::{Pass, simulated_nodes::Nodes};
@@ -44,6 +44,28 @@ fn str_54_a_new_node_starts_at_the_live_end() {
     sim.wait(late.when().subscribed());
     send(&mut sim, &producer, 3..4);
     assert_eq!((received(&mut sim, &mut late), late.missed()), (vec![3], 0));
+}
+
+#[test]
+fn str_54_a_consumer_that_renews_its_ticket_while_it_is_cut_off_counts_the_earlier_items() {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let pass = Pass::new("renewed");
+    pass.grant([&far]);
+    let mut consumer = far.streams().consume();
+    let _first = near.streams().consume::<u32>();
+    let mend = sim.isolate(HostId(2));
+    sim.pass(30 * SECOND);
+    let producer = source.streams().produce();
+    send(&mut sim, &producer, 0..3);
+    sim.pass(SECOND);
+    let ticket = pass.until(sim.expiry_in(3_600 * SECOND));
+    far.discovery().replace_ticket(ticket).expect("the node runs");
+    sim.pass(SECOND);
+    sim.world().inject(mend);
+    sim.wait(consumer.when().subscribed());
+    send(&mut sim, &producer, 3..4);
+    assert_eq!((received(&mut sim, &mut consumer), consumer.missed()), (vec![3], 3));
 }
 
 #[test]

@@ -68,7 +68,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
-        WAITED => Some(192),
+        WAITED => Some(208),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -174,6 +174,8 @@ pub(super) struct Wait {
     pub(super) allowed: Option<PeerEntryVersion>,
     /// The last earlier version that the consumer has refused.
     pub(super) refused: Option<PeerEntryVersion>,
+    /// The time since the consumer's node renewed a ticket without a peer, if it did during the wait.
+    pub(super) renewed_us: Option<u64>,
 }
 
 /// The subscription request of a worker.

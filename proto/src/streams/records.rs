@@ -16,9 +16,12 @@ pub(super) struct Records {
     ours: Option<PeerEntry>,
     /// Its latest versions, and when they were made.
     versions: VecDeque<(PeerEntryVersion, Instant)>,
-    /// When this node last got a ticket while it knew no peer. The network may have excluded it
+    /// When this node last got its first ticket while it knew no peer. The network may have excluded it
     /// until then.
     pub(super) admitted_at: Instant,
+    /// When its tickets last changed in another way while it knew no peer. It may have been excluded
+    /// until then, or only cut off, so earlier items are withheld but counted.
+    pub(super) renewed_at: Instant,
     known_since: SortedMap<PeerId, Instant>,
 }
 
@@ -28,6 +31,7 @@ impl Records {
             ours: None,
             versions: VecDeque::new(),
             admitted_at: Instant::ZERO,
+            renewed_at: Instant::ZERO,
             known_since: SortedMap::new(),
         }
     }
@@ -40,7 +44,11 @@ impl Records {
         self.versions.push_back((entry.update_version(), now));
         let before = self.ours.replace(entry.clone())?;
         if self.is_alone() && !before.tickets().keys().eq(entry.tickets().keys()) {
-            self.admitted_at = now;
+            if before.tickets().is_empty() {
+                self.admitted_at = now;
+            } else {
+                self.renewed_at = now;
+            }
         }
         (!same_credentials(&before, entry)).then_some(before)
     }

@@ -76,12 +76,14 @@ impl Consumer {
         let has_requirements =
             self.config.require.can_refuse() || !self.config.validators.is_empty();
         let since = interest.since.max(cx.shared.records.admitted_at);
+        let renewed_at = Some(cx.shared.records.renewed_at).filter(|at| *at > since);
         let is_supported = cx.supports_starts() && frames::supports_starts(&incoming.entry);
         (is_supported && !interest.is_standby).then(|| Wait {
             elapsed_us: cx.now().since(since).as_micros() as u64,
             saw_start: interest.saw_start,
             allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),
             refused: interest.refused,
+            renewed_us: renewed_at.map(|at| cx.now().since(at).as_micros() as u64),
         })
     }
 }

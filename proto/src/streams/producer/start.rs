@@ -124,9 +124,18 @@ impl Producer {
             due = due.max(self.log.first_since(records.admitted_at));
         }
         let allowed = wait.allowed.map_or(0, |version| beginnings.of_version(version).first);
-        let first = allowed.max(due);
+        let first = allowed.max(due).max(self.first_after_renewals(wait, cx));
         let due = self.audience.first_due(peer, due.max(beginnings.taken)).min(self.log.next());
         Some(Start { due, first: first.max(due) })
+    }
+
+    /// Returns the first item since either node has renewed a ticket without a peer.
+    fn first_after_renewals(&self, wait: Wait, cx: &Cx<'_>) -> u64 {
+        let age = wait.renewed_us.map_or(Duration::MAX, Duration::from_micros);
+        let theirs = Instant::ZERO + cx.now().since(Instant::ZERO).saturating_sub(age);
+        let renewed_at = theirs.max(cx.shared.records.renewed_at);
+        let has_earlier_items = self.beginnings.first_item_at.is_some_and(|at| at < renewed_at);
+        if has_earlier_items { self.log.first_since(renewed_at) } else { 0 }
     }
 
     /// Returns the first item of the earliest beginning that the consumer has waited for.
