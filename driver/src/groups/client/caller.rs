@@ -19,7 +19,7 @@ thread_local! {
     static THREAD: u64 = next_id();
 }
 
-/// Who makes a write.
+/// The origin of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Caller {
     Task(u64),

@@ -256,7 +256,7 @@ impl CommandQueue {
         let to = state.parts.partition_point(|part| part.end() <= end);
         for part in state.parts.range_mut(from..to.max(from)) {
             let number = part.first;
-            // Nobody waits for a proposal whose future was dropped, and it may still fail.
+            // A proposal whose future was dropped has no caller, and may still fail.
             let is_done = |call: &mut Arc<Proposal>| {
                 call.until == Until::Taken
                     && Arc::strong_count(call) > 1

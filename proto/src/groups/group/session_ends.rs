@@ -144,7 +144,7 @@ impl Group {
         if self.session_ends.time_as_leader(&self.member, cx.now()) < timeout {
             return true;
         }
-        // Nobody counts on ephemeral entries, and COL-04 removes all of them even if their writer returns.
+        // Ephemeral entries have no guard, and COL-04 removes all of them even if their writer returns.
         if !session.is_working() {
             return false;
         }
