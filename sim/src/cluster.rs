@@ -73,7 +73,11 @@ use self::{
     runbook::Backup,
 };
 pub(crate) use self::{
-    builder::seeded, plan::includes, preset::Load, processes::Processes, settings::DATA_DIR,
+    builder::{production_world, seeded},
+    plan::includes,
+    preset::Load,
+    processes::Processes,
+    settings::DATA_DIR,
     shared::lock,
 };
 use crate::{executor::World, failure::Failure, net::HostId};

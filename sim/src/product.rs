@@ -9,6 +9,7 @@ mod json;
 mod lock;
 mod log;
 mod map;
+mod memory;
 mod names;
 mod orders;
 mod processes;
@@ -94,6 +95,7 @@ impl Product {
             let builder = builder
                 .with_clients(1)
                 .with_administrators()
+                .with_memory_limits()
                 .without_tokio()
                 .with_environment(Environment::swarm());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
@@ -106,7 +108,10 @@ impl Product {
         cluster.verify()?;
         cluster.check_stores()?;
         cluster.check_idle_cost(configure)?;
-        Ok(cluster.report())
+        let report = cluster.report();
+        drop(cluster);
+        memory::run(self.seed, self.trace)?;
+        Ok(report)
     }
 
     /// Returns the pairs of an action and a workload or factor that none of the runs had.

@@ -35,6 +35,7 @@ pub struct ClusterBuilder {
     workloads: Vec<Slot>,
     is_traced: bool,
     has_administrators: bool,
+    has_memory_limits: bool,
     allowed_panics: Vec<String>,
     has_tokio: bool,
 }
@@ -49,6 +50,7 @@ impl ClusterBuilder {
             workloads: Vec::new(),
             is_traced: is_traced(),
             has_administrators: false,
+            has_memory_limits: false,
             allowed_panics: Vec::new(),
             has_tokio: true,
         }
@@ -77,6 +79,12 @@ impl ClusterBuilder {
     #[doc(hidden)]
     pub const fn with_administrators(mut self) -> Self {
         self.has_administrators = true;
+        self
+    }
+
+    /// Gives half of the processes a memory limit, which is above what the workloads store.
+    pub(crate) const fn with_memory_limits(mut self) -> Self {
+        self.has_memory_limits = true;
         self
     }
 
@@ -205,6 +213,7 @@ impl ClusterBuilder {
         let has_outsider = factors.has(Factor::Secret) || factors.has(Factor::Zone);
         let mut deployment = Deployment::new(world, factors, self.servers, self.workloads, program);
         deployment.shared.lock().settings.has_administrators = self.has_administrators;
+        deployment.shared.lock().settings.has_memory_limits = self.has_memory_limits;
         deployment.members.servers =
             (0..self.servers).map(|_| deployment.add_host(Role::Server)).collect();
         deployment.members.clients =
@@ -216,7 +225,7 @@ impl ClusterBuilder {
 }
 
 /// Creates a world whose nodes have the transports of real ones.
-pub(super) fn production_world(seed: u64, options: Options) -> World {
+pub(crate) fn production_world(seed: u64, options: Options) -> World {
     let mut world = World::with_options(seed, options);
     world.speak_quic(Paths::default());
     world.enable_tcp();

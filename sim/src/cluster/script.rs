@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Saves the cost of the runtimes, for a scenario that runs no application code.
-    pub(super) fn without_tokio(world: World) -> Self {
+    pub(crate) fn without_tokio(world: World) -> Self {
         let rng = seeded(world.seed(), "cluster");
         let deployment =
             Deployment::new(world, Factors::default(), 0, Vec::new(), boxed(plain_node));

@@ -19,6 +19,7 @@ pub(crate) const DATA_DIR: &str = "/data";
 /// The name of [`Factor::SeedByName`].
 pub(super) const SEED_NAME: &str = "seeds.example";
 const NETWORK: &str = "cluster";
+const LEAST_MEMORY_LIMIT: u64 = 64 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
@@ -33,6 +34,8 @@ pub(super) struct Settings {
     pub(super) has_zone: bool,
     /// True if the clients can administer the servers.
     pub(super) has_administrators: bool,
+    /// True if each start of a process draws a memory limit.
+    pub(super) has_memory_limits: bool,
 }
 
 impl Settings {
@@ -46,6 +49,7 @@ impl Settings {
             secrets: if factors.has(Factor::Secret) { vec![1] } else { Vec::new() },
             has_zone: factors.has(Factor::Zone),
             has_administrators: false,
+            has_memory_limits: false,
         }
     }
 
@@ -67,6 +71,12 @@ impl Settings {
         }
         for number in self.secrets_of(role) {
             builder = builder.with_secret(secret(number));
+        }
+        if self.has_memory_limits {
+            let mut rng = host.rng(&format!("memory limit at {:?}", host.world_now()));
+            if rng.chance(500_000) {
+                builder = builder.with_memory_limit(LEAST_MEMORY_LIMIT << rng.below(4));
+            }
         }
         if role == Role::Server {
             return builder.with_data_dir(DATA_DIR);

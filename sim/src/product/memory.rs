@@ -1,0 +1,60 @@
+//! Members with unequal memory limits and roles, which fill one map (`docs/spec/memory.md`).
+//!
+//! A full node refuses the writes of every workload, so these members have a network of their own.
+
+mod fleet;
+mod plan;
+mod replica;
+
+use std::time::Duration;
+
+use self::{
+    fleet::Fleet,
+    plan::{Kind, Profile, Step},
+};
+use crate::{
+    Cluster, Failure,
+    cluster::{includes, production_world, seeded},
+    executor::Options,
+};
+
+const STEPS: usize = 8;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs the steps that the seed draws, clears the map, and requires that all members recover.
+pub(super) fn run(seed: u64, trace: bool) -> Result<(), Failure> {
+    let rng = &mut seeded(seed, "memory");
+    let kind = if rng.chance(500_000) { Kind::Eventual } else { Kind::Raft };
+    let profiles = Profile::draw_all(rng);
+    if !includes(format_args!("memory: {kind:?} map on {profiles:?}")) {
+        return Ok(());
+    }
+    let world = production_world(seed, Options { trace, ..Options::default() });
+    let mut fleet = Fleet::start(Cluster::without_tokio(world), kind, &profiles)?;
+    for _ in 0..STEPS {
+        let step = Step::draw(rng, &profiles);
+        if includes(format_args!("memory: {step:?}")) {
+            perform(&mut fleet, step)?;
+        }
+    }
+    fleet.require_recovery_after_clear()
+}
+
+fn perform(fleet: &mut Fleet, step: Step) -> Result<(), Failure> {
+    match step {
+        Step::Write { members, keys } => fleet.write(&members, keys)?,
+        Step::Remove { member, keys } => fleet.remove(member, keys)?,
+        Step::Start(member) => fleet.start_member(member),
+        Step::Crash(member) => fleet.crash(member)?,
+        Step::Partition { member, keys, other, other_keys, is_interrupted } => {
+            let heal = fleet.isolate(member)?;
+            fleet.write(&[member], keys)?;
+            fleet.write(&[other], other_keys)?;
+            fleet.reconnect_slowly(member, heal)?;
+            if is_interrupted {
+                fleet.crash(member)?;
+            }
+        }
+    }
+    fleet.run_for(3 * SECOND)
+}
