@@ -1,6 +1,7 @@
 //! Measures the memory of a node, and tells its groups and collections how much is left (ADR 0060).
 
 mod cgroup;
+mod limit;
 mod probe;
 
 use std::{

@@ -5,6 +5,8 @@
 
 use mosaik_proto::internal::admission::Usage;
 
+use super::limit::{Limit, Source};
+
 /// Version 1 writes a number near the maximum for a limit that is not set.
 const UNLIMITED: u64 = 1 << 60;
 
@@ -50,7 +52,7 @@ impl Cgroup {
 
     /// Returns each limit with its use. They are read afresh, because a running process can be moved or
     /// resized.
-    pub(super) fn limits(&self, read: Read<'_>) -> Vec<Usage> {
+    pub(super) fn limits(&self, read: Read<'_>) -> Vec<Limit> {
         let dirs = self.directories(read);
         let mut limits = match self.version {
             Version::One => limits_v1(&dirs, read),
@@ -59,7 +61,7 @@ impl Cgroup {
         if !limits.is_empty() {
             // The kernel swaps before it kills.
             let swap = self.free_swap(&dirs, read);
-            for usage in &mut limits {
+            for Limit { usage, .. } in &mut limits {
                 usage.used = usage.used.map(|used| used.saturating_sub(swap));
             }
         }
@@ -104,26 +106,34 @@ impl Cgroup {
                     let used = field(&read(&format!("{dir}/memory.stat"))?, "total_swap")?;
                     Some(allowed?.saturating_sub(used))
                 }
-                Version::Two => Some(number("swap.max")?.saturating_sub(number("swap.current")?)),
+                Version::Two => {
+                    let allowed = ["swap.high", "swap.max"].into_iter().filter_map(number).min()?;
+                    Some(allowed.saturating_sub(number("swap.current")?))
+                }
             }
         });
         allowed.fold(host * 1_024, u64::min)
     }
 }
 
-fn limits_v1(dirs: &[String], read: Read<'_>) -> Vec<Usage> {
+fn limits_v1(dirs: &[String], read: Read<'_>) -> Vec<Limit> {
     // Each cgroup has the lowest limit of its ancestors too, also of those that cannot be seen.
     let limit = |dir: &String| {
         let stat = read(&format!("{dir}/memory.stat"))?;
         let limit = field(&stat, "hierarchical_memory_limit").filter(|it| *it < UNLIMITED)?;
-        Some(Usage { limit, used: unreclaimable(&stat, "total_") })
+        let usage = Usage { limit, used: unreclaimable(&stat, "total_") };
+        Some(Limit { usage, source: Source::CgroupV1(dir.clone()) })
     };
     dirs.iter().map_while(limit).collect()
 }
 
-fn limit_v2(dir: &str, read: Read<'_>) -> Option<Usage> {
-    let limit = number(dir, "max", read)?;
-    Some(Usage { limit, used: unreclaimable(&read(&format!("{dir}/memory.stat"))?, "") })
+/// Above `memory.high` the kernel throttles a process until it no longer responds, and never kills it.
+fn limit_v2(dir: &str, read: Read<'_>) -> Option<Limit> {
+    let named = |name| Some((number(dir, name, read)?, name));
+    let (limit, name) = ["high", "max"].into_iter().filter_map(named).min()?;
+    let used = unreclaimable(&read(&format!("{dir}/memory.stat"))?, "");
+    let source = Source::CgroupV2(format!("{dir}/memory.{name}"));
+    Some(Limit { usage: Usage { limit, used }, source })
 }
 
 /// The lists of the kernel leave out the pages that an allocator has freed lazily.
@@ -159,7 +169,10 @@ mod tests {
     fn limits(files: &[(&str, &str)]) -> Vec<(u64, u64)> {
         let read = |path: &str| Some(files.iter().find(|file| file.0 == path)?.1.to_owned());
         let limits = Cgroup::find(&read).map(|cgroup| cgroup.limits(&read)).unwrap_or_default();
-        limits.iter().map(|usage| (usage.limit, usage.used.expect("it is listed"))).collect()
+        limits
+            .iter()
+            .map(|Limit { usage, .. }| (usage.limit, usage.used.expect("it is listed")))
+            .collect()
     }
 
     #[test]
@@ -179,6 +192,22 @@ mod tests {
             ("/cg/a/memory.stat", &stat(400)),
         ];
         assert_eq!(limits(&files), [(900, 13), (1_000, 403)]);
+    }
+
+    #[test]
+    fn mem_01_version_2_has_the_lower_of_high_and_max() {
+        let cases =
+            [("300", "max", 300), ("300", "400", 300), ("500", "400", 400), ("max", "400", 400)];
+        for (high, max, limit) in cases {
+            let files = [
+                ("/proc/self/mountinfo", V2),
+                ("/proc/self/cgroup", "0::/a/b\n"),
+                ("/cg/a/memory.high", high),
+                ("/cg/a/memory.max", max),
+                ("/cg/a/memory.stat", "inactive_anon 7\nactive_anon 0\nunevictable 0\n"),
+            ];
+            assert_eq!(limits(&files), [(limit, 7)]);
+        }
     }
 
     #[test]

@@ -3,7 +3,10 @@
 use mosaik_host::internal::{fs, simulation};
 use mosaik_proto::internal::admission::Usage;
 
-use super::cgroup::{Cgroup, field};
+use super::{
+    cgroup::{Cgroup, field},
+    limit::{Limit, Source},
+};
 
 /// The sources of a node's memory limits. The default has none.
 #[derive(Debug, Default)]
@@ -16,21 +19,38 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// A `setting` of `u64::MAX` turns off all limits.
+    /// Finds the limits, and logs the one that applies. A `setting` of `u64::MAX` turns off all limits.
     pub fn new(setting: Option<u64>, has_virtual_time: bool) -> Self {
         if setting == Some(u64::MAX) {
+            tracing::info!("the memory limit is turned off");
             return Self::default();
         }
         let is_simulated = has_virtual_time || simulation::current().is_some();
         let is_real = !is_simulated && cfg!(target_os = "linux");
-        Self { setting, is_real, cgroup: is_real.then(|| Cgroup::find(&read)).flatten() }
+        let cgroup = is_real.then(|| Cgroup::find(&read)).flatten();
+        let probe = Self { setting, is_real, cgroup };
+        if let Some(Limit { usage, source }) = probe.closest() {
+            let mebibytes = usage.limit >> 20;
+            tracing::info!(
+                bytes = usage.limit,
+                "the memory limit is {mebibytes} MiB, from {source}"
+            );
+        } else if !is_simulated {
+            tracing::info!("no memory limit is set, and no visible cgroup has one");
+        }
+        probe
     }
 
     pub(super) fn read(&self) -> Option<Usage> {
-        let used = || self.is_real.then(resident).flatten();
-        let own = self.setting.map(|limit| Usage { limit, used: used() });
+        self.closest().map(|limit| limit.usage)
+    }
+
+    fn closest(&self) -> Option<Limit> {
+        let usage = |limit| Usage { limit, used: self.is_real.then(resident).flatten() };
+        let own = self.setting.map(|limit| Limit { usage: usage(limit), source: Source::Setting });
         let cgroups = self.cgroup.iter().flat_map(|cgroup| cgroup.limits(&read));
-        let free = |usage: &Usage| usage.limit.saturating_sub(usage.used.unwrap_or(0));
+        let free =
+            |Limit { usage, .. }: &Limit| usage.limit.saturating_sub(usage.used.unwrap_or(0));
         cgroups.chain(own).min_by_key(free)
     }
 }
