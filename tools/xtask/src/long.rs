@@ -60,7 +60,7 @@ const MAY_SKIP_TESTS: [&str; 4] = ["tests", "stress", "old-releases", "release-t
 const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
 /// All parts, in their default order. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 18] = [
+pub(crate) const PARTS: [Part; 19] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -120,6 +120,11 @@ pub(crate) const PARTS: [Part; 18] = [
         name: "arm64",
         about: "run the arm64 CLI under QEMU, beside an x86-64 member",
         check: Check::Whole(platforms::arm64),
+    },
+    Part {
+        name: "cgroups",
+        about: "fill a member under the memory limits of cgroup v2, on User Mode Linux",
+        check: Check::Whole(platforms::cgroups),
     },
     Part {
         name: "package",

@@ -7,6 +7,6 @@ mod emulated;
 mod type_check;
 
 pub(crate) use self::{
-    emulated::{arm64, wine},
+    emulated::{arm64, cgroups, wine},
     type_check::type_check,
 };

@@ -1,5 +1,5 @@
-//! `cargo xtask wine` and `cargo xtask arm64`: build the CLI for another platform, and run
-//! `tools/platforms/smoke.sh` with it under an emulator.
+//! `cargo xtask wine`, `arm64` and `cgroups`: run the CLI under an emulator or another kernel, with
+//! the scripts in `tools/platforms`.
 
 use std::{env, path::Path};
 
@@ -16,8 +16,21 @@ pub(crate) fn arm64(root: &Path) -> Vec<Finding> {
     smoke_test(root, "arm64", ARM64).unwrap_or_else(|finding| vec![finding])
 }
 
+/// Runs the CLI under the memory limits of cgroup v2, on User Mode Linux.
+pub(crate) fn cgroups(root: &Path) -> Vec<Finding> {
+    if let Some(need) = missing(root, None) {
+        return skip("cgroups", &format!("needs {need}"));
+    }
+    let tools = cross::directory(root).join("cgroups");
+    let args = ["tools/platforms/cgroups.sh", &tools.to_string_lossy()];
+    match native_cli(root) {
+        Ok(cli) => command::run(root, "bash", &args, &[("MOSAIK_BIN", &cli)]),
+        Err(finding) => vec![finding],
+    }
+}
+
 fn smoke_test(root: &Path, name: &str, target: &str) -> Result<Vec<Finding>, Finding> {
-    if let Some(need) = missing(root, target) {
+    if let Some(need) = missing(root, Some(target)) {
         return Ok(skip(name, &format!("needs {need}")));
     }
     let mut cross = Cross::new(root, &[target])?;
@@ -29,7 +42,7 @@ fn smoke_test(root: &Path, name: &str, target: &str) -> Result<Vec<Finding>, Fin
 }
 
 /// Returns the first requirement that this host does not meet.
-fn missing(root: &Path, target: &str) -> Option<&'static str> {
+fn missing(root: &Path, target: Option<&str>) -> Option<&'static str> {
     let fails = |script: &str| command::capture(root, "sh", &["-c", script]).is_err();
     let namespaces = "unshare --map-root-user --net --pid --fork --mount-proc";
     if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
@@ -38,7 +51,9 @@ fn missing(root: &Path, target: &str) -> Option<&'static str> {
         Some("apt-get and the package debian-archive-keyring")
     } else if fails(&format!("PATH=$PATH:/usr/sbin:/sbin {namespaces} ip link set lo up")) {
         Some("user namespaces and iproute2")
-    } else if !toolchain::has_targets(root, &[target]) && fails("micromamba --version") {
+    } else if target.is_some_and(|target| !toolchain::has_targets(root, &[target]))
+        && fails("micromamba --version")
+    {
         Some("its rustup target, or micromamba")
     } else {
         None
