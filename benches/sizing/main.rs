@@ -1,11 +1,11 @@
-//! The memory and disk that a durable map takes, compared with `etcd` from `PATH`.
+//! The memory and disk that a map takes, compared with `etcd` from `PATH`.
 //!
-//! `cargo bench --bench sizing [-- [--megabytes N] [--value-bytes N] [--members 3]]`
+//! `cargo bench --bench sizing [-- [--megabytes N] [--value-bytes N] [--members 3] [--diskless]]`
 //!
 //! Each member is a process with default settings. The first one loads the content and overwrites it
 //! three times. Of several members, the last one joins during the first overwrite. The peaks are those
 //! of the member with the highest: resident memory, and allocated disk blocks sampled every 20 ms.
-//! All members then restart, and the map is cleared.
+//! Durable members then restart, and the map is cleared.
 //!
 //! etcd runs as a single member. Its history is compacted after each tenth of the content.
 
@@ -22,7 +22,7 @@ use std::{
 
 use anyhow::Result;
 use clap::Parser;
-use member::{Member, PASSES, Workload};
+use member::{DISKLESS, DURABLE, Member, PASSES, Workload};
 use mosaik_bench_support::{
     report::{comparison, result},
     usage::{DiskPeak, Peaks, disk_bytes, status_bytes},
@@ -42,6 +42,9 @@ struct Options {
     /// Number of members
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
     members: u8,
+    /// Run the members without a data directory
+    #[arg(long)]
+    diskless: bool,
     /// Do not run etcd
     #[arg(long)]
     alone: bool,
@@ -52,8 +55,10 @@ struct Options {
 
 fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let ["member", dir, seeds @ ..] = &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        return member::run(dir, seeds);
+    if let [role @ (DURABLE | DISKLESS), dir, seeds @ ..] =
+        &words.iter().map(String::as_str).collect::<Vec<_>>()[..]
+    {
+        return member::run((*role == DURABLE).then_some(dir), seeds);
     }
     let options = Options::parse();
     if !options.bench {
@@ -70,6 +75,11 @@ fn compare(options: &Options, dir: &Path) -> Result<()> {
     let &Options { megabytes, value_bytes, members, alone, .. } = options;
     let workload = Workload { keys: megabytes * 1_000_000 / value_bytes, value_bytes };
     let name = format!("sizing/{megabytes}MB/{value_bytes}B/{members}");
+    if options.diskless {
+        let peak = measure_diskless(workload, members, dir)?;
+        result(&format!("{name}/diskless/peak-memory"), mb(peak), "MB");
+        return Ok(());
+    }
     let ours = measure(&name, workload, members, dir)?;
     let theirs = if alone || members > 1 { None } else { etcd_run::measure(workload, dir)? };
     let rows = [
@@ -95,7 +105,7 @@ fn measure(name: &str, workload: Workload, count: u8, dir: &Path) -> Result<Peak
     members[0].write(workload, 0)?;
     print("written-by-load", members[0].written()?);
     if let Some(late) = dirs.get(members.len()) {
-        members.push(Member::start(late, &members)?);
+        members.push(Member::start(DURABLE, late, &members)?);
     }
     for pass in 1..PASSES {
         members[0].write(workload, pass)?;
@@ -115,6 +125,19 @@ fn measure(name: &str, workload: Workload, count: u8, dir: &Path) -> Result<Peak
     members[0].ask(&format!("backup {}", backup.display()))?;
     print("backup-after-clear", fs::metadata(backup)?.len());
     Ok(Peaks { memory, disk: disk.finish() })
+}
+
+/// Returns the peak memory of members without a data directory.
+fn measure_diskless(workload: Workload, count: u8, dir: &Path) -> Result<u64> {
+    let mut members = Vec::new();
+    for pass in 0..PASSES {
+        let wanted = if pass == 0 { (count - 1).max(1) } else { count };
+        for number in members.len()..wanted.into() {
+            members.push(Member::start(DISKLESS, &dir.join(format!("member{number}")), &members)?);
+        }
+        members[0].write(workload, pass)?;
+    }
+    checked_peak(&mut members, workload)
 }
 
 /// Returns the highest peak memory, once every member has the values of the last pass.

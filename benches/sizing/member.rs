@@ -12,6 +12,10 @@ use anyhow::{Context, Result, bail, ensure};
 use mosaik::{Bytes, Network, collections::Map};
 use mosaik_testkit::ChildGuard;
 
+/// The first argument of a member with a data directory.
+pub(crate) const DURABLE: &str = "member";
+/// The first argument of a member without one.
+pub(crate) const DISKLESS: &str = "diskless-member";
 /// The passes over all keys: one that loads them, and three that overwrite them.
 pub(crate) const PASSES: u8 = 4;
 /// The bytes of values in one write.
@@ -43,14 +47,14 @@ impl Member {
     pub(crate) fn start_all(dirs: &[PathBuf]) -> Result<Vec<Self>> {
         let mut members = Vec::new();
         for dir in dirs {
-            members.push(Self::start(dir, &members)?);
+            members.push(Self::start(DURABLE, dir, &members)?);
         }
         Ok(members)
     }
 
-    pub(crate) fn start(dir: &Path, seeds: &[Self]) -> Result<Self> {
+    pub(crate) fn start(role: &str, dir: &Path, seeds: &[Self]) -> Result<Self> {
         let mut command = Command::new(env::current_exe()?);
-        command.arg("member").arg(dir).args(seeds.iter().map(|seed| &seed.addr));
+        command.arg(role).arg(dir).args(seeds.iter().map(|seed| &seed.addr));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         command.env("MOSAIK_RUNTIME_DIR", dir.with_extension("run"));
         let process = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
@@ -86,9 +90,12 @@ impl Member {
 }
 
 #[tokio::main]
-pub(crate) async fn run(dir: &str, seeds: &[&str]) -> Result<()> {
-    let builder = Network::builder("sizing").with_addresses(([127, 0, 0, 1], 0));
-    let network = builder.with_data_dir(dir).with_bootstrap(seeds).build().await?;
+pub(crate) async fn run(dir: Option<&str>, seeds: &[&str]) -> Result<()> {
+    let mut builder = Network::builder("sizing").with_addresses(([127, 0, 0, 1], 0));
+    if let Some(dir) = dir {
+        builder = builder.with_data_dir(dir);
+    }
+    let network = builder.with_bootstrap(seeds).build().await?;
     let map = Map::<u64, Bytes>::new(&network, "map");
     for request in io::stdin().lines() {
         let request = request?;
