@@ -1,6 +1,6 @@
 //! Runs the members, and checks their replicas whenever time has passed.
 
-use std::{collections::BTreeSet, ops::Range, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, ops::Range, rc::Rc, time::Duration};
 
 use futures_util::future::join_all;
 
@@ -38,14 +38,20 @@ struct Member {
 impl Fleet {
     /// Starts the servers and every second other member. The rest may join a full map.
     pub(super) fn start(mut cluster: Cluster, kind: Kind, profiles: &[Profile]) -> Flow<Self> {
+        let seeds = Rc::new(RefCell::new(Vec::new()));
         let members = Vec::from_iter(profiles.iter().map(|&profile| {
             let role = if profile.is_durable { Role::Server } else { Role::Client };
             let limit = profile.limit.unwrap_or(u64::MAX);
+            let seeds = Rc::clone(&seeds);
             let host = cluster.add_node(role, move |builder| {
+                let builder = builder.with_bootstrap(seeds.borrow().clone());
                 builder.with_autopilot().with_founders(2).with_memory_limit(limit)
             });
             Member { host, profile, replica: None, keys: BTreeSet::new() }
         }));
+        for server in &members[..SERVERS] {
+            seeds.borrow_mut().push(cluster.world().host(server.host).addr().to_string());
+        }
         let mut fleet =
             Self { cluster, kind, members, removed: BTreeSet::new(), stored: BTreeSet::new() };
         for server in 0..SERVERS {
