@@ -37,6 +37,12 @@ pub(super) fn run(seed: u64, trace: bool) -> Result<(), Failure> {
             perform(&mut fleet, step)?;
         }
     }
+    // The others last saw these members full, and never learn of more room.
+    if rng.chance(400_000) && includes("memory: the diskless members die") {
+        for member in (0..profiles.len()).filter(|at| !profiles[*at].is_durable) {
+            fleet.crash(member)?;
+        }
+    }
     fleet.require_recovery_after_clear()
 }
 
