@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::{
     SECOND,
-    plan::{KEYS, Kind, Profile, SERVERS, VALUE_BYTES},
+    plan::{KEYS, Kind, Profile, SERVERS, STARVED_LIMIT, VALUE_BYTES},
     replica::{Replica, Written},
 };
 use crate::{Cluster, Failure, Fault, HostId, Role, level2::Bottleneck};
@@ -153,7 +153,7 @@ impl Fleet {
         }
         let expected = BTreeSet::from_iter(writers.iter().map(|writer| KEYS + *writer as u64));
         self.require("a member does not catch up after a clear", |fleet| {
-            let mut running = fleet.running(|_| true).into_iter();
+            let mut running = fleet.running(|it| it.limit != Some(STARVED_LIMIT)).into_iter();
             let behind = running.find(|at| fleet.members[*at].keys != expected);
             Ok(behind.map(|at| format!("member {at} has {:?}", fleet.members[at].keys)))
         })

@@ -9,6 +9,8 @@ pub(super) const SERVERS: usize = 3;
 pub(super) const VALUE_BYTES: u64 = 50_000;
 /// The values of all keys exceed most limits.
 pub(super) const KEYS: u64 = 160;
+/// The limit of a reader whose program has taken nearly all memory. It need never catch up.
+pub(super) const STARVED_LIMIT: u64 = 4 * VALUE_BYTES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -60,7 +62,10 @@ impl Profile {
         for _ in 0..=rng.below(3) {
             let is_durable = rng.chance(300_000);
             let writes = rng.chance(500_000);
-            profiles.push(Self { is_durable, writes, limit: Some((2 + rng.below(6)) << 20) });
+            let limit = (2 + rng.below(6)) << 20;
+            let is_starved = !is_durable && !writes && rng.chance(300_000);
+            let limit = Some(if is_starved { STARVED_LIMIT } else { limit });
+            profiles.push(Self { is_durable, writes, limit });
         }
         profiles
     }
