@@ -56,6 +56,12 @@ pub mod journal {
     pub use crate::journal::*;
 }
 
+/// The budget for memory that a node holds besides its content.
+pub mod memory {
+    pub use mosaik_proto::internal::admission::Purpose;
+    pub use mosaik_storage::internal::{Charge, Evict, Memory};
+}
+
 /// The queue of tasks that were woken.
 pub mod ready_queue {
     pub use crate::runtime::ready_queue::*;

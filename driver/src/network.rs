@@ -30,7 +30,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, limits, reach::Reachability};
-use mosaik_storage::internal::{Background, Work};
+use mosaik_storage::internal::{Background, Memory, Work};
 
 use self::{
     admission::Admission,
@@ -282,6 +282,10 @@ pub trait NetworkExt {
     #[must_use]
     fn eventual(&self) -> &Arc<eventual::Registry>;
 
+    /// Returns the account of the node's memory.
+    #[must_use]
+    fn memory(&self) -> &Arc<Memory>;
+
     /// Resolves if the data directory stays locked for so long that the program should exit
     /// (STORE-97).
     fn lock_timed_out(&self) -> impl Future<Output = error::Error> + Send;
@@ -290,6 +294,10 @@ pub trait NetworkExt {
 impl NetworkExt for Network {
     fn eventual(&self) -> &Arc<eventual::Registry> {
         &self.reporter.eventual
+    }
+
+    fn memory(&self) -> &Arc<Memory> {
+        &self.shared.memory
     }
 
     async fn lock_timed_out(&self) -> error::Error {

@@ -6,12 +6,14 @@
 //! measurements to them.
 
 mod account;
+mod charges;
 mod demand;
 mod memory;
 mod volume;
 
 pub use self::{
     account::Account,
+    charges::{ChargeId, Charges, Purpose},
     demand::Demand,
     memory::{Footprint, MemberRoom, Memory, MemoryRoom, NodeRoom, Usage},
     volume::Volume,

@@ -1,6 +1,7 @@
 //! Measures the memory of a node, and tells its groups and collections how much is left (ADR 0060).
 
 mod cgroup;
+mod charge;
 mod limit;
 mod probe;
 
@@ -16,9 +17,12 @@ use std::{
 
 use metrics::Gauge;
 use mosaik_host::internal::{allocator, watch::lock};
-use mosaik_proto::internal::admission::{self, Footprint, NodeRoom, Usage};
+use mosaik_proto::internal::admission::{self, ChargeId, Footprint, NodeRoom, Usage};
 
-pub use self::probe::Probe;
+pub use self::{
+    charge::{Charge, Evict},
+    probe::Probe,
+};
 use crate::blocking::Background;
 
 /// The room with which large writes are already refused.
@@ -46,6 +50,7 @@ struct State {
     memory: admission::Memory,
     last_id: u64,
     holders: BTreeMap<u64, (Footprint, Weak<dyn Holder>)>,
+    evictable: BTreeMap<ChargeId, Weak<dyn Evict>>,
     has_warned: bool,
 }
 
@@ -104,6 +109,11 @@ impl Memory {
 
     /// Measures, unless another thread is doing so. It reads a few files of the kernel, and no disk.
     pub fn measure(&self) {
+        self.update_room();
+        self.evict();
+    }
+
+    fn update_room(&self) {
         let Ok(probe) = self.probe.try_lock() else { return };
         let (usage, now) = (probe.read(), self.clock.now());
         let mut state = lock(&self.state);

@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::charges::{Budget, Charges};
 use crate::{limits, time::Instant};
 
 /// The margin of a large content is this, plus a share of the limit. It is for what varies with the
@@ -35,6 +36,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The sums of what a node's groups and collections hold, and the room that follows from them.
 #[derive(Debug, Default)]
 pub struct Memory {
+    /// What the node holds besides its content.
+    pub charges: Charges,
     held: Footprint,
     /// The largest content since the node last had plenty of room.
     peak: u64,
@@ -121,6 +124,7 @@ impl Memory {
     /// Takes a measurement, or `None` without a limit. Returns true if the [`room`](Self::room) has
     /// changed, which it does only in steps that are worth telling other members.
     pub fn on_measured(&mut self, usage: Option<Usage>, now: Instant) -> bool {
+        self.charges.set_budget(None);
         let room = usage.map(|usage| self.room_for(usage, now));
         let has_changed = match (self.room, room) {
             (Some(before), Some(room)) => before.differs_from(room),
@@ -164,6 +168,10 @@ impl Memory {
         let full_margin = (MARGIN_BYTES + usage.limit / MARGIN_SHARE).min(usage.limit / 2);
         // A small content causes only small peaks, however much the rest of the program uses.
         let margin = full_margin.min(2 * content);
+        let charged = if usage.used.is_some() { self.charges.total() } else { 0 };
+        let without = |margin: u64| (free + i128::from(charged) - i128::from(margin)).max(0) as u64;
+        let budget = Budget { growth: without(margin), rewrites: without(margin / 2) };
+        self.charges.set_budget(Some(budget));
         // The margin grows with the content, so each new byte takes three until it is full.
         let growth = (free - i128::from(full_margin)).max((free - 2 * i128::from(content)) / 3);
         self.peak = if growth > i128::from(margin) { content } else { self.peak.max(content) };

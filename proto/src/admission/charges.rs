@@ -1,0 +1,147 @@
+//! The memory that a node holds besides its content, and which of it is given up first (MEM-25 to MEM-27).
+
+use alloc::vec::Vec;
+
+use crate::support::sorted::{self, SortedMap};
+
+/// A reservation of this size is never refused, so that a full node can still be read and emptied.
+const SMALL_RESERVATION_BYTES: u64 = 256 * 1024;
+/// What readers may hold however little memory is left. One that keeps up needs no more.
+const READERS_LEAST_BYTES: u64 = 1024 * 1024;
+
+/// The charges of one node, and the budget that they share.
+#[derive(Debug, Default)]
+pub struct Charges {
+    last_id: u64,
+    charges: SortedMap<ChargeId, Charged>,
+    /// The allocated bytes of each [`Purpose`].
+    held: [u64; 3],
+    reserved: u64,
+    /// `None` without a memory limit.
+    budget: Option<Budget>,
+}
+
+/// Names a charge among those of its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChargeId(u64);
+
+/// What memory is held for, in the order in which it is given up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// For a reader that may come: a change history, or the tail of a log.
+    History,
+    /// For a reader that gets a reset or an error without it: a backlog, or a pinned state.
+    Reader,
+    /// For a request under way. It is never evicted.
+    #[default]
+    Buffer,
+}
+
+/// The room that a node would have without any of its charges.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Budget {
+    pub(super) growth: u64,
+    pub(super) rewrites: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Charged {
+    purpose: Purpose,
+    held: u64,
+    /// The bytes that are about to be allocated.
+    reserved: u64,
+}
+
+impl Charges {
+    /// Adds a charge of no bytes.
+    pub fn open(&mut self) -> ChargeId {
+        self.last_id += 1;
+        self.charges.insert(ChargeId(self.last_id), Charged::default());
+        ChargeId(self.last_id)
+    }
+
+    /// Removes a charge. Returns the bytes that it held.
+    pub fn close(&mut self, id: ChargeId) -> u64 {
+        let held = self.set(id, Purpose::Buffer, 0);
+        self.charges.remove(&id);
+        held
+    }
+
+    /// Records what is allocated, and ends the charge's reservation. Returns the bytes that it held before.
+    pub fn set(&mut self, id: ChargeId, purpose: Purpose, held: u64) -> u64 {
+        let Some(charged) = self.charges.get_mut(&id) else { return 0 };
+        let before = core::mem::replace(charged, Charged { purpose, held, reserved: 0 });
+        self.reserved -= before.reserved;
+        self.held[before.purpose as usize] -= before.held;
+        self.held[purpose as usize] += held;
+        before.held
+    }
+
+    /// MEM-27: reserves further bytes, or returns false if they do not fit even after evictions.
+    pub fn reserve(&mut self, id: ChargeId, bytes: u64) -> bool {
+        let Some(budget) = self.budget else { return true };
+        let fits = self.unevictable().saturating_add(bytes) <= budget.rewrites;
+        let Some(charged) = self.charges.get_mut(&id) else { return false };
+        let total = (charged.held + charged.reserved).saturating_add(bytes);
+        let is_admitted = fits || total <= SMALL_RESERVATION_BYTES;
+        if is_admitted {
+            charged.reserved += bytes;
+            self.reserved += bytes;
+        }
+        is_admitted
+    }
+
+    /// Returns the bytes that are allocated for a purpose.
+    #[must_use]
+    pub const fn held(&self, purpose: Purpose) -> u64 {
+        self.held[purpose as usize]
+    }
+
+    /// MEM-26: returns the charges of a purpose that have to shrink, and the bytes that each may keep.
+    /// The largest ones are cut to the same size, so an idle or stuck holder cannot displace the others.
+    #[must_use]
+    pub fn evictions(&self, purpose: Purpose) -> Vec<(ChargeId, u64)> {
+        let allowed = self.allowed(purpose);
+        if self.held(purpose) <= allowed {
+            return Vec::new();
+        }
+        let holders = self.charges.iter().filter(|(_, it)| it.purpose == purpose);
+        let mut sizes = Vec::from_iter(holders.map(|(id, it)| (*id, it.held)));
+        sorted::sort_by_key(&mut sizes, |(_, held)| *held);
+        // Evicting an eighth more spares the next writes this work.
+        let mut left = allowed - allowed / 8;
+        let mut holders_left = sizes.len() as u64;
+        sizes.retain_mut(|(_, bytes)| {
+            let share = left / holders_left;
+            let shrinks = *bytes > share;
+            *bytes = share.min(*bytes);
+            left -= *bytes;
+            holders_left -= 1;
+            shrinks
+        });
+        sizes
+    }
+
+    pub(super) const fn set_budget(&mut self, budget: Option<Budget>) {
+        self.budget = budget;
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.held.iter().sum()
+    }
+
+    fn allowed(&self, purpose: Purpose) -> u64 {
+        let Some(budget) = self.budget else { return u64::MAX };
+        let growth = budget.growth.saturating_sub(self.unevictable());
+        let rewrites = budget.rewrites.saturating_sub(self.unevictable());
+        match purpose {
+            Purpose::History => growth.saturating_sub(self.held(Purpose::Reader)) / 2,
+            Purpose::Reader => (growth - growth / 4).max(rewrites / 4).max(READERS_LEAST_BYTES),
+            Purpose::Buffer => u64::MAX,
+        }
+    }
+
+    const fn unevictable(&self) -> u64 {
+        self.held(Purpose::Buffer) + self.reserved
+    }
+}
