@@ -90,7 +90,11 @@ impl<K: Datum + Json, V> Converter<K, V> {
             FeedEvent::Expired(key, value) => self.add("expired", &key, &value),
             FeedEvent::Reached(version) => self.finish_version(number(version)),
             // Until the end of a reset, the client can only continue with another one.
-            FeedEvent::ResetBegin => Some(Line(Object::of("reset", "begin").finish(), Some(RESET))),
+            FeedEvent::ResetBegin => {
+                // It may have interrupted a version.
+                self.changes = String::new();
+                Some(Line(Object::of("reset", "begin").finish(), Some(RESET)))
+            }
             FeedEvent::Entry(key, value) => Some(Line(entry(Ok((key, value)), self.shape), None)),
             FeedEvent::ResetEnd(version) => {
                 let version = number(version);
