@@ -28,7 +28,10 @@ pub use crate::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
     streams::records::same_credentials,
-    wire::codec::encoded_len,
+    wire::{
+        codec::encoded_len,
+        slices::{RECEIVE_BUFFER_BYTES, unpin_chunks},
+    },
 };
 
 /// The abilities that only drivers and the simulator need to name.

@@ -25,6 +25,7 @@
 mod close;
 pub(crate) mod codec;
 mod frame;
+pub(crate) mod slices;
 
 pub use self::{
     close::CloseCode,

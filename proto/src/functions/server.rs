@@ -24,7 +24,7 @@ use crate::{
     limits,
     support::{refusals::By, sorted::SortedMap},
     time::Instant,
-    wire::CloseCode,
+    wire::{CloseCode, slices::unpin},
 };
 
 /// The functions that this node serves, and the calls that run.
@@ -151,7 +151,7 @@ impl Server {
     }
 
     /// FUN-03: starts, queues or refuses an incoming call.
-    pub(super) fn call(&mut self, incoming: Incoming, cx: &mut Cx<'_>) {
+    pub(super) fn call(&mut self, mut incoming: Incoming, cx: &mut Cx<'_>) {
         let Call { function, number, left, options, .. } = incoming.call;
         let (channel, of) = (incoming.channel, (Direction::Served, function, incoming.peer));
         if function == PROBE_FUNCTION {
@@ -169,6 +169,7 @@ impl Server {
             // The refusal must reach the caller before its deadline.
             let wait = limits::CALL_QUEUE_WAIT.min(Duration::from_millis(left.into()) / 2);
             cx.shared.timers.set(Timer::Queued(channel, number), Some(cx.env.now.mono + wait));
+            unpin(&mut incoming.argument);
             return self.queue.push(incoming, cx.now());
         }
         cx.refused(of, By::Us, code);

@@ -101,6 +101,9 @@ pub(crate) fn read_append<E: DeserializeOwned>(
         return Err(DecodeError);
     }
     let heads = payload.split_to(length);
+    if !payload.is_empty() {
+        wire::slices::unpin(&mut payload);
+    }
     let (head, mut heads) = wire::decode_first::<AppendHead<E>>(&heads)?;
     let AppendHead { envelope, term, prev, commit, round } = head;
     let mut next = valid_position(prev)?.index.0 + 1;

@@ -13,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
+    internal::unpin_chunks,
     limits,
     links::DownReason,
     wire::{CloseCode, Head, Protocol},
@@ -34,6 +35,8 @@ const RECEIVE_BUFFER_BYTES: usize = 256 * 1024;
 const DRAIN_REPORT_BYTES: u32 = limits::DRAIN_REPORT as u32;
 /// The maximum size of one write to the transport, in bytes.
 const MAX_WRITE_BYTES: usize = 128 * 1024;
+/// The size that the buffers of a transport are taken to have: that of the largest datagram.
+const DATAGRAM_BYTES: usize = 64 * 1024;
 /// Small writes are joined up to this size, because many small ones are slow in quinn.
 const JOIN_BYTES: usize = 16 * 1024;
 
@@ -199,6 +202,7 @@ impl Channel {
                 Ok(result) => result,
                 Err(code) => return read.stop(code),
             };
+            unpin_chunks(&mut packets, DATAGRAM_BYTES);
             match &mut frames {
                 Some(frames) => frames.assemble(&mut packets, &mut ready),
                 None => ready.extend(packets.drain(..)),

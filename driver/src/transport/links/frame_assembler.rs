@@ -74,7 +74,8 @@ impl Assembler {
                 self.scanner.scan(&self.open).filter(|frame| *frame <= self.scanner.largest);
             if frame.is_some_and(|frame| self.scanner.at + frame > self.open.capacity()) {
                 self.flush(out);
-                let mut next = self.pool.take(self.scanner.largest.next_multiple_of(STEP) + SLACK);
+                let size = self.max_reads.and(frame).unwrap_or(self.scanner.largest);
+                let mut next = self.pool.take(size.next_multiple_of(STEP) + SLACK);
                 next.extend_from_slice(&self.open);
                 self.pool.put(std::mem::replace(&mut self.open, next), BUFFERS);
             }
@@ -84,6 +85,11 @@ impl Assembler {
             self.scanner.pass(&self.open);
         }
         self.flush(out);
+        // A node may have hundreds of idle groups, and their logs keep large frames from being reused.
+        if self.max_reads.is_some() && self.open.is_empty() && self.scanner.largest > STEP {
+            self.open = BytesMut::new();
+            self.pool = BufferPool::default();
+        }
     }
 
     /// Takes the bytes that are still buffered when the channel closes.

@@ -439,7 +439,8 @@ impl PolledDriver {
         state.bulk.read += ingress as u64;
         self.shared.metrics.links.ingress.increment(ingress as u64);
         self.windows.on_received(id, conn, window, ingress, self.now);
-        let chunks = state.arrived(&mut self.channels.chunks, rest != ReadState::Open);
+        let datagram = self.engine.largest_datagram();
+        let chunks = state.arrived(&mut self.channels.chunks, datagram, rest != ReadState::Open);
         chunks.for_each(|chunk| self.events.push_back(Event::Data { channel, chunk }));
         let reason = match rest {
             ReadState::Open => return,

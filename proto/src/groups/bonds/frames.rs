@@ -645,6 +645,8 @@ fn read_commands(kind: u8, payload: &Bytes) -> Result<Frame, DecodeError> {
         TIMED_COMMANDS => first(&rest).map(|(deadline, data)| (Some(deadline), data))?,
         _ => (None, rest),
     };
+    // MEM-30: the log counts only the commands. Longer ones were joined in a buffer of their own.
+    let data = if data.len() <= limits::BULK_RECORD { Bytes::copy_from_slice(&data) } else { data };
     Ok(Frame::Commands { lineage, session, number, count, attempt, data, deadline })
 }
 

@@ -5,7 +5,10 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
-    internal::sorted::{SortedMap, SortedSet},
+    internal::{
+        sorted::{SortedMap, SortedSet},
+        unpin_chunks,
+    },
     limits,
     wire::{Head, Protocol},
 };
@@ -140,13 +143,15 @@ impl Channel {
     }
 
     /// Consumes received chunks and returns the data to pass to the node. `last` is true at the end
-    /// of the stream.
+    /// of the stream. The chunks are slices of buffers of at most `buffer_bytes`.
     pub(super) fn arrived(
         &mut self,
         chunks: &mut Vec<Bytes>,
+        buffer_bytes: usize,
         last: bool,
     ) -> impl Iterator<Item = Bytes> {
         debug_assert!(self.ready.is_empty(), "data of an earlier read is left");
+        unpin_chunks(chunks, buffer_bytes);
         match &mut self.frames {
             Some(frames) => frames.assemble(chunks, &mut self.ready),
             None => self.ready.extend(chunks.drain(..).inspect(|chunk| self.bulk.kind.feed(chunk))),

@@ -291,6 +291,11 @@ impl Engine {
         Some(&mut conn.inner)
     }
 
+    /// Returns the size of the largest buffer that holds data which has just become readable.
+    pub(super) const fn largest_datagram(&self) -> usize {
+        self.recv_buffers.largest
+    }
+
     /// Starts an outgoing connection from the socket with index `port`.
     pub(super) fn connect(
         &mut self,
@@ -478,13 +483,17 @@ impl Engine {
         if let Some(parallelism) = &mut self.parallelism {
             parallelism.bulk = recv_buffers.is_bulk_of_several(count.unwrap_or(0));
         }
+        // Earlier datagrams have been read once no connection has events.
+        let mut largest = if self.eventful.is_empty() { 0 } else { recv_buffers.largest };
         for (meta, mut data) in recv_buffers.datagrams(count.unwrap_or(0)) {
+            largest = largest.max(data.len());
             let stride = meta.stride.max(1);
             while data.len() > stride {
                 self.on_packet(at, now, meta, data.split_to(stride));
             }
             self.on_packet(at, now, meta, data);
         }
+        recv_buffers.largest = largest;
         self.recv_buffers = recv_buffers;
         self.receive_in_parallel(now);
         count

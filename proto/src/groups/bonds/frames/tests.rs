@@ -474,3 +474,26 @@ fn tcp_09_bonds_are_told_from_request_channels() {
         }
     }
 }
+
+#[test]
+fn mem_30_entries_and_forwarded_commands_release_their_receive_buffer() {
+    let data = Bytes::from_static(&[1; 100]);
+    let run = Run { data: data.clone(), ..Run::empty(Term(1), LogIndex(1), Kind::Commands) };
+    let prev = Position::default();
+    let append = Append { term: Term(1), prev, runs: vec![run], commit: LogIndex(0), round: 0 };
+    let lineage = Lineage([0; 16]);
+    let commands = Frame::Commands {
+        lineage,
+        session: 1,
+        number: 0,
+        count: 1,
+        attempt: 0,
+        data,
+        deadline: None,
+    };
+    for frame in [said(Message::Append(append)), commands] {
+        let Cut { kind, payload } = cut(&frame, 0);
+        let _decoded = read(kind, &payload).expect("what was written can be read");
+        assert!(payload.is_unique(), "{frame:?}");
+    }
+}

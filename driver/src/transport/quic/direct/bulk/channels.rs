@@ -5,7 +5,10 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId},
-    internal::tcp::bulk::{ChannelKind, Event, Position},
+    internal::{
+        RECEIVE_BUFFER_BYTES,
+        tcp::bulk::{ChannelKind, Event, Position},
+    },
     limits,
     node::Event as NodeEvent,
     time::Instant,
@@ -174,7 +177,8 @@ impl PolledDriver {
                 let is_kept = state.bulk.kind == ChannelKind::Raft;
                 let data = if is_kept { Bytes::copy_from_slice(data) } else { data.clone() };
                 self.channels.chunks.push(data);
-                let chunks = state.arrived(&mut self.channels.chunks, false);
+                let buffer_bytes = if is_kept { 0 } else { RECEIVE_BUFFER_BYTES };
+                let chunks = state.arrived(&mut self.channels.chunks, buffer_bytes, false);
                 self.events.extend(chunks.map(|chunk| NodeEvent::Data { channel, chunk }));
             }
             self.step_bulk(id, Event::Delivered);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use mosaik_proto::limits;
+use mosaik_proto::{internal::RECEIVE_BUFFER_BYTES, limits};
 
 use super::cipher::{self, LENGTH, SEALED_MAX, Secret, TOKEN};
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The size of a receive buffer. Records are decrypted in it, and passed on as slices.
-const BUFFER_BYTES: usize = 256 * 1024;
+const BUFFER_BYTES: usize = RECEIVE_BUFFER_BYTES;
 /// The buffers that are kept for reuse.
 const BUFFERS: usize = limits::BULK_RECEIVE_BUFFERS / BUFFER_BYTES;
 /// The bytes that are read beyond the current record. They are copied if the next one needs a new

@@ -36,6 +36,8 @@ pub(super) struct RecvBuffers {
     many: bool,
     /// The number of consecutive receives that may have left packets in a socket.
     pub(super) streak: u32,
+    /// The size of the largest datagram whose data may not have been read.
+    pub(super) largest: usize,
 }
 
 impl RecvBuffers {
@@ -48,6 +50,7 @@ impl RecvBuffers {
             buffer: vec![0; (largest * segments.unwrap_or(1)).min(DATAGRAM) * BATCH_SIZE].into(),
             metas: vec![RecvMeta::default(); BATCH_SIZE].into(),
             streak: 0,
+            largest: 0,
             many: false,
         }
     }
