@@ -140,6 +140,10 @@ impl Active {
         self.buffer_at + self.buffer.len() as u64
     }
 
+    pub(super) const fn has_large_buffer(&self) -> bool {
+        self.buffer.capacity() > KEPT_BUFFER_BYTES
+    }
+
     /// Returns the place of the next record.
     pub(super) const fn place(&self) -> Place {
         Place { segment: self.header.number, at: self.end(), chain: self.chain }
@@ -280,6 +284,9 @@ pub(super) fn create_temporary(
         mark_synced: true,
     })
 }
+
+/// The largest buffer that a node with a memory limit keeps after a sync.
+const KEPT_BUFFER_BYTES: usize = 16 * 1024;
 
 /// The buffer size at which framed records are written to the file before a sync.
 const SPILL: usize = 1024 * 1024;

@@ -190,6 +190,13 @@ impl Wal {
         if dirty {
             let frugal = self.reserve.space.read(|it| it.is_spent() || it.is_short());
             self.run(|open, _| open.active.sync(frugal))?;
+            // Each of a node's stores would keep the buffer of its largest write, also while it is idle.
+            if let Some(open) = &mut self.open
+                && open.active.has_large_buffer()
+                && self.reserve.space.read(Account::own_memory).is_some()
+            {
+                open.active.buffer = Vec::new();
+            }
             self.note_synced();
         }
         self.check_pinned()?;

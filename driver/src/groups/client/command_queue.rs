@@ -33,6 +33,8 @@ use crate::{
     groups::apply::response_cache::EncodedResponse, runtime::clock::Clock, sync::watch::lock,
 };
 
+/// The size of commands that gain nothing from a kept buffer, which each idle group would hold.
+const LARGE_COMMAND_BYTES: usize = 16 * 1024;
 /// The largest buffer that is kept for the next batch. A buffer grows by doubling.
 const KEPT_BUFFER_BYTES: usize = 2 * limits::BATCH_BYTES as usize;
 /// The maximum number of commands in a batch. The core opens its flow-control window in quarters,
@@ -110,8 +112,9 @@ impl Open {
 
     /// Takes the commands in an allocation of exactly their size. The log keeps that allocation, and
     /// counts only the commands against its limit (MEM-11).
-    fn take_data(&mut self) -> Bytes {
-        if self.data.capacity() > KEPT_BUFFER_BYTES {
+    fn take_data(&mut self, count: u32) -> Bytes {
+        let are_large = self.data.len() > count as usize * LARGE_COMMAND_BYTES;
+        if are_large || self.data.capacity() > KEPT_BUFFER_BYTES {
             return Vec::from(std::mem::take(&mut self.data)).into_boxed_slice().into();
         }
         let data = Bytes::copy_from_slice(&self.data);
@@ -587,7 +590,7 @@ impl State {
         self.batching.woken.on_batch();
         self.batching.held = None;
         if count > 0 {
-            let data = self.open.take_data();
+            let data = self.open.take_data(count);
             self.full.push_back(Batch { first: self.accepted.0 - u64::from(count), count, data });
         }
     }
