@@ -20,6 +20,7 @@ use mosaik_driver::{
         journal::{Backlog, Progress},
     },
 };
+use mosaik_proto::internal::journal::Bookmark;
 
 use crate::{
     KeySelection, ReadError, Undecodable, Version, When,
@@ -113,25 +114,30 @@ impl<K, V> Change<K, V> {
 /// Dropping a pending `next()` loses no change.
 #[must_use = "streams do nothing unless polled"]
 pub struct Changes<K, V> {
-    versions: Versions<K, V>,
-    /// The unread changes of the current version.
-    unread: Batch<K, V>,
+    parts: Pin<Box<dyn Stream<Item = Part<K, V>> + Send>>,
+    /// The unread changes of the current part.
+    unread: Part<K, V>,
     backlog: Backlog,
     when: When,
     budget: Budget,
 }
 
-/// A stream with one batch of changes per version.
-type Versions<K, V> = Pin<Box<dyn Stream<Item = Batch<K, V>> + Send>>;
+/// As much of a version as is decoded at once.
+struct Part<K, V> {
+    changes: Batch<K, V>,
+    /// True if more of the version follows, or else a reset.
+    is_partial: bool,
+}
 
-/// The changes of one version.
+/// Changes of one version.
 type Batch<K, V> = VecDeque<Result<Change<K, V>, Undecodable>>;
 
 impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// Lets this watcher fall behind by this many bytes of changes before it gets a [`Change::Reset`].
     ///
     /// An update counts its old and its new value, and at most one change per 256 bytes is kept. The
-    /// memory is used only while a watcher is behind, and the watchers of a collection share it.
+    /// memory is used only while a watcher is behind, and the watchers of a collection share it. A node
+    /// that is close to its memory limit resets watchers earlier.
     ///
     /// The default is 4 MiB. It is 64 MiB while the watcher waits for a change, so that one large write
     /// causes no reset, and after a reset until the watcher is up to date.
@@ -170,15 +176,27 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     pub fn with_errors(
         self,
     ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
-        self.budget.limit(stream::iter([self.unread]).chain(self.versions).flat_map(stream::iter))
+        let parts = stream::iter([self.unread]).chain(self.parts);
+        self.budget.limit(parts.flat_map(|part| stream::iter(part.changes)))
     }
 
     /// Combines [`by_version`](Self::by_version) and [`with_errors`](Self::with_errors).
     pub fn by_version_with_errors(
         self,
     ) -> impl Stream<Item = Vec<Result<Change<K, V>, Undecodable>>> + Send + Unpin {
-        let unread = Some(self.unread).filter(|unread| !unread.is_empty());
-        self.budget.limit(stream::iter(unread).chain(self.versions).map(Vec::from))
+        let mut version = Vec::new();
+        let versions = stream::iter([self.unread]).chain(self.parts).filter_map(move |part| {
+            // A reset replaces a version that it interrupts.
+            if version.is_empty() || matches!(part.changes.front(), Some(Ok(Change::Reset { .. })))
+            {
+                version = part.changes.into();
+            } else {
+                version.extend(part.changes);
+            }
+            let is_complete = !part.is_partial && !version.is_empty();
+            future::ready(is_complete.then(|| std::mem::take(&mut version)))
+        });
+        self.budget.limit(versions)
     }
 }
 
@@ -190,14 +208,14 @@ impl<K, V> Stream for Changes<K, V> {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
         ready!(self.budget.poll(cx));
         loop {
-            while let Some(change) = self.unread.pop_front() {
+            while let Some(change) = self.unread.changes.pop_front() {
                 if let Some(change) = skip(change) {
                     return Poll::Ready(Some(change));
                 }
             }
-            let next = self.versions.as_mut().poll_next(cx);
+            let next = self.parts.as_mut().poll_next(cx);
             match ready!(self.budget.track(next)) {
-                Some(changes) => self.unread = changes,
+                Some(part) => self.unread = part,
                 None => {
                     self.budget.on_drained();
                     return Poll::Ready(None);
@@ -216,14 +234,14 @@ impl<K, V> fmt::Debug for Changes<K, V> {
 /// The state of one watch.
 pub(crate) struct Watcher<C: Content> {
     collection: Handle<C>,
-    /// The last version whose changes were fetched from the journal.
-    seen: Index,
+    /// How far the changes were fetched from the journal.
+    bookmark: Bookmark,
     /// The version of the last step.
     reported: Index,
-    /// The replica generation that `seen` refers to. Indexes of different generations are not
+    /// The replica generation that the bookmark refers to. Indexes of different generations are not
     /// comparable.
     generation: u64,
-    /// True while `seen` is a version from the caller, which may predate a rollback of the storage.
+    /// True while the bookmark is a version from the caller, which may predate a rollback of the storage.
     resumed: bool,
     next: VecDeque<(Index, RawChange<C>)>,
     backlog: Backlog,
@@ -235,6 +253,8 @@ pub(crate) struct Watcher<C: Content> {
 pub(crate) enum Step<C: Content> {
     /// The changes of one version. A subscriber also reports its progress, as a version without any.
     Changes(Version, Vec<RawChange<C>>),
+    /// The first changes of a large version. More of them follow, or else a reset.
+    Partial(Version, Vec<RawChange<C>>),
     /// The content of this version, because changes were missed.
     Reset(Version, RawEntries<C>),
 }
@@ -258,14 +278,18 @@ pub(crate) fn watch<C: Content>(
     let budget = collection.group_when().budget().for_handle().with_backlog();
     let watcher = Watcher::new(collection, since, None);
     let backlog = watcher.backlog.clone();
-    let batches = watcher.into_steps().map(|step| match step {
-        Step::Changes(version, changes) => {
-            changes.iter().flat_map(|change| decode::<C>(version, change)).collect()
-        }
-        Step::Reset(version, entries) => reset::<C>(version, entries),
+    let parts = watcher.into_steps().map(|step| {
+        let is_partial = matches!(step, Step::Partial(..));
+        let changes = match step {
+            Step::Changes(version, changes) | Step::Partial(version, changes) => {
+                changes.iter().flat_map(|change| decode::<C>(version, change)).collect()
+            }
+            Step::Reset(version, entries) => reset::<C>(version, entries),
+        };
+        Part { changes, is_partial }
     });
-    let versions = batches.filter(|batch| future::ready(!batch.is_empty())).boxed();
-    Changes { versions, unread: VecDeque::new(), backlog, when, budget }
+    let unread = Part { changes: VecDeque::new(), is_partial: false };
+    Changes { parts: parts.boxed(), unread, backlog, when, budget }
 }
 
 impl<C: Content> Watcher<C> {
@@ -283,7 +307,7 @@ impl<C: Content> Watcher<C> {
         });
         Self {
             collection,
-            seen,
+            bookmark: Bookmark::after(seen),
             reported: seen,
             generation,
             resumed: since.is_some(),
@@ -298,11 +322,14 @@ impl<C: Content> Watcher<C> {
         let steps = stream::unfold(Some(self), |watcher| async move {
             let mut watcher = watcher?;
             if let Some(step) = watcher.next().await {
-                let (Step::Changes(version, _) | Step::Reset(version, _)) = &step;
+                let (Step::Changes(version, _)
+                | Step::Partial(version, _)
+                | Step::Reset(version, _)) = &step;
                 watcher.reported = version.0;
                 return Some((step, Some(watcher)));
             }
-            let empty = Step::Reset(Version(watcher.seen), Box::new(std::iter::empty()));
+            let last = watcher.bookmark.seen.max(watcher.reported);
+            let empty = Step::Reset(Version(last), Box::new(std::iter::empty()));
             watcher.collection.when().is_deleted().then_some((empty, None))
         });
         steps.fuse()
@@ -316,7 +343,9 @@ impl<C: Content> Watcher<C> {
             if let Some(&(at, _)) = self.next.front() {
                 let count = self.next.partition_point(|(next, _)| *next == at);
                 let changes = self.next.drain(..count).map(|(_, change)| change).collect();
-                return Some(Step::Changes(Version(at), changes));
+                let is_partial = self.next.is_empty() && self.bookmark.partial > 0;
+                let step = if is_partial { Step::Partial } else { Step::Changes };
+                return Some(step(Version(at), changes));
             }
             // Subscribe before reading, so that no change is missed in between.
             let committed = self.collection.group_when().committed().changed();
@@ -324,8 +353,8 @@ impl<C: Content> Watcher<C> {
                 _ if self.collection.when().is_deleted() => return None,
                 Found::Reset(version, entries) => return Some(Step::Reset(version, entries)),
                 Found::Changes if !self.next.is_empty() => continue,
-                Found::Changes if was_woken && self.reported < self.seen => {
-                    return Some(Step::Changes(Version(self.seen), Vec::new()));
+                Found::Changes if was_woken && self.reported < self.bookmark.seen => {
+                    return Some(Step::Changes(Version(self.bookmark.seen), Vec::new()));
                 }
                 Found::Changes => {
                     let changed = match &mut self.subscriber {
@@ -359,11 +388,13 @@ impl<C: Content> Watcher<C> {
     }
 
     fn check(&mut self, caught_up: bool) -> Found<C> {
-        let Self { collection, seen, generation, resumed, next, backlog, subscriber, .. } = self;
+        let Self { collection, bookmark, generation, resumed, next, backlog, subscriber, .. } =
+            self;
         let admin = collection.admin();
         // A replica that is catching up may not have reached the gap that invalidates the version.
         let unsure = *resumed && admin.status().blocked == Some(Blocked::CatchingUp);
         collection.read_at(|replica, at| {
+            let seen = &mut bookmark.seen;
             let same = *generation == replica.generation();
             // A replica that starts over is empty at first; the reset waits until it has caught up.
             if (!same || unsure || at < *seen) && !caught_up {
@@ -380,11 +411,15 @@ impl<C: Content> Watcher<C> {
                 subscriber.subscribe(replica.subscriptions(), at);
             }
             let subscriber = subscriber.as_ref();
-            let missed = if continuous { missed(replica, subscriber, *seen, at) } else { None };
-            (*seen, *generation) = (at, replica.generation());
-            replica.journal().claim(backlog, at, Progress::after(missed.as_deref()));
+            *generation = replica.generation();
+            let missed = if continuous {
+                missed(replica, subscriber, backlog, bookmark, at)
+            } else {
+                *bookmark = Bookmark::after(at);
+                replica.journal().claim(backlog, at, Progress::Reset);
+                None
+            };
             if let Some(changes) = missed {
-                // Replaced, not extended, so that the capacity of a large backlog is freed.
                 *next = changes.into();
                 return Found::Changes;
             }
@@ -394,19 +429,23 @@ impl<C: Content> Watcher<C> {
     }
 }
 
-/// Returns a watcher's changes between the indexes `seen` and `present`, or `None` if some are gone.
+/// Returns a watcher's next changes up to the index `present`, or `None` if some are gone.
 fn missed<C: Content>(
     replica: &Replica<C>,
     subscriber: Option<&Subscriber<RawChange<C>>>,
-    seen: Index,
+    backlog: &Backlog,
+    bookmark: &mut Bookmark,
     present: Index,
 ) -> Option<Vec<(Index, RawChange<C>)>> {
-    let Some(subscriber) = subscriber else { return replica.journal().since(seen, present) };
-    subscriber.since(seen).or_else(|| {
-        let mut changes = replica.journal().since(seen, present)?;
-        changes.retain(|(_, change)| subscriber.selection().contains(C::key_bytes(&change.at)));
-        changes.shrink_to_fit();
-        Some(changes)
+    let recent =
+        subscriber.filter(|_| bookmark.partial == 0).and_then(|it| it.since(bookmark.seen));
+    if recent.is_some() {
+        *bookmark = Bookmark::after(present);
+        replica.journal().claim(backlog, present, Progress::after(recent.as_deref()));
+        return recent;
+    }
+    replica.journal().read(backlog, bookmark, present, &|change| {
+        subscriber.is_none_or(|it| it.selection().contains(C::key_bytes(&change.at)))
     })
 }
 

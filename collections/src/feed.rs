@@ -51,7 +51,7 @@ pub enum FeedEvent<K, V> {
     Expired(K, V),
     /// Ends the changes of a version, which may be none. A feed can resume from it.
     Reached(Option<Version>),
-    /// The entries that follow replace everything seen before.
+    /// The entries that follow replace everything seen before, including a version that has not ended.
     ResetBegin,
     /// An entry of a reset.
     Entry(K, V),
@@ -98,10 +98,13 @@ pub(crate) fn reset<K: Send + 'static, V: Send + 'static>(
 }
 
 fn events<C: Content>(step: Step<C>) -> Events<C::Key, C::Value> {
+    let is_complete = matches!(step, Step::Changes(..));
     match step {
-        Step::Changes(version, changes) => {
+        Step::Changes(version, changes) | Step::Partial(version, changes) => {
             let changes = changes.into_iter().flat_map(move |raw| decode::<C>(version, &raw));
-            Box::new(changes.map(event).chain([FeedEvent::Reached(Some(version))]))
+            Box::new(
+                changes.map(event).chain(is_complete.then_some(FeedEvent::Reached(Some(version)))),
+            )
         }
         Step::Reset(version, entries) => {
             reset(entries.map(|(at, raw)| C::decode(&at, &raw)), Some(version))

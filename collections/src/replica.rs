@@ -20,7 +20,11 @@ use mosaik_proto::{
     collections::{Change, Decoder, RestoreError, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
-    internal::{encoded_len, invariants::Check},
+    internal::{
+        encoded_len,
+        invariants::Check,
+        journal::{ChangeSize, JournalExt},
+    },
     limits::{JOURNAL_BYTES, JOURNAL_CHANGES, SNAPSHOT_CHUNK},
 };
 
@@ -145,15 +149,19 @@ impl<C: Content> Replica<C> {
         let is_large = self.content.entry_count() > LARGE_ENTRIES;
         let former = if is_large { self.content.take_if_cleared(&command, at) } else { None };
         self.subscriptions.record(|subscribers| {
-            self.journal.record(from, |journal| {
-                let mut recorder = Recorder::<C> { journal, subscribers, at };
-                let Some(former) = former else {
-                    return self.content.apply(command, at, |change| recorder.push(change));
-                };
-                recorder.push_removals(&former);
-                context.discard(Box::new(former));
-                None
-            })
+            self.journal.record(
+                from,
+                || context.memory_account(),
+                |journal| {
+                    let mut recorder = Recorder::<C> { journal, subscribers, at };
+                    let Some(former) = former else {
+                        return self.content.apply(command, at, |change| recorder.push(change));
+                    };
+                    recorder.push_removals(&former);
+                    context.discard(Box::new(former));
+                    None
+                },
+            )
         })
     }
 
@@ -299,12 +307,12 @@ struct Recorder<'a, C: Content> {
 impl<C: Content> Recorder<'_, C> {
     fn push(&mut self, change: RawChange<C>) {
         let key = C::key_bytes(&change.at);
-        let values = [&change.before, &change.after].into_iter().flatten();
-        let bytes = key.len() + values.map(C::size).sum::<usize>();
+        let before = change.before.as_ref().map(C::size);
+        let size = ChangeSize::new(key.len(), before, change.after.as_ref().map(C::size));
         if let Some(subscribers) = &mut self.subscribers {
-            subscribers.push(key, self.at, bytes, &change);
+            subscribers.push(key, self.at, size.bytes(), &change);
         }
-        self.journal.push(self.at, bytes, change);
+        self.journal.push_sized(self.at, size, change);
     }
 
     /// Records the removal of each entry, until they exceed the backlog of every watcher.

@@ -1,18 +1,24 @@
 //! The recent changes of a collection, shared between its replica and its watchers.
 //!
-//! Locks are taken in this order: a [`Backlog`] or a [`HistoryBudget`], then a [`SharedJournal`].
+//! Locks are taken in this order: a [`Backlog`] or a [`HistoryBudget`], then a [`SharedJournal`], then
+//! the node's [`Memory`].
 
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
 use mosaik_proto::{
     collections::journal::{Claim, Journal},
     groups::Index,
+    internal::{
+        admission::{Purpose, is_charge_outdated},
+        journal::{Bookmark, JournalExt, Page},
+    },
     limits::JOURNAL_BYTES,
 };
+use mosaik_storage::internal::{Charge, Evict, Memory};
 
 use crate::sync::watch::lock;
 
@@ -24,7 +30,9 @@ const FULL_HISTORIES: usize = 8;
 const SHORT_HISTORY: usize = 16 * 1024;
 
 /// A [`Journal`] that watchers can trim when they have read it.
-pub struct SharedJournal<C>(Arc<Mutex<State<C>>>);
+pub struct SharedJournal<C>(Arc<Locked<C>>);
+
+struct Locked<C>(Mutex<State<C>>);
 
 struct State<C> {
     journal: Journal<C>,
@@ -33,6 +41,11 @@ struct State<C> {
     budget: Option<HistoryBudget>,
     /// True while this journal is one of the budget's full histories.
     enrolled: bool,
+    /// Opened once the journal is large enough to matter.
+    charge: Option<Charge>,
+    /// What the charge was last set to.
+    charged: u64,
+    purpose: Purpose,
 }
 
 impl<C: Clone + Send + 'static> SharedJournal<C> {
@@ -41,25 +54,42 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
     pub fn new(history: usize) -> Self {
         let mut journal = Journal::new(Index::ZERO);
         journal.set_history(history);
-        Self(Arc::new(Mutex::new(State { journal, started: false, budget: None, enrolled: false })))
+        Self(Arc::new(Locked(Mutex::new(State {
+            journal,
+            started: false,
+            budget: None,
+            enrolled: false,
+            charge: None,
+            charged: 0,
+            purpose: Purpose::History,
+        }))))
     }
 
     /// Starts the journal after index `from`, unless it is started, and makes it share `budget`.
     pub fn start(&self, from: Index, budget: &HistoryBudget) {
-        let state = &mut *lock(&self.0);
+        let state = &mut *self.0.lock();
         state.start(from);
         state.budget = Some(budget.clone());
     }
 
     /// Lets `record` append changes. A journal that is not started starts after index `from`.
-    pub fn record<R>(&self, from: Index, record: impl FnOnce(&mut Journal<C>) -> R) -> R {
-        let mut state = lock(&self.0);
+    /// The changes are charged to the node's `memory`, whose next measurement may evict them.
+    pub fn record<'a, R>(
+        &self,
+        from: Index,
+        memory: impl FnOnce() -> Option<&'a Arc<Memory>>,
+        record: impl FnOnce(&mut Journal<C>) -> R,
+    ) -> R {
+        let mut state = self.0.lock();
         state.start(from);
         let was_short = state.budget.is_some() && !state.enrolled;
         if was_short {
             state.journal.set_history(JOURNAL_BYTES);
         }
         let result = record(&mut state.journal);
+        if is_charge_outdated(state.charged, state.journal.memory()) {
+            self.charge(&mut state, memory());
+        }
         if was_short
             && state.journal.exceeds(SHORT_HISTORY)
             && let Some(budget) = state.budget.clone()
@@ -71,33 +101,51 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
         result
     }
 
-    /// Returns the changes between the indexes `seen` and `present`, or `None` if some are gone.
+    /// Returns the next changes that a watcher `selects`, and moves its bookmark and its claim past them.
+    /// If some are gone, it returns `None`, and moves both to the index `present`.
     #[must_use]
-    pub fn since(&self, seen: Index, present: Index) -> Option<Vec<(Index, C)>> {
-        let state = lock(&self.0);
-        if !state.started {
-            return (seen == present).then(Vec::new);
-        }
-        Some(state.journal.since(seen)?.map(|(at, change)| (at, change.clone())).collect())
+    pub fn read(
+        &self,
+        backlog: &Backlog,
+        bookmark: &mut Bookmark,
+        present: Index,
+        selects: &dyn Fn(&C) -> bool,
+    ) -> Option<Vec<(Index, C)>> {
+        let watcher = &mut *lock(&backlog.0);
+        let state = self.0.lock();
+        let page = match state.started {
+            true => state.journal.page(*bookmark, selects),
+            false => (bookmark.seen == present).then(|| Page { changes: Vec::new(), rest: None }),
+        };
+        let found = Found { through: present, bytes: state.journal.backlog() };
+        drop(state);
+        let rest = page.as_ref().and_then(|page| page.rest);
+        *bookmark = rest.unwrap_or_else(|| Bookmark::after(present));
+        let found = watcher.found.unwrap_or(found);
+        watcher.found = rest.filter(|rest| rest.seen < found.through).map(|_| found);
+        let changes = page.map(|page| page.changes);
+        watcher.advance(self.untyped(), bookmark.seen, Progress::after(changes.as_deref()));
+        changes
     }
 
     /// Keeps the changes after index `seen` for a watcher, in place of its earlier claim.
     pub fn claim(&self, backlog: &Backlog, seen: Index, progress: Progress) {
         let watcher = &mut *lock(&backlog.0);
-        watcher.extended = match progress {
-            Progress::Reading => watcher.recovering,
-            Progress::Waiting | Progress::Reset => true,
-        };
-        watcher.recovering = match progress {
-            Progress::Reading => watcher.recovering,
-            Progress::Waiting => false,
-            Progress::Reset => true,
-        };
-        watcher.claim(self.untyped(), seen);
+        watcher.found = None;
+        watcher.advance(self.untyped(), seen, progress);
+    }
+
+    #[cold]
+    fn charge(&self, state: &mut State<C>, memory: Option<&Arc<Memory>>) {
+        if state.charge.is_none() {
+            let holder: Weak<dyn Evict> = Arc::<Locked<C>>::downgrade(&self.0);
+            state.charge = memory.map(|memory| memory.charge(Some(holder)));
+        }
+        state.set_charge();
     }
 
     fn untyped(&self) -> Weak<dyn AnyJournal> {
-        Arc::<Mutex<State<C>>>::downgrade(&self.0)
+        Arc::<Locked<C>>::downgrade(&self.0)
     }
 }
 
@@ -112,6 +160,29 @@ impl<C> State<C> {
         if !std::mem::replace(&mut self.started, true) {
             self.journal.restart(from);
         }
+    }
+
+    fn set_charge(&mut self) {
+        self.charged = self.journal.memory();
+        self.purpose = self.journal.purpose();
+        if let Some(charge) = &self.charge {
+            charge.set(self.purpose, self.charged);
+        }
+    }
+}
+
+impl<C> Locked<C> {
+    fn lock(&self) -> MutexGuard<'_, State<C>> {
+        lock(&self.0)
+    }
+}
+
+impl<C: Send> Evict for Locked<C> {
+    fn evict(&self, purpose: Purpose, keep: u64) {
+        // The event loop must not wait for a long command. Another measurement follows that.
+        let Ok(mut state) = self.0.try_lock() else { return };
+        state.journal.shrink(purpose, keep);
+        state.set_charge();
     }
 }
 
@@ -128,7 +199,7 @@ pub enum Progress {
 }
 
 impl Progress {
-    /// Returns the progress after [`SharedJournal::since`] has returned `changes`.
+    /// Returns the progress of a watcher that has found `changes`, or `None` if some were gone.
     #[must_use]
     pub const fn after<C>(changes: Option<&[C]>) -> Self {
         match changes {
@@ -160,13 +231,36 @@ struct Watcher {
     /// True from a reset until the watcher is up to date.
     recovering: bool,
     extended: bool,
+    /// The changes that it has found and takes page by page. They do not count towards its backlog.
+    found: Option<Found>,
     held: Option<Held>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Found {
+    through: Index,
+    bytes: usize,
+}
+
 impl Watcher {
+    fn advance(&mut self, journal: Weak<dyn AnyJournal>, seen: Index, progress: Progress) {
+        self.extended = match progress {
+            Progress::Reading => self.recovering,
+            Progress::Waiting | Progress::Reset => true,
+        };
+        self.recovering = match progress {
+            Progress::Reading => self.recovering,
+            Progress::Waiting => false,
+            Progress::Reset => true,
+        };
+        self.claim(journal, seen);
+    }
+
     fn claim(&mut self, journal: Weak<dyn AnyJournal>, seen: Index) {
         let default = if self.extended { EXTENDED_BACKLOG } else { JOURNAL_BYTES };
-        let claim = journal.upgrade().map(|it| it.claim(seen, self.setting.unwrap_or(default)));
+        let found = self.found.map_or(0, |found| found.bytes);
+        let bytes = self.setting.unwrap_or(default).saturating_add(found);
+        let claim = journal.upgrade().map(|it| it.claim(seen, bytes));
         // The earlier claim ends after the new one has begun, so nothing is evicted in between.
         self.held = claim.map(|claim| Held { journal, claim });
     }
@@ -211,18 +305,24 @@ trait AnyJournal: Send + Sync {
     fn shorten(&self);
 }
 
-impl<C: Send> AnyJournal for Mutex<State<C>> {
+impl<C: Send> AnyJournal for Locked<C> {
     fn claim(&self, seen: Index, bytes: usize) -> Claim {
-        lock(self).journal.claim(seen, bytes)
+        self.lock().journal.claim(seen, bytes)
     }
 
     fn release(&self, claim: Claim) {
-        lock(self).journal.release(claim);
+        let state = &mut *self.lock();
+        state.journal.release(claim);
+        let was_read = state.purpose == Purpose::Reader && state.journal.purpose() != state.purpose;
+        if was_read || is_charge_outdated(state.charged, state.journal.memory()) {
+            state.set_charge();
+        }
     }
 
     fn shorten(&self) {
-        let state = &mut *lock(self);
+        let state = &mut *self.lock();
         state.enrolled = false;
         state.journal.set_history(SHORT_HISTORY);
+        state.set_charge();
     }
 }

@@ -11,9 +11,10 @@ mod demand;
 mod memory;
 mod volume;
 
+pub(crate) use self::charges::kept_tail_bytes;
 pub use self::{
     account::Account,
-    charges::{ChargeId, Charges, Purpose},
+    charges::{ChargeId, Charges, Purpose, is_charge_outdated},
     demand::Demand,
     memory::{Footprint, MemberRoom, Memory, MemoryRoom, NodeRoom, Usage},
     volume::Volume,

@@ -52,6 +52,8 @@ pub(crate) struct Garbage {
     attempts: u32,
     attempted: u64,
     due: Option<Instant>,
+    /// True from an eviction until the next attempt.
+    is_hastened: bool,
 }
 
 impl Garbage {
@@ -78,6 +80,7 @@ impl Garbage {
 
     /// Records the start of a snapshot, and returns the bytes of the log that it covers.
     pub(crate) fn on_attempt(&mut self) -> u64 {
+        self.is_hastened = false;
         self.attempts = self.attempts.saturating_add(1);
         (self.attempted, self.due) = (self.live.unwrap_or(0), None);
         self.logged
@@ -101,10 +104,25 @@ impl Garbage {
         // A snapshot that failed is worth another attempt at once only if it has become much smaller.
         let failures = if live < self.attempted / 2 { 0 } else { self.attempts.min(6) };
         let next = now + limits::GARBAGE_DELAY * (delays << failures);
-        let is_urgent = self.is_pressing() || self.bytes() > much;
+        let is_urgent = self.is_hastened || self.is_pressing() || self.bytes() > much;
         let is_due = prompt && is_urgent && failures == 0 || self.due.is_some_and(|at| at <= now);
         self.due = Some(self.due.filter(|_| !is_due).map_or(next, |due| due.min(next)));
         is_due
+    }
+
+    /// MEM-28: returns the garbage if it exceeds the live size, and a snapshot waits only for its delay.
+    pub(crate) fn overdue_bytes(&self) -> u64 {
+        let bytes = self.bytes();
+        if bytes > self.live() && self.is_worth_a_snapshot() { bytes } else { 0 }
+    }
+
+    /// Ends that delay, because the node needs the memory.
+    pub(crate) const fn hasten(&mut self) {
+        self.is_hastened = true;
+    }
+
+    pub(crate) const fn is_hastened(&self) -> bool {
+        self.is_hastened
     }
 
     /// Stops the timer, because no snapshot can be taken now.

@@ -340,6 +340,7 @@ impl GroupsCore {
             | Fact::LiveSize { group, .. }
             | Fact::DataDeleted { group }
             | Fact::Room { group, .. }
+            | Fact::EvictTail { group, .. }
             | Fact::Memory { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }

@@ -85,6 +85,11 @@ pub mod invariants {
     pub use crate::support::invariants::*;
 }
 
+/// The memory of a journal, and its pages.
+pub mod journal {
+    pub use crate::collections::journal::ext::*;
+}
+
 /// The runs of periodic jobs.
 pub mod schedule {
     pub use crate::collections::queue::schedule::*;

@@ -165,6 +165,10 @@ impl State {
 }
 
 impl Share {
+    pub(crate) const fn memory(&self) -> &Arc<Memory> {
+        &self.memory
+    }
+
     /// Records what the holder has in memory.
     pub(crate) fn set_footprint(&self, footprint: Footprint) {
         let changed = {

@@ -1,6 +1,7 @@
 //! Owns the [`Account`] of one group or eventual collection, for its store and the handles that write.
 
 mod memory;
+mod tail;
 mod writes;
 
 use std::{
@@ -15,7 +16,7 @@ use metrics::Gauge;
 use mosaik_host::internal::{allocator::record_turnover, watch::lock};
 use mosaik_proto::internal::admission::{Account, Volume};
 
-use self::memory::OnNode;
+use self::{memory::OnNode, tail::Tail};
 pub use self::{
     memory::{RefusedWrites, Reserved},
     writes::Proposed,
@@ -33,6 +34,7 @@ pub struct Space {
     /// A copy of [`Account::allowance`], which writers read without the lock.
     allowance: AtomicU64,
     node: OnceLock<OnNode>,
+    tail: OnceLock<Tail>,
     device: OnceLock<(Arc<Device>, FreeSpace)>,
     wake: OnceLock<Wake>,
     on_room: OnceLock<Box<dyn Fn(u64) + Send + Sync>>,
@@ -58,6 +60,7 @@ pub struct Exported(Arc<Space>);
 impl Drop for Exported {
     fn drop(&mut self) {
         lock(&self.0.gauges).take();
+        self.0.set_evictable_tail(0);
         self.0.leave_node();
         // The state is freed when its group or collection closes.
         record_turnover(self.0.read(Account::live));

@@ -13,6 +13,7 @@ mod item;
 mod memory_limit;
 mod producer;
 mod resident_memory;
+mod shared_budget;
 mod snapshots;
 mod stalled_consumer;
 mod tight_memory;

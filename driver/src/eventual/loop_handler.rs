@@ -303,6 +303,7 @@ impl LoopHandler {
 impl Running {
     fn start(member: Arc<Member>, registry: &Registry) -> Self {
         member.watch_memory();
+        member.charge_tail();
         member.start_store(&registry.shared.background, &registry.shared.repairs);
         Self {
             phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },
@@ -341,6 +342,7 @@ impl Running {
         let (content, status) = (collection.content().clone(), collection.status());
         self.metrics.update(&content, &status);
         let space = &self.member.writes.space;
+        space.set_evictable_tail(collection.evictable_tail());
         space.set_live(content.encoded_bytes());
         space.set_content(content.bytes());
         let spare = collection.state().spare_bytes();
@@ -360,11 +362,9 @@ impl Running {
             }
             self.unavailable.clone_from(&unavailable);
         }
-        // Each change may have copied a part of the tree, even if the size is the same.
-        space.on_turnover(self.changed as u64 * limits::EVENTUAL_ENTRY_COST);
         // The previous content is freed after the lock is released.
         let _previous = member.change(|view| {
-            self.changes.drain(..).for_each(|changes| view.record(changes));
+            self.changes.drain(..).for_each(|changes| view.record(changes, space));
             view.unavailable = unavailable;
             view.fault.clone_from(&self.fault);
             for old in &view.status.neighbours {
@@ -374,6 +374,8 @@ impl Running {
             }
             (replace(&mut view.content, content), replace(&mut view.status, status))
         });
+        // Each change may have copied a part of the tree, even if the size is the same.
+        space.on_turnover(self.changed as u64 * limits::EVENTUAL_ENTRY_COST);
     }
 
     /// MEM-09, MEM-10: returns the state to recycle, after the view and the snapshot have released it.

@@ -13,11 +13,14 @@ use mosaik_proto::{
     eventual::{Change, Config, Content, Input, Status},
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
-    internal::admission::{Account, NodeRoom},
+    internal::{
+        admission::{Account, NodeRoom},
+        journal::{ChangeSize, JournalExt},
+    },
     limits,
     tickets::{TicketValidator, Zone},
 };
-use mosaik_storage::internal::{Background, Reserved};
+use mosaik_storage::internal::{Background, Reserved, Space};
 
 use super::{
     store::{Event, Store},
@@ -226,6 +229,16 @@ impl Member {
         });
     }
 
+    /// Passes the evictions of the tail to the core.
+    pub(super) fn charge_tail(&self) {
+        let writes = Arc::downgrade(&self.writes);
+        let events = Arc::clone(&self.events);
+        self.writes.space.charge_tail(move |keep| {
+            lock(&events).push(Event::Input(Input::EvictTail(keep)));
+            writes.upgrade().inspect(|writes| writes.notify());
+        });
+    }
+
     /// MEM-09: returns true if the room is less than another copy of the tree of `content`.
     pub(super) fn is_short_of_memory(&self, content: &Content) -> bool {
         let tree = content.len() as u64 * limits::EVENTUAL_ENTRY_COST;
@@ -328,17 +341,22 @@ impl View {
     }
 
     /// Records changes for the watches. `None` makes them read the whole content.
-    pub(super) fn record(&mut self, changes: Option<Vec<Change>>) {
+    pub(super) fn record(&mut self, changes: Option<Vec<Change>>, space: &Space) {
         self.version.0 += 1;
         let Some((_, journal)) = &self.journal else { return };
-        journal.record(Index(self.version.0 - 1), |journal| {
-            let Some(changes) = changes else { return journal.restart(self.version) };
-            for change in changes {
-                let values = change.before.iter().chain(&change.after);
-                let bytes = change.key.len() + values.map(|value| value.len()).sum::<usize>();
-                journal.push(self.version, bytes, change);
-            }
-        });
+        journal.record(
+            Index(self.version.0 - 1),
+            || space.memory(),
+            |journal| {
+                let Some(changes) = changes else { return journal.restart(self.version) };
+                for change in changes {
+                    let before = change.before.as_ref().map(|value| value.len());
+                    let after = change.after.as_ref().map(|value| value.len());
+                    let size = ChangeSize::new(change.key.len(), before, after);
+                    journal.push_sized(self.version, size, change);
+                }
+            },
+        );
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use mosaik_proto::{
     collections::Growth,
     eventual::{Change, Content, Write},
-    groups::{Index, OperatorError},
+    groups::OperatorError,
     ids::GroupId,
+    internal::journal::Bookmark,
 };
 
 use super::{
@@ -35,15 +36,15 @@ pub struct Observer(Arc<Member>);
 #[derive(Debug)]
 pub struct Watch {
     replica: Replica,
-    /// The version of the view up to which changes were returned.
-    seen: Index,
+    /// How far the changes were returned.
+    bookmark: Bookmark,
     backlog: Backlog,
 }
 
 /// What a [`Watch`] has not returned yet.
 #[derive(Debug)]
 pub enum Update {
-    /// The changes, in order.
+    /// The next changes, in order.
     Changes(Vec<Change>),
     /// The whole content, because the changes are no longer known.
     Reset(Content),
@@ -120,7 +121,8 @@ impl Replica {
             *watches += 1;
             let backlog = Backlog::default();
             journal.claim(&backlog, view.version, Progress::Reading);
-            (Watch { replica: self.clone(), seen: view.version, backlog }, view.content.clone())
+            let bookmark = Bookmark::after(view.version);
+            (Watch { replica: self.clone(), bookmark, backlog }, view.content.clone())
         })
     }
 }
@@ -162,19 +164,18 @@ impl Watch {
 
     /// Waits for changes. Returns `None` once the node has shut down. Cancel safe.
     pub async fn next(&mut self) -> Option<Update> {
-        let Self { replica, seen, backlog } = self;
+        let Self { replica, bookmark, backlog } = self;
         let member = replica.member();
+        let seen = bookmark.seen;
         member.read(|view| {
-            if let Some((_, journal)) = view.journal.as_ref().filter(|_| view.version == *seen) {
-                journal.claim(backlog, *seen, Progress::Waiting);
+            if let Some((_, journal)) = view.journal.as_ref().filter(|_| view.version == seen) {
+                journal.claim(backlog, seen, Progress::Waiting);
             }
         });
-        member.until(|view| (view.version != *seen || view.closed).then_some(())).await;
+        member.until(|view| (view.version != seen || view.closed).then_some(())).await;
         member.read(|view| {
-            let since = Some(std::mem::replace(seen, view.version)).filter(|it| it != seen)?;
-            let (_, journal) = view.journal.as_ref()?;
-            let changes = journal.since(since, *seen);
-            journal.claim(backlog, *seen, Progress::after(changes.as_deref()));
+            let (_, journal) = view.journal.as_ref().filter(|_| view.version != seen)?;
+            let changes = journal.read(backlog, bookmark, view.version, &|_| true);
             Some(match changes {
                 Some(changes) => Update::Changes(changes.into_iter().map(|(_, it)| it).collect()),
                 None => Update::Reset(view.content.clone()),

@@ -305,6 +305,7 @@ impl LoopHandler {
             Report::OutsideZone { group, has_data } => {
                 self.registry.set_outside_zone(group, has_data);
             }
+            Report::EvictableTail { group, bytes } => member(group)?.on_evictable_tail(bytes),
             Report::QuorumRoom { group, bytes } => {
                 member(group)?.store.space.change(|account| account.set_quorum_room(bytes));
             }

@@ -223,6 +223,10 @@ impl LocalMember {
         self.store
             .space
             .watch_memory(move |room| out.fact(Fact::Memory { group: out.group, room }));
+        let out = Arc::clone(&self.out);
+        self.store
+            .space
+            .charge_tail(move |keep| out.fact(Fact::EvictTail { group: out.group, keep }));
         if let Some(mut store) = store {
             self.leave_log_on_disk(&mut *store);
             store_reports::open(store, &self.snapshots);

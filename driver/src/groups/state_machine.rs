@@ -11,6 +11,7 @@ use mosaik_proto::{
     limits,
     raft::Term,
 };
+use mosaik_storage::internal::Memory;
 
 use super::maintenance::{Here, Upkeep};
 use crate::{data_dir::schema::Versioned, datum::Datum};
@@ -393,6 +394,12 @@ pub trait ApplyContext {
     #[doc(hidden)]
     fn discard(&self, value: Box<dyn Send>) {
         drop(value);
+    }
+
+    /// Returns the account of this node's memory, to which change histories are charged.
+    #[doc(hidden)]
+    fn memory_account(&self) -> Option<&Arc<Memory>> {
+        None
     }
 }
 

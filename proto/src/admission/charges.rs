@@ -8,6 +8,12 @@ use crate::support::sorted::{self, SortedMap};
 const SMALL_RESERVATION_BYTES: u64 = 256 * 1024;
 /// What readers may hold however little memory is left. One that keeps up needs no more.
 const READERS_LEAST_BYTES: u64 = 1024 * 1024;
+/// What histories may hold however little memory is left.
+const HISTORIES_LEAST_BYTES: u64 = 512 * 1024;
+/// The part of a log's tail that is never evicted, for members that are a moment behind.
+const TAIL_KEPT_BYTES: u64 = 16 * 1024;
+/// The least change of a size that is reported.
+const STEP_BYTES: u64 = 2 * 1024;
 
 /// The charges of one node, and the budget that they share.
 #[derive(Debug, Default)]
@@ -130,12 +136,20 @@ impl Charges {
         self.held.iter().sum()
     }
 
+    /// Returns the bytes that would be evicted if the content took all the room.
+    pub(super) const fn evictable(&self) -> u64 {
+        self.held(Purpose::History).saturating_sub(HISTORIES_LEAST_BYTES)
+            + self.held(Purpose::Reader).saturating_sub(READERS_LEAST_BYTES)
+    }
+
     fn allowed(&self, purpose: Purpose) -> u64 {
         let Some(budget) = self.budget else { return u64::MAX };
         let growth = budget.growth.saturating_sub(self.unevictable());
         let rewrites = budget.rewrites.saturating_sub(self.unevictable());
         match purpose {
-            Purpose::History => growth.saturating_sub(self.held(Purpose::Reader)) / 2,
+            Purpose::History => {
+                (growth.saturating_sub(self.held(Purpose::Reader)) / 2).max(HISTORIES_LEAST_BYTES)
+            }
             Purpose::Reader => (growth - growth / 4).max(rewrites / 4).max(READERS_LEAST_BYTES),
             Purpose::Buffer => u64::MAX,
         }
@@ -143,5 +157,58 @@ impl Charges {
 
     const fn unevictable(&self) -> u64 {
         self.held(Purpose::Buffer) + self.reserved
+    }
+}
+
+/// Returns true if what a holder has differs so much from its charge that it has to report it.
+#[inline]
+#[must_use]
+pub const fn is_charge_outdated(charged: u64, held: u64) -> bool {
+    charged.abs_diff(held) > charged / 32 + STEP_BYTES
+}
+
+/// MEM-28: returns the bytes of a log's tail that are not evicted beside a content of this size.
+pub(crate) fn kept_tail_bytes(content: u64) -> u64 {
+    (content / 8).max(TAIL_KEPT_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn with_room(mib: u64) -> Charges {
+        let budget = Some(Budget { growth: mib * MIB, rewrites: mib * MIB });
+        Charges { budget, ..Charges::default() }
+    }
+
+    fn hold(charges: &mut Charges, purpose: Purpose, mib: u64) -> ChargeId {
+        let id = charges.open();
+        charges.set(id, purpose, mib * MIB);
+        id
+    }
+
+    #[test]
+    fn mem_26_the_largest_histories_are_cut_to_one_size_before_any_reader() {
+        let charges = &mut with_room(64);
+        let [large, _, medium] = [20, 2, 10].map(|mib| hold(charges, Purpose::History, mib));
+        assert_eq!(charges.evictions(Purpose::History), []);
+        let reader = hold(charges, Purpose::Reader, 32);
+        assert_eq!(charges.evictions(Purpose::History), [(medium, 6 * MIB), (large, 6 * MIB)]);
+        assert_eq!(charges.evictions(Purpose::Reader), []);
+        hold(charges, Purpose::Buffer, 32);
+        assert_eq!(charges.evictions(Purpose::Reader), [(reader, 21 * MIB)]);
+    }
+
+    #[test]
+    fn mem_27_only_buffers_and_reservations_refuse_a_reservation() {
+        let charges = &mut with_room(64);
+        hold(charges, Purpose::History, 30);
+        let [first, second] = [charges.open(), charges.open()];
+        assert!(charges.reserve(first, 64 * MIB) && !charges.reserve(second, MIB));
+        assert!(charges.reserve(second, SMALL_RESERVATION_BYTES) && !charges.reserve(second, 1));
+        charges.close(first);
+        assert!(charges.reserve(second, MIB));
     }
 }

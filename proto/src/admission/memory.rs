@@ -27,7 +27,7 @@ const RELEASE_TIME: Duration = Duration::from_secs(2);
 const STEP_LEAST_BYTES: u64 = 32 * 1024;
 const STEP_BYTES: u64 = 4 * 1024 * 1024;
 const STEP_UNLIMITED_BYTES: u64 = 64 * 1024 * 1024;
-/// The recent log entries that a group or collection may keep however little memory is left.
+/// The recent log entries that a group or collection may keep until they are evicted.
 const TAIL_LEAST_BYTES: u64 = 256 * 1024;
 /// The time between two measurements while there is little room, and otherwise.
 const INTERVAL_SHORT: Duration = Duration::from_millis(200);
@@ -47,6 +47,8 @@ pub struct Memory {
     released: Option<(u64, Instant)>,
     /// The use at the last measurement.
     used: u64,
+    /// The part of that use that counts as room, because it is evicted as the content grows.
+    evictable: u64,
     room: Option<NodeRoom>,
 }
 
@@ -146,7 +148,7 @@ impl Memory {
     #[must_use]
     pub fn step(&self) -> u64 {
         // A small entry takes many times its size.
-        let step = |own: NodeRoom| (own.room.growth / 64).clamp(STEP_LEAST_BYTES, STEP_BYTES);
+        let step = |own| (self.free_growth(own) / 64).clamp(STEP_LEAST_BYTES, STEP_BYTES);
         self.room.map_or(STEP_UNLIMITED_BYTES, step)
     }
 
@@ -154,7 +156,7 @@ impl Memory {
     #[must_use]
     pub fn interval(&self) -> Option<Duration> {
         let own = self.room.filter(|own| own.is_measured)?;
-        Some(if own.room.growth < MARGIN_BYTES { INTERVAL_SHORT } else { INTERVAL })
+        Some(if self.free_growth(own) < MARGIN_BYTES { INTERVAL_SHORT } else { INTERVAL })
     }
 
     fn room_for(&mut self, usage: Usage, now: Instant) -> NodeRoom {
@@ -166,14 +168,15 @@ impl Memory {
         };
         let free = i128::from(usage.limit) - i128::from(needed);
         let full_margin = (MARGIN_BYTES + usage.limit / MARGIN_SHARE).min(usage.limit / 2);
-        // A small content causes only small peaks, however much the rest of the program uses.
-        let margin = full_margin.min(2 * content);
-        let charged = if usage.used.is_some() { self.charges.total() } else { 0 };
-        let without = |margin: u64| (free + i128::from(charged) - i128::from(margin)).max(0) as u64;
-        let budget = Budget { growth: without(margin), rewrites: without(margin / 2) };
-        self.charges.set_budget(Some(budget));
-        // The margin grows with the content, so each new byte takes three until it is full.
-        let growth = (free - i128::from(full_margin)).max((free - 2 * i128::from(content)) / 3);
+        // The peaks depend on the content, however much the rest of the program uses.
+        let data_margin = MARGIN_BYTES + (self.peak.max(content) + 2 * self.held.snapshot) / 8;
+        let margin = full_margin.min(data_margin).min(2 * content);
+        self.update_budget(usage, free, margin);
+        let free = free + i128::from(self.evictable);
+        // The margin grows with the content, so each new byte takes more than one until it is full.
+        let growth = (free - i128::from(full_margin))
+            .max((free - i128::from(data_margin)) * 8 / 9)
+            .max((free - 2 * i128::from(content)) / 3);
         self.peak = if growth > i128::from(margin) { content } else { self.peak.max(content) };
         // An allocator may keep what removals have freed. If it does not reuse that either, the use
         // rises, and the room for rewrites ends the growth.
@@ -187,6 +190,28 @@ impl Memory {
             is_measured: usage.used.is_some(),
             content: 0,
         }
+    }
+
+    /// MEM-25: gives the charges their budget, and finds how much of them counts as room.
+    fn update_budget(&mut self, usage: Usage, free: i128, margin: u64) {
+        // An estimate includes no charges.
+        let charged = if usage.used.is_some() { self.charges.total() } else { 0 };
+        let room = |charged: u64, margin: u64| {
+            (free + i128::from(charged) - i128::from(margin)).max(0) as u64
+        };
+        let budget = Budget { growth: room(charged, margin), rewrites: room(charged, margin / 2) };
+        self.charges.set_budget(Some(budget));
+        // Charges within their budget are at most this. The bound keeps the content out of the margin
+        // if a holder frees less than it has reported.
+        let most = room(0, margin).saturating_mul(3);
+        self.evictable = self.charges.evictable().min(charged).min(most);
+    }
+
+    /// Returns the room for growth that needs no eviction.
+    fn free_growth(&self, own: NodeRoom) -> u64 {
+        let growth = own.room.growth;
+        // The charges take at most three quarters.
+        growth.saturating_sub(self.evictable).max(growth / 4)
     }
 
     /// Returns the memory that the next snapshots need beyond what is in use.
@@ -209,7 +234,7 @@ impl Footprint {
 
 impl MemoryRoom {
     /// MEM-11: returns the bytes of recent log entries that may be kept beside a content of this size.
-    /// Each tail is part of the use, so any number of them leave some of the room to the content.
+    /// The sum of all tails is bounded by evictions (MEM-28).
     pub(crate) fn tail_bytes(self, content: u64) -> u64 {
         (self.growth / 4).max(content / 8).max(TAIL_LEAST_BYTES)
     }

@@ -28,6 +28,12 @@ impl Blob {
         Self(Repr::Short(0, [0; SHORT]))
     }
 
+    /// Returns what a string of this length allocates, with its reference counts and the allocator's header.
+    #[inline]
+    pub(crate) const fn heap_bytes(length: usize) -> usize {
+        if length > SHORT { length + 32 } else { 0 }
+    }
+
     /// Returns true if a clone refers to the same allocation.
     pub(crate) fn is_shared(&self) -> bool {
         matches!(&self.0, Repr::Long(bytes) if Arc::strong_count(bytes) > 1)

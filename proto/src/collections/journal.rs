@@ -1,7 +1,10 @@
 //! A bounded log of a collection's recent changes, for watchers.
 
+pub(crate) mod ext;
+
 use alloc::collections::VecDeque;
 
+use self::ext::{ChangeSize, JournalExt};
 use crate::{groups::Index, limits, support::sorted::SortedMap};
 
 /// A limit in bytes also allows one change per so many bytes, which covers a change's own size.
@@ -13,8 +16,10 @@ const CHANGE_BYTES: usize = limits::JOURNAL_BYTES / limits::JOURNAL_CHANGES;
 pub struct Journal<C> {
     /// The journal has all changes after this command index.
     from: Index,
-    changes: VecDeque<(Index, usize, C)>,
+    changes: VecDeque<(Index, ChangeSize, C)>,
     bytes: usize,
+    /// The sum of the bytes that only the changes keep allocated.
+    owned: usize,
     /// The limit in bytes for changes that nobody claims.
     history: usize,
     /// The limit in bytes of each claim, oldest position first.
@@ -45,6 +50,7 @@ impl<C> Journal<C> {
             from,
             changes: VecDeque::new(),
             bytes: 0,
+            owned: 0,
             history: limits::JOURNAL_BYTES,
             claims: SortedMap::new(),
             next_claim: 0,
@@ -54,9 +60,8 @@ impl<C> Journal<C> {
     /// Appends a change made by the command at index `at`. `bytes` is the memory that the change
     /// retains.
     pub fn push(&mut self, at: Index, bytes: usize, change: C) {
-        self.changes.push_back((at, bytes, change));
-        self.bytes += bytes;
-        self.evict();
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.push_sized(at, ChangeSize { bytes, owned: bytes }, change);
     }
 
     /// Drops all changes, and starts again after command index `from`.
@@ -64,6 +69,7 @@ impl<C> Journal<C> {
         self.from = from;
         self.changes = VecDeque::new();
         self.bytes = 0;
+        self.owned = 0;
     }
 
     /// Sets how many bytes of changes are kept without a claim. Default: [`limits::JOURNAL_BYTES`].
@@ -102,18 +108,24 @@ impl<C> Journal<C> {
 
     fn evict(&mut self) {
         while self.exceeds(self.history)
-            && let Some(&(at, bytes, _)) = self.changes.front()
+            && let Some(&(at, ..)) = self.changes.front()
             && !self.is_claimed(at)
         {
-            self.changes.pop_front();
-            // A command's changes are returned either completely or not at all.
-            self.from = at;
-            self.bytes -= bytes;
+            self.pop_oldest();
         }
         let needed = self.changes.len().max(16);
         if self.changes.capacity() > 4 * needed {
             self.changes.shrink_to(2 * needed);
         }
+    }
+
+    #[inline]
+    fn pop_oldest(&mut self) {
+        let Some((at, size, _)) = self.changes.pop_front() else { return };
+        // A command's changes are returned either completely or not at all.
+        self.from = at;
+        self.bytes -= size.bytes as usize;
+        self.owned -= size.owned as usize;
     }
 
     /// Returns true if a watcher can still use the oldest change, made at index `at`.

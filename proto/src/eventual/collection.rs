@@ -28,7 +28,7 @@ use super::{
     vector::Vector,
 };
 use crate::{
-    admission::MemberRoom,
+    admission::{MemberRoom, kept_tail_bytes},
     ids::PeerId,
     limits,
     support::{
@@ -136,6 +136,10 @@ impl Collection {
                 self.replica.store.iter_mut().for_each(|store| store.garbage.set_room(bytes));
             }
             (Input::Memory(room), _) => self.on_memory(room),
+            (Input::EvictTail(keep), _) => {
+                let kept = kept_tail_bytes(self.content().bytes());
+                self.replica.tail.shrink(keep.saturating_add(kept));
+            }
             (Input::Recycle(old), _) => self.replica.state.recycle(old),
             (Input::Released, _) => self.on_released(cx),
             (Input::Reopened, _) => self.on_reopened(),
@@ -333,12 +337,20 @@ impl Collection {
 
 /// The internal methods of [`Collection`].
 pub trait EventualCollectionExt {
+    /// MEM-28: returns the bytes of the tail that can be evicted.
+    #[must_use]
+    fn evictable_tail(&self) -> u64;
+
     /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
     #[must_use]
     fn neighbours_memory(&self) -> Option<MemberRoom>;
 }
 
 impl EventualCollectionExt for Collection {
+    fn evictable_tail(&self) -> u64 {
+        self.replica.tail.memory().saturating_sub(kept_tail_bytes(self.content().bytes()))
+    }
+
     fn neighbours_memory(&self) -> Option<MemberRoom> {
         self.neighbour_memory.room(&self.channels)
     }

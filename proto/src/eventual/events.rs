@@ -118,6 +118,9 @@ pub enum Input {
     /// The memory that this node has left, or `None` without a limit.
     #[doc(hidden)]
     Memory(Option<MemberRoom>),
+    /// MEM-28: frees all but so many of the bytes of the tail that can be evicted.
+    #[doc(hidden)]
+    EvictTail(u64),
     /// A clone of the state that the host has replaced. The next writes reuse its memory.
     #[doc(hidden)]
     Recycle(State),

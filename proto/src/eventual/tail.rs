@@ -10,6 +10,9 @@ use crate::{
     support::invariants::{Check, Invariants},
 };
 
+/// The memory of a batch beyond its cost: the headers of its allocations, and spare room in the queue.
+const BATCH_OVERHEAD_BYTES: usize = 96;
+
 /// The latest batches of effects, numbered in local order (EVT-12).
 #[derive(Debug, Default)]
 pub(super) struct Tail {
@@ -55,6 +58,18 @@ impl Tail {
             self.bytes -= batch.cost();
             batch.raised.iter().for_each(|dot| self.floor.raise(*dot));
         }
+    }
+
+    /// MEM-28: evicts the oldest batches until the tail takes at most this much memory.
+    pub(super) fn shrink(&mut self, memory: u64) {
+        while self.memory() > memory {
+            self.trim(Some(self.bytes as u64 - 1));
+        }
+        self.batches.shrink_to(self.batches.len() * 3 / 2);
+    }
+
+    pub(super) fn memory(&self) -> u64 {
+        (self.bytes + self.batches.len() * BATCH_OVERHEAD_BYTES) as u64
     }
 
     /// Returns the number of the next batch.

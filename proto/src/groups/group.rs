@@ -33,6 +33,7 @@ mod inbound;
 mod inquiries;
 mod leader_balance;
 mod log_on_disk;
+mod log_tail;
 mod memory_rooms;
 mod postponement;
 mod proposals;
@@ -52,8 +53,8 @@ use alloc::vec::Vec;
 
 use self::{
     deletion::Deletion, eligibility::Eligibility, failover::Failover, inquiries::Inquiries,
-    leader_balance::LeaderBalance, log_on_disk::LogOnDisk, postponement::Postponement,
-    readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
+    leader_balance::LeaderBalance, log_on_disk::LogOnDisk, log_tail::LogTail,
+    postponement::Postponement, readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
     session_ends::SessionEnds, session_state::Sessions, steady::Steadiness,
 };
@@ -89,6 +90,7 @@ pub(super) struct Group {
     reclaim: Reclaim,
     postponement: Postponement,
     log_on_disk: LogOnDisk,
+    log_tail: LogTail,
     repair: Repair,
     readiness: Readiness,
     sessions: Sessions,
@@ -116,6 +118,7 @@ impl Group {
             reclaim: Reclaim::default(),
             postponement: Postponement::default(),
             log_on_disk: LogOnDisk::default(),
+            log_tail: LogTail::default(),
             repair: Repair::default(),
             readiness: Readiness::new(),
             sessions: Sessions::default(),
@@ -253,6 +256,10 @@ impl Group {
             Fact::Memory { room, .. } => {
                 self.reclaim.on_memory(member, room);
                 self.log_on_disk.on_memory(member, room);
+                self.log_tail.on_memory(room);
+            }
+            Fact::EvictTail { keep, .. } => {
+                self.log_tail.evict(keep, member, &mut self.log_on_disk, &mut self.reclaim);
             }
             Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
@@ -302,6 +309,7 @@ impl Group {
         }
         // A release build continues, and handles the remaining flags in its next step.
         debug_assert!(!self.member.changes.has(Changes::BONDS | Changes::CLUSTER), "INV-GRP-4");
+        self.log_tail.report(&self.member, &self.log_on_disk, &self.reclaim, cx);
         // The rounds have fixed the outcomes and the role, so each is reported once.
         let (commands, _, mut step) = self.member.parts(cx);
         commands.settle(&mut step);

@@ -237,6 +237,14 @@ pub enum Fact {
         /// The space in bytes.
         bytes: u64,
     },
+    /// MEM-28: the member has to free applied entries.
+    #[doc(hidden)]
+    EvictTail {
+        /// The id of the group.
+        group: GroupId,
+        /// The bytes of [`Report::EvictableTail`] that it may keep.
+        keep: u64,
+    },
     /// The memory that this member has left. The driver gets [`Report::MembersMemory`] (MEM-04).
     #[doc(hidden)]
     Memory {
@@ -392,6 +400,14 @@ pub enum Report {
         group: GroupId,
         /// The last entry that will not be read again.
         through: LogIndex,
+    },
+    /// MEM-28: the memory of the applied entries that a member with a memory limit could free.
+    #[doc(hidden)]
+    EvictableTail {
+        /// The id of the group.
+        group: GroupId,
+        /// The memory in bytes.
+        bytes: u64,
     },
     /// The response to a [`Fact::Repair`]. The driver replaces the files of the log after all earlier
     /// outputs. It need not keep the entries that the snapshot covers.

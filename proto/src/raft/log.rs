@@ -15,6 +15,8 @@ use crate::{
 
 /// The number of most recent runs to scan linearly before searching the whole log.
 const LINEAR_SCAN_RUNS: usize = 8;
+/// The memory of a run beyond its weight: the headers of its allocations, and spare room in the queues.
+const RUN_OVERHEAD_BYTES: u64 = 160;
 
 /// The log entries after the snapshot. A run's bytes are shared with the messages that carry it, so
 /// entries are never copied.
@@ -101,6 +103,23 @@ impl Log {
             }
         }
         self.base.index
+    }
+
+    /// Returns the first index after which the log weighs at most `bytes`.
+    pub(crate) fn before_at_most(&self, bytes: u64) -> LogIndex {
+        let older = self.offsets.partition_point(|offset| self.end - offset > bytes);
+        older.checked_sub(1).map_or(self.base.index, |at| self.runs[at].end().index)
+    }
+
+    /// Returns the weight of the log without the payloads that were unloaded.
+    pub(crate) fn loaded_weight(&self) -> u64 {
+        self.bytes + (self.runs.len() * limits::RUN_COST) as u64
+    }
+
+    /// Returns the bytes of memory for each byte of that weight, which are more for small runs.
+    pub(crate) fn memory_per_weight(&self) -> u64 {
+        let weight = self.loaded_weight().max(1);
+        1 + (self.runs.len() as u64 * RUN_OVERHEAD_BYTES + weight / 2) / weight
     }
 
     /// Returns the runs of the log, oldest first.
@@ -207,7 +226,17 @@ impl Log {
             self.bytes -= run.data.len() as u64;
             self.base = run.end();
         }
+        self.release_capacity();
         self.base
+    }
+
+    /// Frees the room in the queues that a much longer log has needed.
+    fn release_capacity(&mut self) {
+        let needed = 2 * self.runs.len().max(32);
+        if self.runs.capacity() > 3 * needed {
+            self.runs.shrink_to(needed);
+            self.offsets.shrink_to(needed);
+        }
     }
 
     /// Returns the entries in `from..=to` that fit in `bytes`, and at least one.

@@ -1,6 +1,6 @@
 //! Memory that a node holds besides its content, and that shares one budget (MEM-25).
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
 
 use mosaik_host::internal::{allocator, watch::lock};
 use mosaik_proto::internal::admission::{ChargeId, Purpose};
@@ -67,10 +67,12 @@ impl Charge {
     }
 
     /// Records the bytes that are allocated now, and ends the reservation. It evicts nothing, so it may
-    /// be called under any lock. After growth, call [`Memory::evict`] without that lock.
+    /// be called under any lock. Growth that no write follows needs a call of [`Memory::evict`].
     pub fn set(&self, purpose: Purpose, bytes: u64) {
         let before = lock(&self.memory.state).memory.charges.set(self.id, purpose, bytes);
         self.on_freed(before.saturating_sub(bytes));
+        // Growth brings the next measurement closer.
+        self.memory.countdown.fetch_sub(bytes.saturating_sub(before).cast_signed(), Relaxed);
     }
 
     /// Returns the memory of the node.

@@ -53,6 +53,11 @@ impl Space {
         self.node.get_or_init(|| node).share.get_or_init(|| memory.share(self));
     }
 
+    /// Returns the memory of the node, once the account has joined one.
+    pub fn memory(&self) -> Option<&Arc<Memory>> {
+        self.share().map(Share::memory)
+    }
+
     /// Calls `on_memory` with the room of this node if it has a limit, and whenever that changes.
     pub fn watch_memory(&self, on_memory: impl Fn(Option<NodeRoom>) + Send + Sync + 'static) {
         let Some(node) = self.node.get() else { return };

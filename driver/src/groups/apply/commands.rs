@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     fmt::Display,
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use mosaik_proto::{
     raft::Term,
     streams::item,
 };
-use mosaik_storage::internal::Background;
+use mosaik_storage::internal::Memory;
 
 use super::{
     environment::Environment, panics::guarded, response_cache::EncodedResponse,
@@ -32,7 +33,7 @@ pub(crate) struct Commands<'a> {
     at: usize,
     next: Index,
     over: bool,
-    pub(super) context: &'a Context,
+    pub(super) context: &'a Context<'a>,
     slice: &'a mut TimeSlice,
     env: &'a Environment,
     /// The error, if a command could not be decoded.
@@ -44,7 +45,7 @@ pub(crate) struct Commands<'a> {
 impl<'a> Commands<'a> {
     pub(super) fn new(
         run: &'a Applying,
-        context: &'a Context,
+        context: &'a Context<'a>,
         slice: &'a mut TimeSlice,
         env: &'a Environment,
     ) -> Self {
@@ -103,24 +104,24 @@ impl<'a> Commands<'a> {
 }
 
 /// The [`ApplyContext`] that tracks the current command and collects responses.
-pub(super) struct Context {
+pub(super) struct Context<'a> {
     before: Cell<Cursor>,
     at: Cell<Cursor>,
     group: GroupId,
     network: NetworkId,
     responses: RefCell<Vec<(Index, EncodedResponse)>>,
-    background: Background,
+    env: &'a Environment,
 }
 
-impl Context {
-    pub(super) fn new(applied: Cursor, run: &Applying, env: &Environment) -> Self {
+impl<'a> Context<'a> {
+    pub(super) fn new(applied: Cursor, run: &Applying, env: &'a Environment) -> Self {
         Self {
             before: Cell::new(applied),
             at: Cell::new(Cursor::new(run.term, run.first)),
             group: env.out.group,
             network: env.network,
             responses: RefCell::default(),
-            background: env.background.clone(),
+            env,
         }
     }
 
@@ -137,7 +138,7 @@ impl Context {
     }
 }
 
-impl ApplyContext for Context {
+impl ApplyContext for Context<'_> {
     fn index(&self) -> Index {
         self.at.get().index()
     }
@@ -166,8 +167,12 @@ impl ApplyContext for Context {
         self.responses.borrow_mut().push((self.index(), answer.map(Into::into)));
     }
 
+    fn memory_account(&self) -> Option<&Arc<Memory>> {
+        self.env.snapshots.store.space.memory()
+    }
+
     fn discard(&self, value: Box<dyn Send>) {
-        self.background.run(move || {
+        self.env.background.run(move || {
             // The application's `drop` may panic.
             let _ = guarded(|| drop(value));
             allocator::trim_now();

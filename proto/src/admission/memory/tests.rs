@@ -1,4 +1,5 @@
 use super::*;
+use crate::admission::Purpose;
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 512 * MIB;
@@ -86,4 +87,24 @@ fn small_changes_of_the_room_are_not_reported_but_its_end_is() {
     };
     let frees = [100 * MIB, 99 * MIB, 80 * MIB, 100, 50, 0, 0, 50];
     assert_eq!(frees.map(&mut reports), [true, false, true, true, false, true, false, true]);
+}
+
+#[test]
+fn mem_01_the_margin_does_not_grow_with_the_rest_of_the_program() {
+    let memory = &mut Memory::default();
+    hold(memory, bytes(32 * MIB));
+    assert_eq!(measure(memory, LIMIT - 37 * MIB).room.growth, 8 * MIB);
+    assert_eq!(measure(memory, LIMIT - 28 * MIB).room.growth, 0);
+}
+
+#[test]
+fn mem_25_histories_count_as_room_until_the_margin_is_reached() {
+    let memory = &mut Memory::default();
+    hold(memory, bytes(300 * MIB));
+    let history = memory.charges.open();
+    memory.charges.set(history, Purpose::History, 20 * MIB);
+    assert!(measure(memory, LIMIT - MARGIN - 20 * MIB).room.growth > 39 * MIB);
+    assert_eq!(memory.charges.evictions(Purpose::History), []);
+    assert_eq!(measure(memory, LIMIT - MARGIN).room.growth, 0);
+    assert_eq!(memory.charges.evictions(Purpose::History).len(), 1);
 }

@@ -20,6 +20,8 @@ pub(super) struct LogOnDisk {
     tail: Option<u64>,
     /// The most that the memory limit allows, if there is one.
     allowed_tail: Option<u64>,
+    /// The most that an eviction in this step leaves.
+    evicted_to: Option<u64>,
     /// The weights of the unloaded runs in the log that is being loaded.
     weights: Vec<u64>,
     /// The read in progress. There is one at a time.
@@ -49,6 +51,16 @@ impl LogOnDisk {
     /// Returns false while the log has an entry that could not be read.
     pub(super) fn is_readable(&self, raft: &raft::RaftCore) -> bool {
         self.unreadable <= raft.log().base().index
+    }
+
+    /// Returns true if the driver can read entries back.
+    pub(super) const fn can_read(&self) -> bool {
+        self.tail.is_some()
+    }
+
+    /// MEM-28: keeps only this much of the log in memory at the end of the step.
+    pub(super) const fn unload_once(&mut self, tail: u64) {
+        self.evicted_to = Some(tail);
     }
 
     /// Handles the driver's offer to read the log that it is about to load.
@@ -99,6 +111,7 @@ impl LogOnDisk {
         self.paused_until.take_if(|until| *until <= cx.now());
         self.release_log(member, cx);
         if !recovery.is_pending() {
+            let tail = self.evicted_to.take().map_or(tail, |left| left.min(tail));
             member.raft(raft::Input::Unload { tail, applied: member.commands.dispatched() }, cx);
         }
         if self.read.is_none() && self.paused_until.is_none() {

@@ -110,6 +110,11 @@ impl Reclaim {
         }
     }
 
+    /// MEM-28: takes the snapshot that is due without its delay.
+    pub(super) const fn hasten(&mut self) {
+        self.garbage.hasten();
+    }
+
     pub(super) const fn garbage(&self) -> &Garbage {
         &self.garbage
     }
@@ -259,7 +264,7 @@ impl Reclaim {
                 || wanted && (pressing || !member.snapshots.is_fetched());
         }
         // The leader's own timer comes first, unless this member has skipped a marker.
-        let due = garbage.poll(now, 2, may_ask && garbage.is_tight());
+        let due = garbage.poll(now, 2, may_ask && (garbage.is_tight() || garbage.is_hastened()));
         if let Some(leader) = member.cluster.leader().filter(|_| due || erases || requested)
             && cx.has_ability(&leader, Abilities::COMPACTION)
         {

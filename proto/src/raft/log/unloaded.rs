@@ -43,6 +43,7 @@ impl Log {
         self.examined = self.end - self.weight_from(next);
         self.runs.drain(kept..next);
         self.offsets.drain(kept..next);
+        self.release_capacity();
     }
 
     /// Returns the weight of each unloaded run that has entries after `index`, oldest first.
