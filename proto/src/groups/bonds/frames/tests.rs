@@ -253,8 +253,8 @@ fn grp_08_many_runs_share_one_head() {
 }
 
 #[test]
-fn grp_08_entries_arrive_without_a_copy() {
-    let data = Bytes::from(vec![7; 5_000]);
+fn grp_08_large_appends_arrive_without_a_copy() {
+    let data = Bytes::from(vec![7; 20_000]);
     let runs = vec![run(1, data.clone()), run(901, data)];
     let Cut { kind, payload } = cut(&said(Message::Append(append_of(runs))), 3);
     let Ok(Decoded::Raft { message: Message::Append(append), .. }) = read(kind, &payload) else {
