@@ -4,6 +4,7 @@ use super::{Demand, MemberRoom, MemoryRoom, NodeRoom, Volume};
 use crate::{
     compaction::{Budget, Effect, room_needed, shared_room},
     groups::Rejection,
+    ids::PeerId,
     limits,
 };
 
@@ -31,7 +32,7 @@ pub struct Account {
     is_postponing: bool,
     /// The memory that this node has left, and the least that another member has (MEM-04).
     own_memory: Option<NodeRoom>,
-    others_memory: Option<MemberRoom>,
+    others_memory: Option<(PeerId, MemberRoom)>,
     /// The least memory that the content takes on any member.
     content: u64,
 }
@@ -108,7 +109,7 @@ impl Account {
     }
 
     fn others_room(&self) -> Option<MemoryRoom> {
-        self.others_memory.map(|others| others.with_content(self.content))
+        self.others_memory.map(|(_, others)| others.with_content(self.content))
     }
 
     /// Records the memory that this node has left, or that it has no limit.
@@ -134,8 +135,9 @@ impl Account {
         self.own_memory
     }
 
-    /// Records the least memory that another member has left, or that none has a limit.
-    pub const fn set_others_memory(&mut self, room: Option<MemberRoom>) {
+    /// Records the least memory that another member has left and which member that is, or that none
+    /// has a limit.
+    pub const fn set_others_memory(&mut self, room: Option<(PeerId, MemberRoom)>) {
         self.others_memory = room;
     }
 

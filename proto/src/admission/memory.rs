@@ -11,7 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::charges::{Budget, Charges};
-use crate::{limits, time::Instant};
+use crate::{ids::PeerId, limits, time::Instant};
 
 /// The margin of a large content is this, plus a share of the limit. It is for what varies with the
 /// load: the log in memory, the chunks of a snapshot, writes in flight, and the kernel's buffers.
@@ -247,6 +247,13 @@ impl MemberRoom {
         let growth = self.room.growth.min(other.room.growth);
         let rewrites = self.room.rewrites.min(other.room.rewrites);
         Self { room: MemoryRoom { growth, rewrites }, capacity: self.capacity.min(other.capacity) }
+    }
+
+    /// Returns the room that all these members have, and the member with the least capacity.
+    pub(crate) fn least_of(rooms: impl Iterator<Item = (PeerId, Self)>) -> Option<(PeerId, Self)> {
+        rooms.reduce(|(fullest, least), (peer, room)| {
+            (if room.capacity < least.capacity { peer } else { fullest }, least.least(room))
+        })
     }
 
     /// Returns the room that is left once the member has a content of this size.

@@ -531,8 +531,8 @@ pub enum Report {
     MembersMemory {
         /// The id of the group.
         group: GroupId,
-        /// The room, or `None` if no member is known to have a limit.
-        room: Option<MemberRoom>,
+        /// The fullest member and the room, or `None` if no member is known to have a limit.
+        room: Option<(PeerId, MemberRoom)>,
     },
     /// This member has begun or ceased to apply entries that it has not passed to storage (GRP-135).
     /// Meanwhile its files are not up to date, and the driver reports [`Fact::Room`] when space is freed.

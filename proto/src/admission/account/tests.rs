@@ -1,5 +1,6 @@
 use super::*;
 
+const OTHER: PeerId = PeerId::from_bytes([1; 32]);
 const LIVE: u64 = 1 << 30;
 
 fn volume(free: u64) -> Volume {
@@ -66,7 +67,7 @@ fn write(bytes: u64, entries: u64, pending_writes: u64) -> Demand {
 /// Judges a write on a node whose other members have this much memory left.
 fn admit(room: MemoryRoom, demand: Demand, growth: i64) -> Result<(), Rejection> {
     let mut account = Account::default();
-    account.set_others_memory(Some(MemberRoom { room, capacity: u64::MAX }));
+    account.set_others_memory(Some((OTHER, MemberRoom { room, capacity: u64::MAX })));
     account.admit(&Volume::default(), &demand, Some(Effect { logged: demand.bytes, growth }))
 }
 
@@ -108,12 +109,12 @@ fn mem_04_what_a_member_has_yet_to_receive_takes_its_room() {
     let room = MemoryRoom { growth: 50 * MB, rewrites: 60 * MB };
     let (mut member, mut writer) = (Account::default(), Account::default());
     member.set_own_memory(Some(NodeRoom { room, is_tight: false, is_measured: true, content: 0 }));
-    writer.set_others_memory(member.own_memory().map(NodeRoom::announcement));
+    writer.set_others_memory(member.own_memory().map(|own| (OTHER, own.announcement())));
     writer.set_content(49 * MB);
     assert!(!writer.admits_growth(&Volume::default(), &write(MB, 1, 0)));
 
     // The member has reused freed memory, so that its room is the same.
     assert!(!member.set_content(MB) && member.set_content(49 * MB));
-    writer.set_others_memory(member.own_memory().map(NodeRoom::announcement));
+    writer.set_others_memory(member.own_memory().map(|own| (OTHER, own.announcement())));
     assert!(writer.admits_growth(&Volume::default(), &write(MB, 1, 0)));
 }

@@ -87,9 +87,9 @@ impl Bonds {
     }
 
     /// Returns the memory that is left to each connected member that can vote and has a limit.
-    pub(in crate::groups) fn memory_rooms(&self) -> impl Iterator<Item = MemberRoom> {
+    pub(in crate::groups) fn memory_rooms(&self) -> impl Iterator<Item = (PeerId, MemberRoom)> {
         let voting = self.peers().filter(|(_, announced)| announced.can_vote);
-        voting.filter_map(|(peer, _)| self.bond(&peer)?.health.memory)
+        voting.filter_map(|(peer, _)| Some((peer, self.bond(&peer)?.health.memory?)))
     }
 
     pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, room: Option<MemberRoom>) {

@@ -14,7 +14,7 @@ use crate::{
 pub(super) struct MemoryRooms {
     own: Option<NodeRoom>,
     is_unannounced: bool,
-    others: Option<MemberRoom>,
+    others: Option<(PeerId, MemberRoom)>,
 }
 
 impl MemoryRooms {
@@ -39,7 +39,7 @@ impl MemoryRooms {
         member.bonds.announce_memory(own.map(NodeRoom::announcement), cx);
         // Voters that restart come back as full as they were.
         let remembered = self.others.filter(|_| !Self::has_quorum(member, cx.me));
-        let room = member.bonds.memory_rooms().chain(remembered).reduce(MemberRoom::least);
+        let room = MemberRoom::least_of(member.bonds.memory_rooms().chain(remembered));
         if replace(&mut self.others, room) != room {
             cx.shared.reports.push(Report::MembersMemory { group: member.config.id, room });
         }
