@@ -132,6 +132,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Estimates the size of a snapshot, in constant time.
     fn bytes(&self) -> u64;
 
+    /// Returns the number of entries that have a key, and a place in a hash index.
+    fn keyed_count(&self) -> usize {
+        0
+    }
+
     /// Returns the number of entries, each of which takes memory besides its bytes.
     fn entry_count(&self) -> usize {
         1

@@ -240,6 +240,10 @@ impl<C: Content> StateMachine for Replica<C> {
         self.content.entry_count() as u64
     }
 
+    fn keyed_entries(&self) -> u64 {
+        self.content.keyed_count() as u64
+    }
+
     fn bytes_in(command: &C::Command) -> u64 {
         encoded_len(command) as u64
     }

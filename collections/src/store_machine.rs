@@ -163,6 +163,7 @@ trait AnyReplica: Any + Send + Sync {
     fn check_invariants(&self, check: &Check);
     fn bytes(&self) -> u64;
     fn entry_count(&self) -> usize;
+    fn keyed_count(&self) -> usize;
     fn entries_in(&self, command: &[u8]) -> usize;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn growth(&self, commands: &[&[u8]]) -> i64;
@@ -234,6 +235,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn bytes(&self) -> u64 {
         self.content().bytes()
+    }
+
+    fn keyed_count(&self) -> usize {
+        self.content().keyed_count()
     }
 
     fn entry_count(&self) -> usize {
@@ -687,6 +692,11 @@ impl StateMachine for StoreMachine {
         // COL-45: no write of a user could free the records of requests.
         let counted = parts.iter().filter(|(part, _)| **part != Part::REQUESTS);
         counted.map(|(_, replica)| replica.entry_count() as u64).sum()
+    }
+
+    fn keyed_entries(&self) -> u64 {
+        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        parts.values().map(|replica| replica.keyed_count() as u64).sum()
     }
 
     fn bytes_in(command: &Command) -> u64 {

@@ -9,13 +9,16 @@ mod account;
 mod charges;
 mod demand;
 mod memory;
+mod received;
 mod volume;
 
 pub(crate) use self::charges::kept_tail_bytes;
+pub(crate) use self::received::MemberMemory;
 pub use self::{
     account::Account,
     charges::{ChargeId, Charges, Purpose, is_charge_outdated},
     demand::Demand,
     memory::{Footprint, MemberRoom, Memory, MemoryRoom, NodeRoom, Usage},
+    received::{ContentSize, EntryCounter},
     volume::Volume,
 };

@@ -310,10 +310,7 @@ impl GroupsCore {
             Fact::ProcessEnded { peer, process } => {
                 self.with_all(env, out, |group, cx| group.on_process_ended(peer, process, cx));
             }
-            Fact::LeaveNow => {
-                self.rejoin.clear();
-                self.with_all(env, out, Group::leave_now);
-            }
+            Fact::LeaveNow => self.on_leave_now(env, out),
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
             Fact::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),
             Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
@@ -342,6 +339,8 @@ impl GroupsCore {
             | Fact::Room { group, .. }
             | Fact::EvictTail { group, .. }
             | Fact::Memory { group, .. }
+            | Fact::Content { group, .. }
+            | Fact::RestoreAborted { group, .. }
             | Fact::Compact { group, .. }
             | Fact::Repair { group }
             | Fact::Released { group }
@@ -363,6 +362,11 @@ impl GroupsCore {
             }
             Fact::Spans { group, spans } => self.annotate(group, |it| it.spans.on_own(spans)),
         }
+    }
+
+    fn on_leave_now(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
+        self.rejoin.clear();
+        self.with_all(env, out, Group::leave_now);
     }
 
     /// Records something about the commands that a group gets next, which needs no step.

@@ -98,7 +98,7 @@ use self::{
     store::Store, voters::MembershipLog,
 };
 pub(crate) use self::{
-    placement::{FailureDomain, Placement, Profile},
+    placement::{FailureDomain, Intake, Placement, Profile},
     selection::{
         Candidate, Health, MIN_VOTERS_KEPT, Occasion, Standing, VoterPolicy, select_voters,
     },
@@ -559,10 +559,7 @@ impl Core for RaftCore {
                 self.config.can_vote = can_vote;
                 self.sync_members(now);
             }
-            Input::Placement(placement) => {
-                self.placement = placement;
-                self.sync_members(now);
-            }
+            Input::Placement(placement) => self.on_placement(placement, now),
             Input::Transfer(to) => self.on_transfer(to, now, out),
             Input::SuspectLeader => self.on_suspect_leader(now),
             Input::Campaign => self.on_early_campaign(now, out),

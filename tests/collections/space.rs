@@ -5,6 +5,7 @@ mod memory_limit;
 mod net_effect;
 mod shared_budget;
 mod small_voter;
+mod unequal_memory;
 
 use std::time::Duration;
 

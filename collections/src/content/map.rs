@@ -153,6 +153,10 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         self.table.len()
     }
 
+    fn keyed_count(&self) -> usize {
+        self.entry_count()
+    }
+
     fn entries_in(command: &Command) -> usize {
         match command {
             Command::Insert(entries) => entries.len(),

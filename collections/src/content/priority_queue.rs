@@ -114,6 +114,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         self.ranking.len()
     }
 
+    fn keyed_count(&self) -> usize {
+        self.entry_count()
+    }
+
     fn entries_in(command: &Command) -> usize {
         match command {
             Command::Insert(entries) => entries.len(),

@@ -8,6 +8,7 @@ use mosaik_proto::{
     discovery::Abilities,
     groups::{DeletionInput, Fact, Index, Input, Notice, OperatorError, Status},
     ids::{GroupId, RequestId},
+    internal::admission::Account,
     limits,
     raft::Lineage,
     time::UnixMillis,
@@ -60,6 +61,28 @@ impl Admin {
         self.member.published.current(|view| view.is_online())
     }
 
+    /// The members whose memory makes this node refuse writes that add data: the voters, and this member,
+    /// that have less than 1 MiB left for more and have used half of their capacity, and this member while it
+    /// is behind. A large write is refused earlier.
+    #[must_use]
+    pub fn full_members(&self) -> Vec<PeerId> {
+        let mut full = self.member.published.view.read(|view| view.full_members.clone());
+        // Writes are refused before a voter has applied the earlier ones, and can say that it is full.
+        if let Some(peer) = self.member.space().read(Account::full_voter)
+            && let Err(at) = full.binary_search(&peer)
+        {
+            full.insert(at, peer);
+        }
+        full
+    }
+
+    /// The connected members, including this one, that have stopped applying writes for lack of memory.
+    /// Each keeps its replica, and catches up by itself once the data fits.
+    #[must_use]
+    pub fn behind_for_memory(&self) -> Vec<PeerId> {
+        self.member.published.view.read(|view| view.behind_for_memory.clone())
+    }
+
     /// Subscribes to events such as a split brain or discarded writes. Use
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
@@ -97,7 +120,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`SyncError::Unavailable`] if no quorum responds within `query_timeout`, a new group lacks its founders,
-    /// or this member's cluster has lost a split brain; [`SyncError::Busy`] if too many reads are waiting; and
+    /// this member is behind for lack of memory, or its cluster has lost a split brain; [`SyncError::Busy`] if too many reads are waiting; and
     /// [`SyncError::Closed`] if the node has left the group.
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
         let member = Arc::clone(&self.member);

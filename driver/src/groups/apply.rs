@@ -15,3 +15,4 @@ pub(super) mod response_cache;
 pub(super) mod runner;
 pub(super) mod snapshot_stream;
 mod time_slice;
+mod watched_restore;

@@ -8,7 +8,7 @@ use mosaik_proto::{
     groups::{ConsensusConfig, GroupKey, Schema},
     ids::GroupId,
     inspect::Topic,
-    internal::Housekeeping,
+    internal::{Housekeeping, admission::EntryCounter},
     raft::Founders,
     tickets::{Expiration, InvalidTicket, TicketValidator, validate_all},
 };
@@ -27,6 +27,8 @@ pub struct GroupConfig {
     pub(crate) schema: Option<Arc<Schema>>,
     /// The commands that add no content, if the group is a collection that has such.
     pub(crate) housekeeping: Option<Housekeeping>,
+    /// Set if the state machine tells its size, so that commands can be admitted to memory.
+    pub(crate) entry_counter: Option<EntryCounter>,
     pub(crate) key: GroupKey,
     /// The name for logs and tools.
     pub(crate) name: Option<Arc<str>>,

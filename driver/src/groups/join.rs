@@ -199,6 +199,7 @@ impl JoinOptions {
             former: former_id,
             schema: changing.map(|types| Arc::clone(types.schema())),
             housekeeping,
+            entry_counter: machine.entry_counter(),
             key: self.key,
             timing: self.timing,
             predicate_types: self.predicate_types,

@@ -312,9 +312,10 @@ impl LoopHandler {
             Report::MembersMemory { group, room } => {
                 member(group)?.store.space.change(|account| account.set_others_memory(room));
             }
-            Report::Postponing { group, is_postponing } => {
-                member(group)?.on_postponing(is_postponing);
+            Report::MemoryStatus { group, full_members, behind_for_memory } => {
+                member(group)?.published.show_memory(full_members, behind_for_memory);
             }
+            Report::Postponing { group, is_postponing: now } => member(group)?.on_postponing(now),
             Report::Sessions { group, peer, state } => {
                 member(group)?.published.probes.on_sessions(&peer, state);
             }

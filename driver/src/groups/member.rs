@@ -170,7 +170,7 @@ impl LocalMember {
             jobs: Arc::clone(&jobs),
             committed,
         };
-        let handles = HandleCounts::new(shared.member_options, settings.housekeeping);
+        let handles = HandleCounts::new(shared.member_options, &settings);
         let status_log = StatusLog::new(&settings, Arc::clone(&published), shared);
         Self {
             status_log: Arc::new(status_log),

@@ -155,6 +155,12 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
         0
     }
 
+    /// Returns how many of those entries have a key, and a place in a hash index.
+    #[doc(hidden)]
+    fn keyed_entries(&self) -> u64 {
+        0
+    }
+
     /// Returns the encoded size of a command, or zero if only encoding it can tell.
     #[doc(hidden)]
     fn bytes_in(_command: &Self::Command) -> u64 {

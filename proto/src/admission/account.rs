@@ -141,6 +141,13 @@ impl Account {
         self.others_memory = room;
     }
 
+    /// MEM-24: returns the other member with the least memory, if this node's content leaves it full.
+    #[must_use]
+    pub fn full_voter(&self) -> Option<PeerId> {
+        let (peer, room) = self.others_memory?;
+        room.caught_up(self.content).is_used_up().then_some(peer)
+    }
+
     /// Returns the disk space that this node has left before it refuses new data, if that is known.
     #[must_use]
     pub fn disk_room(&self, volume: &Volume) -> Option<u64> {

@@ -283,7 +283,9 @@ impl NodeRoom {
     #[must_use]
     pub const fn fits_restore(self, snapshot_bytes: u64, live: u64) -> bool {
         let most = snapshot_bytes.saturating_mul(RESTORE_FACTOR);
-        most <= self.room.rewrites || live < limits::GARBAGE_LEAST_BYTES
+        // Freeing a small state gains little, and a restore beside it can be given up (MEM-21).
+        let is_small = live < limits::GARBAGE_LEAST_BYTES || live < snapshot_bytes / RESTORE_FACTOR;
+        most <= self.room.rewrites || is_small
     }
 
     fn differs_from(self, other: Self) -> bool {

@@ -125,6 +125,8 @@ abilities! {
     pub(crate) COMMAND_DEADLINES = 55,
     /// Authorizes the connections and calls of a delegate as those of its principal (LINK-45).
     pub(crate) DELEGATES = 57,
+    /// Limits a group's writes by its voters only, and reports when it stops applying the log (MEM-19 to MEM-24).
+    pub(crate) GROUP_INTAKE = 60,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

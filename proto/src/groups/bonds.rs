@@ -4,7 +4,7 @@ mod admission;
 mod bond;
 mod deleted;
 pub(super) mod frames;
-mod health;
+pub(super) mod health;
 mod invariants;
 pub(super) mod key;
 mod liveness;

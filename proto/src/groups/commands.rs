@@ -42,6 +42,7 @@ use super::{
     step_context::Step,
 };
 use crate::{
+    admission::EntryCounter,
     discovery::Abilities,
     ids::PeerId,
     limits,
@@ -143,6 +144,16 @@ impl Commands {
         self.calls.client.close(rejection, &mut self.calls.out);
         self.calls.reads.fail_all(&mut self.calls.out);
         self.flush(step);
+    }
+
+    /// Ends all pending commands and reads, but keeps the session for when this member resumes.
+    pub(super) fn suspend(&mut self, rejection: Rejection) {
+        self.calls.client.give_up_all(rejection, &mut self.calls.out);
+        self.calls.reads.fail_all(&mut self.calls.out);
+    }
+
+    pub(super) const fn set_entry_counter(&mut self, counter: Option<EntryCounter>) {
+        self.calls.client.entry_counter = counter;
     }
 
     /// Returns true if no local command is waiting for its outcome.
@@ -345,6 +356,12 @@ impl Commands {
             // Older versions cannot decode this reason. They retry until their deadline.
             Err(RefusalReason::Conflict) if !step.cx.supports_split_brain_decisions(&peer) => {
                 Frame::Refused { lineage, number, attempt, why: RefusalReason::NotLeader }
+            }
+            // This is the only reason for which an older writer gives up at once, and can write again.
+            Err(RefusalReason::MemoryFull)
+                if !step.cx.has_ability(&peer, Abilities::GROUP_INTAKE) =>
+            {
+                Frame::Refused { lineage, number, attempt, why: RefusalReason::LogFull }
             }
             Ok(index) => Frame::Taken { lineage, number, attempt, index },
             Err(why) => Frame::Refused { lineage, number, attempt, why },

@@ -2,13 +2,15 @@
 
 use alloc::string::String;
 
-use super::StoreFault;
+use super::{StoreFault, bonds::frames::Halt};
 
 /// The current faults of a member's state machine and storage.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     /// GRP-26: why the state machine failed. It serves no requests until the group is rejoined.
     machine: Option<String>,
+    /// MEM-20, GRP-161: why this member applies no entries.
+    halt: Option<Halt>,
     /// The storage fault, which may be temporary or permanent.
     store: Option<StoreFault>,
     /// GRP-72: true while a write has been pending for too long, although none has failed.
@@ -36,6 +38,7 @@ impl Faults {
     pub(super) const fn new() -> Self {
         Self {
             machine: None,
+            halt: None,
             store: None,
             stalled: false,
             lacks_room: false,
@@ -51,6 +54,19 @@ impl Faults {
 
     pub(super) const fn is_fenced(&self) -> bool {
         self.machine.is_some()
+    }
+
+    pub(super) const fn halt(&self) -> Option<Halt> {
+        self.halt
+    }
+
+    pub(super) const fn is_behind_for_memory(&self) -> bool {
+        matches!(self.halt, Some(Halt::Memory))
+    }
+
+    /// Records why this member applies no entries. Returns true if that changed.
+    pub(super) fn set_halt(&mut self, halt: Option<Halt>) -> bool {
+        core::mem::replace(&mut self.halt, halt) != halt
     }
 
     pub(super) const fn machine(&self) -> Option<&String> {
@@ -115,7 +131,7 @@ impl Faults {
 
     /// Returns true if this member has a fault and should not be the leader.
     pub(super) const fn should_not_lead(&self) -> bool {
-        self.machine.is_some() || self.store.is_some()
+        self.machine.is_some() || self.store.is_some() || self.halt.is_some()
     }
 }
 

@@ -11,6 +11,9 @@
 //! | [`LeaderBalance`] | when this member may hand its leadership to the preferred voter |
 //! | [`Removals`], [`Recovery`], [`Deletion`], [`RedundancyChecks`] | an operator's requests |
 //! | [`Reclaim`] | the reasons for a snapshot that frees space |
+//! | [`MemoryRooms`] | what this member has announced and reported about memory |
+//! | [`MemoryCredit`] | the memory that admitted commands may have taken |
+//! | [`Halting`] | why this member applies no entries, and its attempts to catch up |
 //! | [`Postponement`] | the entries that the disk has no room for |
 //! | [`LogOnDisk`] | the read of unloaded entries |
 //! | [`Repair`] | the replacement of corrupt files |
@@ -29,11 +32,13 @@ mod dispatch;
 mod eligibility;
 mod erasure;
 mod failover;
+mod halting;
 mod inbound;
 mod inquiries;
 mod leader_balance;
 mod log_on_disk;
 mod log_tail;
+mod memory_credit;
 mod memory_rooms;
 mod postponement;
 mod proposals;
@@ -52,9 +57,10 @@ mod steady;
 use alloc::vec::Vec;
 
 use self::{
-    deletion::Deletion, eligibility::Eligibility, failover::Failover, inquiries::Inquiries,
-    leader_balance::LeaderBalance, log_on_disk::LogOnDisk, log_tail::LogTail,
-    postponement::Postponement, readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
+    deletion::Deletion, eligibility::Eligibility, failover::Failover, halting::Halting,
+    inquiries::Inquiries, leader_balance::LeaderBalance, log_on_disk::LogOnDisk, log_tail::LogTail,
+    memory_credit::MemoryCredit, memory_rooms::MemoryRooms, postponement::Postponement,
+    readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
     session_ends::SessionEnds, session_state::Sessions, steady::Steadiness,
 };
@@ -88,6 +94,9 @@ pub(super) struct Group {
     deletion: Deletion,
     checks: RedundancyChecks,
     reclaim: Reclaim,
+    rooms: MemoryRooms,
+    credit: MemoryCredit,
+    halting: Halting,
     postponement: Postponement,
     log_on_disk: LogOnDisk,
     log_tail: LogTail,
@@ -116,6 +125,9 @@ impl Group {
             deletion: Deletion::default(),
             checks: RedundancyChecks::default(),
             reclaim: Reclaim::default(),
+            rooms: MemoryRooms::default(),
+            credit: MemoryCredit::default(),
+            halting: Halting::default(),
             postponement: Postponement::default(),
             log_on_disk: LogOnDisk::default(),
             log_tail: LogTail::default(),
@@ -147,6 +159,7 @@ impl Group {
             self.deletion.deadline(),
             self.checks.deadline(),
             self.reclaim.deadline(),
+            self.halting.deadline(),
             self.postponement.deadline(),
             self.log_on_disk.deadline(),
             self.repair.deadline(),
@@ -241,7 +254,10 @@ impl Group {
             Fact::CheckRedundancy { request, .. } => {
                 self.checks.check_redundancy(member, request, cx)
             }
-            Fact::BarrierReached { barrier, .. } => Readiness::on_barrier(member, barrier, cx),
+            Fact::BarrierReached { barrier, .. } => {
+                self.credit.on_barrier(member, barrier);
+                Readiness::on_barrier(member, barrier, cx);
+            }
             Fact::Deletion { input, .. } => self.deletion.on_input(member, input, cx),
             Fact::LogOnDisk { tail, weights, .. } => {
                 self.log_on_disk.on_log_on_disk(member, tail, weights)
@@ -250,17 +266,23 @@ impl Group {
                 self.log_on_disk.on_log_read(member, &mut self.recovery, read, result, cx);
             }
             Fact::LiveSize { bytes, at_snapshot, .. } => {
-                self.reclaim.on_live_size(bytes, at_snapshot)
+                member.memory.content.bytes = bytes;
+                self.reclaim.on_live_size(bytes, at_snapshot);
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
             Fact::Memory { room, .. } => {
                 self.reclaim.on_memory(member, room);
                 self.log_on_disk.on_memory(member, room);
                 self.log_tail.on_memory(room);
+                self.rooms.on_room(member, room);
             }
             Fact::EvictTail { keep, .. } => {
                 self.log_tail.evict(keep, member, &mut self.log_on_disk, &mut self.reclaim);
             }
+            Fact::Content { size, at_snapshot, .. } => {
+                self.rooms.on_content(member, size, at_snapshot)
+            }
+            Fact::RestoreAborted { room, .. } => self.halting.on_restore_aborted(member, room, cx),
             Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
             Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
             Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),
@@ -377,6 +399,9 @@ impl Group {
         self.removals.request_removals(member, cx);
         self.session_ends.settle(member, cx);
         member.limit_votes(cx);
+        Eligibility::review_learners(member, cx);
+        self.credit.update(member);
+        self.halting.resume(member, &self.credit, &self.recovery, cx);
         // Compaction makes room in the log, and a marker must get it before new commands do.
         let unreadable = self.log_on_disk.unreadable_entry(member, cx);
         member.compact_log(unreadable, cx);
@@ -395,6 +420,8 @@ impl Group {
         self.repair.poll(member, cx);
         self.log_on_disk.page_log(member, &self.recovery, cx);
         self.postponement.settle(member, &mut self.reclaim, &self.recovery, cx);
+        self.credit.request_barrier(member, cx);
+        self.halting.publish(member, cx);
         self.throttle_entries(cx);
         let member = &mut self.member;
         if member.changes.take(Changes::STEP_DOWN) {
@@ -428,6 +455,15 @@ impl Group {
     fn publish(&mut self, cx: &mut Cx<'_>) {
         let has_changed = self.member.changes.has(Changes::STATUS);
         self.readiness.publish(&mut self.member, &mut self.reclaim, cx);
+        if has_changed {
+            self.rooms.on_members_changed();
+        }
+        self.rooms.share(
+            &mut self.member,
+            self.readiness.was_usable(),
+            self.halting.is_needed(),
+            cx,
+        );
         self.sessions.publish(&mut self.member, self.readiness.is_online(), has_changed, cx);
         self.checks.advance_checks(&mut self.member, &self.readiness, cx);
     }

@@ -288,6 +288,14 @@ pub enum Blocked {
         /// The lineage of that leader. It is this member's own if the leader runs from an older copy.
         lineage: Lineage,
     },
+    /// The group's data does not fit in this member's memory. The member keeps its replica, and
+    /// catches up once the data fits. Its writes fail with
+    /// [`Rejection::MemoryFull`](super::Rejection::MemoryFull), and linearizable reads fail too.
+    #[error(
+        "this member is behind for lack of memory, so its local reads are stale; raise its memory \
+         limit, or remove entries through another member. It then catches up by itself"
+    )]
+    MemoryFull,
 }
 
 fn list(peers: &[PeerId]) -> String {

@@ -20,7 +20,7 @@ use super::{
     CoreOutput, Counter, GroupConfig, MemberOptions, Notice, OperatorError, Output, Rejection,
     bonds::{
         Bonds,
-        frames::{Class, Frame, Signal},
+        frames::{Class, Frame, Halt, Signal},
     },
     cluster::{ClusterState, Leaving, Operator, Replica, new_seat},
     commands::{Commands, control::Control},
@@ -34,6 +34,7 @@ use super::{
     step_context::Step,
 };
 use crate::{
+    admission::MemberMemory,
     core::{Core as _, Outbox},
     discovery::Abilities,
     ids::{PeerId, RequestId},
@@ -64,6 +65,7 @@ pub(super) struct LocalMember {
     pub(super) commands: Commands,
     pub(super) snapshots: Snapshots,
     pub(super) faults: Faults,
+    pub(super) memory: MemberMemory,
     pub(super) leaving: Leaving,
     pub(super) retention: Retention,
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
@@ -95,6 +97,7 @@ impl LocalMember {
             commands,
             snapshots: Snapshots::new(&config),
             faults: Faults::new(),
+            memory: MemberMemory::new(config.durable),
             leaving: Leaving::No,
             retention: Retention::default(),
             withdrawn: false,
@@ -176,6 +179,7 @@ impl LocalMember {
     /// Returns true if this member can serve commands and reads.
     pub(super) fn serves(&self) -> bool {
         !self.faults.is_fenced()
+            && !self.faults.is_behind_for_memory()
             && !self.cluster.is_storage_unusable()
             && self.config.timing.check().is_ok()
     }
@@ -239,6 +243,8 @@ impl LocalMember {
                 self.snapshots.on_truncated(from);
                 self.changes |= Changes::TRUNCATED;
             }
+            // MEM-21: each request for the snapshot would make the leader keep its log.
+            raft::Action::Fetch { .. } if self.faults.halt().is_some() => {}
             raft::Action::Fetch { from, base } => {
                 let (_, snapshots, mut step) = self.parts(cx);
                 snapshots.on_behind(from, base, &mut step);
@@ -348,6 +354,7 @@ impl LocalMember {
         let placement = |it: &MemberOptions| (it.autopilot, it.failure_domain);
         self.changes |= Changes::BONDS.when(placement(&self.options) != placement(&options));
         self.options = options;
+        self.commands.set_entry_counter(options.entry_counter);
         self.update_rejection();
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             self.declare_writes(&peer, cx);
@@ -371,9 +378,12 @@ impl LocalMember {
             Some(Rejection::Timing)
         } else if self.cluster.is_storage_unusable() {
             Some(Rejection::StoreFailed)
+        } else if !self.config.can_vote && !self.options.writes_without_vote {
+            Some(Rejection::ReadOnly)
+        } else if self.faults.halt() == Some(Halt::Failure) {
+            Some(Rejection::Closed)
         } else {
-            (!self.config.can_vote && !self.options.writes_without_vote)
-                .then_some(Rejection::ReadOnly)
+            self.faults.is_behind_for_memory().then_some(Rejection::MemoryFull)
         };
         self.commands.refuse(rejection);
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{DeletedLease, DeletionClaim, Index, ProcessId, Schema, StoreFault, Tombstone};
 pub use crate::discovery::MissingSeeds;
 use crate::{
-    admission::{MemberRoom, NodeRoom},
+    admission::{ContentSize, EntryCounter, MemberRoom, NodeRoom},
     collections::Session,
     discovery::Abilities,
     ids::{GroupId, PeerId, RequestId, UniqueId},
@@ -252,6 +252,26 @@ pub enum Fact {
         group: GroupId,
         /// The room, or `None` without a limit.
         room: Option<NodeRoom>,
+    },
+    /// The size of the state machine. Report it before each [`Fact::BarrierReached`], and for each
+    /// snapshot like [`Fact::LiveSize`] (MEM-19).
+    #[doc(hidden)]
+    Content {
+        /// The id of the group.
+        group: GroupId,
+        /// The live size and the number of entries.
+        size: ContentSize,
+        /// True if this is the state of a snapshot that was just begun or restored.
+        at_snapshot: bool,
+    },
+    /// The memory ran out while a fetched snapshot was restored. Report this before the
+    /// [`Input::InstallFailed`](super::Input::InstallFailed) (MEM-21).
+    #[doc(hidden)]
+    RestoreAborted {
+        /// The id of the group.
+        group: GroupId,
+        /// The room for rewrites before the restore.
+        room: u64,
     },
     /// Asks for a snapshot on all members. The reply comes when this member's is durable (GRP-110).
     Compact {
@@ -525,7 +545,7 @@ pub enum Report {
         /// The space in bytes, or `None` if there is plenty or it is not known.
         bytes: Option<u64>,
     },
-    /// The least memory that another member that can vote has left. A driver should refuse commands that
+    /// The least memory that another voter has left. A driver should refuse commands that
     /// add data beyond it (MEM-04).
     #[doc(hidden)]
     MembersMemory {
@@ -533,6 +553,15 @@ pub enum Report {
         group: GroupId,
         /// The fullest member and the room, or `None` if no member is known to have a limit.
         room: Option<(PeerId, MemberRoom)>,
+    },
+    /// The members that lack memory have changed (MEM-24).
+    MemoryStatus {
+        /// The id of the group.
+        group: GroupId,
+        /// The members whose memory makes this one refuse writes.
+        full_members: Vec<PeerId>,
+        /// The members that apply no entries for lack of memory.
+        behind_for_memory: Vec<PeerId>,
     },
     /// This member has begun or ceased to apply entries that it has not passed to storage (GRP-135).
     /// Meanwhile its files are not up to date, and the driver reports [`Fact::Room`] when space is freed.
@@ -634,6 +663,10 @@ pub struct MemberOptions {
     /// The commands that do not keep a restore from replacing this member's cluster (STORE-96).
     #[doc(hidden)]
     pub housekeeping: Option<crate::collections::Housekeeping>,
+    /// Lets the member admit the commands that it receives. The driver responds to [`Report::Barrier`]
+    /// (MEM-19).
+    #[doc(hidden)]
+    pub entry_counter: Option<EntryCounter>,
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -19,7 +19,7 @@ use alloc::{collections::VecDeque, vec::Vec};
 
 use bytes::Bytes;
 
-pub(super) use self::fetch::Fetched;
+pub(super) use self::fetch::{Fetched, SnapshotLimit};
 use self::{
     creation::LocalSnapshots,
     digests::{Digests, Verdict},
@@ -142,6 +142,11 @@ impl Snapshots {
         self.retention.keep_fetches(keep);
     }
 
+    /// Stops keeping the log for a member that has halted.
+    pub(super) fn end_hold(&mut self, peer: &PeerId) {
+        self.retention.end_hold(peer);
+    }
+
     /// Returns `true` while a member fetches this leader's snapshot.
     pub(super) fn is_fetched(&self) -> bool {
         self.retention.is_fetched()
@@ -184,6 +189,10 @@ impl Snapshots {
     /// Handles a leader change, and sends this member's state digests to the new leader.
     pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, step: &mut Step<'_, '_>) {
         if role == Role::Leader {
+            // A halted member fetches entries that its log has, so it can be elected meanwhile.
+            if !self.is_installing() {
+                self.act(step, |this, _, out| this.fetch.reset(out));
+            }
             return;
         }
         self.local.on_step_down();
@@ -322,9 +331,35 @@ impl Snapshots {
     /// Records how far the log has been passed to the state machine, which may make a fetch
     /// unnecessary.
     pub(super) fn passed(&mut self, handed: LogIndex, step: &mut Step<'_, '_>) {
-        if self.is_fetching() || self.refused().is_some() {
+        if self.is_fetching() || self.refused().is_some() || self.oversized().is_some() {
             self.act(step, |this, _, out| this.fetch.passed(handed, out));
         }
+    }
+
+    /// MEM-21: sets which snapshots fit in memory, and gives up a fetch of another.
+    pub(super) fn set_limit(&mut self, limit: SnapshotLimit, step: &mut Step<'_, '_>) {
+        self.fetch.limit = limit;
+        if self.fetch.exceeds_limit() {
+            self.act(step, |this, _, out| this.fetch.on_oversized(out));
+        }
+    }
+
+    /// Gives up the snapshot that is being installed, because it does not fit. Returns its size.
+    pub(super) fn on_restore_aborted(&mut self, step: &mut Step<'_, '_>) -> Option<u64> {
+        if !self.is_installing() {
+            return None;
+        }
+        self.act(step, |this, _, out| this.fetch.on_oversized(out));
+        self.oversized().map(|(_, bytes)| bytes)
+    }
+
+    /// Returns the last entry and the size of the snapshot that last did not fit in memory.
+    pub(super) const fn oversized(&self) -> Option<(LogIndex, u64)> {
+        self.fetch.oversized
+    }
+
+    pub(super) const fn forget_oversized(&mut self) {
+        self.fetch.oversized = None;
     }
 
     /// Records that the host has stored one fetched chunk.

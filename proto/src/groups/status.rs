@@ -302,17 +302,17 @@ impl View<'_> {
             }
             Phase::Empty => {
                 let alone = self.bonds.peers().next().is_none();
-                return self.awaited().or(Some(if alone {
-                    Blocked::Alone
-                } else {
-                    Blocked::NoLeader
-                }));
+                let otherwise = if alone { Blocked::Alone } else { Blocked::NoLeader };
+                return self.awaited().or(Some(otherwise));
             }
             Phase::Member(replica) => replica,
         };
         let raft = replica.raft();
         if raft.leader().is_none() {
             return Some(self.without_leader(raft));
+        }
+        if self.faults.is_behind_for_memory() {
+            return Some(Blocked::MemoryFull);
         }
         if raft.role() == Role::Leader {
             if raft.log().term_at(raft.commit()) != Some(raft.term()) {

@@ -25,6 +25,15 @@ pub const APPENDS_IN_FLIGHT: usize = 64;
 /// The bytes of entries that a follower still stores once it is throttled for lack of room. Small
 /// writes are thus applied without delay, and not sent twice.
 pub(crate) const THROTTLED_BYTES: usize = 64 * 1024;
+
+/// The bytes of unapplied entries after which a member whose state machine has failed takes no more.
+pub(crate) const FAILED_BACKLOG_BYTES: u64 = 4 * 1024 * 1024;
+
+/// The most memory that a byte of a command is expected to take once it is applied.
+pub(crate) const MEMORY_EXPANSION: u64 = 32;
+
+/// The room for growth below which a member may count as full (MEM-24).
+pub(crate) const FULL_ROOM_BYTES: u64 = 1024 * 1024;
 /// How long a leader waits to piggyback the commit index on an append before it sends it
 /// separately.
 pub const COMMIT_WORD: Duration = Duration::from_millis(1);

@@ -34,8 +34,8 @@ impl RaftCore {
     /// Restarts the election timer with a new random timeout.
     pub(super) fn reset_election_timer(&mut self, now: Instant) {
         let jitter = self.jitter();
-        // A member that wants to leave waits longer, so that others campaign first.
-        let timeouts = if self.config.can_vote { 1 } else { 2 };
+        // A member that wants to leave or is halted waits longer, so that others campaign first.
+        let timeouts = 1 + u32::from(!self.config.can_vote) + 2 * u32::from(self.is_halted());
         let randomized_timeout = self.config.election_timeout.saturating_mul(timeouts);
         self.randomized_timeout = randomized_timeout.saturating_add(jitter);
         self.election_at = now + self.randomized_timeout;
@@ -324,7 +324,7 @@ impl RaftCore {
     /// Starts an election immediately, because the leader is transferring leadership (§3.10).
     pub(super) fn on_campaign(&mut self, term: Term, now: Instant, out: &mut Outbox<Action>) {
         let follows = matches!(self.state, State::Follower) && term == self.hard.term;
-        if follows && self.config.can_vote && self.may_campaign() {
+        if follows && self.config.can_vote && !self.is_halted() && self.may_campaign() {
             self.campaign(true, now, out);
         }
     }

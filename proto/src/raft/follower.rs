@@ -99,8 +99,13 @@ impl RaftCore {
             }
             Match::UpTo(known) => known,
         };
-        if let Some(throttle) = &mut self.store.throttle {
+        if let Some(mut throttle) = self.store.throttle {
             throttle.admit(known, &mut runs);
+            // RAFT-42: this throttle can last, and a leader repeats a probe until it is acknowledged.
+            if self.is_halted() {
+                throttle.ack_limit = throttle.ack_limit.max(prev.index);
+            }
+            self.store.throttle = Some(throttle);
         }
         let last = runs.last().map_or(prev.index, |run| run.end().index);
         self.take(known, runs, out);

@@ -3,10 +3,24 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Action, LogIndex, RaftCore, Seat, State};
+use super::{Action, Intake, LogIndex, Placement, RaftCore, Seat, State};
 use crate::{core::Outbox, ids::PeerId, time::Instant};
 
 impl RaftCore {
+    pub(super) fn on_placement(&mut self, placement: Placement, now: Instant) {
+        let was_halted = self.is_halted();
+        self.placement = placement;
+        if was_halted != self.is_halted() {
+            self.reset_election_timer(now);
+        }
+        self.sync_members(now);
+    }
+
+    /// RAFT-42: returns true if the host applies no entries.
+    pub(super) fn is_halted(&self) -> bool {
+        self.placement.members.get(&self.seat()).is_some_and(|own| own.intake == Intake::Halted)
+    }
+
     pub(super) fn on_suspect_leader(&mut self, now: Instant) {
         if matches!(self.state, State::Follower) {
             self.step_down(self.hard.term, now);
@@ -16,6 +30,7 @@ impl RaftCore {
     pub(super) fn on_early_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
         // An election that this member voted in gets its full time.
         if matches!(self.state, State::Follower | State::PreCandidate(_))
+            && !self.is_halted()
             && self.voted.is_none_or(|at| now.since(at) >= self.config.election_timeout)
         {
             self.election_at = now;

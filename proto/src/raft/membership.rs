@@ -3,8 +3,9 @@
 use alloc::vec::Vec;
 
 use super::{
-    Action, Candidate, Founders, Health, Kind, Membership, Message, Occasion, RaftCore, Run, Seat,
-    Standing, State, VoterPolicy, Voters, events::encode, progress::Progress, select_voters,
+    Action, Candidate, Founders, Health, Intake, Kind, Membership, Message, Occasion, RaftCore,
+    Run, Seat, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress,
+    select_voters,
 };
 use crate::{core::Outbox, time::Instant};
 
@@ -106,7 +107,16 @@ impl RaftCore {
             Occasion::Later if member.seat != self.config.seat => member.health(&self.config, now),
             _ => Health::Responsive,
         };
-        let is_ready = |member: &Progress| member.may_lead() && member.caught_up;
+        let is_current = |member: &Progress| member.may_lead() && member.caught_up;
+        // RAFT-42: a full learner gets a vote only if the first command needs it.
+        let has_room = |member: &Progress| member.profile.intake == Intake::Open;
+        let founders = &self.config.founders;
+        let others = leader.members.iter().filter(|it| is_current(it) && has_room(it)).count();
+        let is_needed = |member: &Progress| {
+            occasion != Occasion::Later
+                && (others + 1 < founders.count().max(2) || founders.names(&member.seat.peer))
+        };
+        let is_ready = |it: &Progress| is_current(it) && (has_room(it) || is_needed(it));
         let candidate = |member: &Progress| Candidate {
             seat: member.seat,
             standing: match member.voter {
@@ -146,8 +156,7 @@ impl RaftCore {
         let State::Leader(leader) = &self.state else { return false };
         let ready = || {
             leader.members.iter().filter(|member| {
-                member.seat == self.config.seat
-                    || member.linked && member.can_vote && member.caught_up
+                member.seat == self.config.seat || member.may_lead() && member.caught_up
             })
         };
         match &self.config.founders {

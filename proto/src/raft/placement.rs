@@ -30,9 +30,21 @@ pub(crate) struct Profile {
     pub(crate) is_leaving: bool,
     /// True if the member has reported that it stores and applies entries (GRP-72).
     pub(crate) is_usable: bool,
+    pub(crate) intake: Intake,
     pub(crate) domain: Option<FailureDomain>,
     /// Breaks ties, differently in each group. The higher value is preferred.
     pub(crate) preference: u64,
+}
+
+/// Whether a member has the memory to take more entries (RAFT-42).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Intake {
+    #[default]
+    Open,
+    /// As a voter, this learner would make the others refuse writes.
+    Full,
+    /// The member applies no entries.
+    Halted,
 }
 
 /// A hash of the name of a set of hosts that may fail together.

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::{Config, Health, Lag, LogIndex, Profile, Seat};
+use super::{Config, Health, Intake, Lag, LogIndex, Profile, Seat};
 use crate::{
     limits,
     support::{
@@ -103,7 +103,7 @@ pub(super) struct Progress {
 impl Progress {
     /// Returns `true` if the member is connected and eligible to become leader.
     pub(super) const fn may_lead(&self) -> bool {
-        self.linked && self.can_vote
+        self.linked && self.can_vote && !matches!(self.profile.intake, Intake::Halted)
     }
 
     /// True if the member is disconnected, or has not responded within `timeout`.

@@ -1,6 +1,10 @@
 //! A follower whose state machine is slower than the writes.
 
-use mosaik_proto::{groups::GroupConfig, limits};
+use mosaik_proto::{
+    groups::{GroupConfig, Input},
+    limits,
+    raft::LogIndex,
+};
 
 use crate::{
     SECOND,
@@ -18,6 +22,29 @@ fn grp_142_a_slow_follower_keeps_a_bounded_log_and_catches_up() {
     assert!(!outpace_a_follower(2, &diskless), "the quorum waits for a voter that it needs");
     assert!(outpace_a_follower(2, &GroupConfig { max_voters: 1, ..diskless.clone() }));
     assert!(outpace_a_follower(3, &GroupConfig { durable: true, ..diskless }));
+}
+
+#[test]
+fn grp_161_a_failed_member_takes_entries_only_while_the_quorum_needs_it() {
+    for durable in [false, true] {
+        let mut cluster =
+            Cluster::elected(1, 3, |_| GroupConfig { snapshots: true, durable, ..config() });
+        let leader = cluster.leader().unwrap();
+        let failed = (leader + 1) % 3;
+        cluster.commit(leader);
+        cluster.run(SECOND);
+        cluster.input(failed, Input::MachineFailed { at: LogIndex(3), what: "a panic".into() });
+        let padding = vec![0; COMMAND_BYTES];
+        for _ in 0..10 {
+            let command = cluster.execute_padded(leader, 1, &padding);
+            cluster.until("it is committed", 5 * SECOND, |c| c.committed(leader, command));
+        }
+        cluster.run(7 * SECOND);
+        assert!(cluster.hosts[failed].log.index().0 <= 4);
+
+        cluster.crash((leader + 2) % 3);
+        cluster.commit_within(leader, 20 * SECOND);
+    }
 }
 
 /// Returns true if the writes went on without the follower, so that it needed a snapshot.

@@ -115,6 +115,11 @@ impl Space {
             .is_none_or(|own| own.fits_restore(snapshot_bytes, live))
     }
 
+    /// Measures now, and returns the room of this node. Does nothing if it has no limit.
+    pub fn fresh_room(&self) -> Option<NodeRoom> {
+        self.read(Account::own_memory).and_then(|_| self.share()?.measure())
+    }
+
     pub(super) fn count_refusal(&self, why: Rejection) {
         let Some(OnNode { refused, .. }) = self.node.get() else { return };
         let counter = if why == Rejection::MemoryFull { &refused.memory } else { &refused.disk };

@@ -6,6 +6,7 @@ use metrics::{Gauge, SharedString};
 use mosaik_proto::{
     NetworkId,
     groups::{Cursor, Fact, Input},
+    internal::admission::ContentSize,
     raft::LogIndex,
     time::Instant,
 };
@@ -40,12 +41,6 @@ pub(crate) struct Environment {
     pub(crate) committed: Gauge,
 }
 
-/// The live size of a state machine, and the number of its entries.
-pub(crate) struct Size {
-    pub(crate) bytes: u64,
-    pub(crate) entries: u64,
-}
-
 impl Environment {
     /// The node's monotonic time.
     pub(crate) fn now(&self) -> Instant {
@@ -63,8 +58,15 @@ impl Environment {
     }
 
     /// GRP-109: reports the live size if it has changed, or is that of a snapshot.
-    pub(crate) fn report_size(&self, size: impl FnOnce() -> Option<Size>, at_snapshot: bool) {
-        let Ok(Some(Size { bytes, entries })) = guarded(size) else { return };
+    pub(crate) fn report_size(
+        &self,
+        size: impl FnOnce() -> Option<ContentSize>,
+        at_snapshot: bool,
+    ) {
+        let Ok(Some(size @ ContentSize { bytes, entries, .. })) = guarded(size) else { return };
+        if at_snapshot {
+            self.out.fact(Fact::Content { group: self.out.group, size, at_snapshot });
+        }
         self.snapshots.store.space.set_content(bytes);
         self.snapshots.store.space.set_footprint(bytes, entries);
         if self.snapshots.store.space.set_live(bytes) || at_snapshot {

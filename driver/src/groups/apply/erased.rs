@@ -2,15 +2,20 @@
 
 use std::{any::Any, io::BufRead, iter, mem, sync::Arc};
 
-use mosaik_proto::{Digest, UniqueId, internal::invariants::Check};
+use mosaik_proto::{
+    Digest, UniqueId,
+    internal::{
+        admission::{ContentSize, EntryCounter},
+        invariants::Check,
+    },
+};
 
 use super::{
-    commands::Commands,
-    environment::{Environment, Size},
-    maintenance_timers::UpkeepTimers,
+    commands::Commands, environment::Environment, maintenance_timers::UpkeepTimers, panics::guarded,
 };
 use crate::{
     data_dir::schema::Versioned,
+    datum::Datum,
     groups::state_machine::{Image, LeadershipPreference, StateMachine, StateSync},
 };
 
@@ -23,7 +28,10 @@ pub(crate) trait ErasedMachine: Any + Send + Sync {
     fn leadership_preference(&self) -> LeadershipPreference;
     fn versioned(&self) -> Option<Arc<dyn Versioned>>;
     fn digest(&self) -> Option<Digest>;
-    fn size(&self) -> Option<Size>;
+    fn size(&self) -> Option<ContentSize>;
+    /// Like `size`, which is called after each batch and leaves the keys uncounted.
+    fn size_with_keys(&self) -> Option<ContentSize>;
+    fn entry_counter(&self) -> Option<EntryCounter>;
     fn assert_invariants(&self, check: &Check);
     fn fresh(&self) -> Option<Box<dyn ErasedMachine>>;
     fn without_content(&self) -> Option<Box<dyn ErasedMachine>>;
@@ -55,8 +63,23 @@ impl<M: StateMachine> ErasedMachine for M {
         StateMachine::digest(self)
     }
 
-    fn size(&self) -> Option<Size> {
-        Some(Size { bytes: self.live_bytes()?, entries: self.live_entries() })
+    fn entry_counter(&self) -> Option<EntryCounter> {
+        guarded(|| self.live_bytes()).ok()??;
+        // A command that cannot be decoded fails when it is applied, and not in the event loop.
+        Some(EntryCounter(|command| {
+            let count = || {
+                M::Command::decode(command).ok().filter(M::adds_data).map(|it| M::entries_in(&it))
+            };
+            guarded(count).ok()?
+        }))
+    }
+
+    fn size(&self) -> Option<ContentSize> {
+        Some(ContentSize { bytes: self.live_bytes()?, entries: self.live_entries(), keyed: 0 })
+    }
+
+    fn size_with_keys(&self) -> Option<ContentSize> {
+        Some(ContentSize { keyed: self.keyed_entries(), ..self.size()? })
     }
 
     fn assert_invariants(&self, check: &Check) {

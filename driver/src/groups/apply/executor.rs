@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{groups::Fact, time::Instant};
+use mosaik_proto::time::Instant;
 
 use super::{
     blocking_limit,
@@ -157,7 +157,7 @@ impl Executor {
                 return WorkResult::Done;
             }
             Job::Barrier(barrier) => {
-                env.out.fact(Fact::BarrierReached { group: env.out.group, barrier });
+                self.runner.on_barrier(barrier, env);
                 return WorkResult::Done;
             }
             Job::Call(callback) => {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mosaik_host::internal::allocator;
 use mosaik_proto::{
     Digest,
-    groups::{Applying, Cursor, FrozenHead, Index, Input, InstallFault},
+    groups::{Applying, Cursor, Fact, FrozenHead, Index, Input, InstallFault},
     internal::invariants::Pace,
     limits,
     raft::{LogIndex, Snapshot},
@@ -25,6 +25,7 @@ use super::{
     response_cache::{EncodedResponse, ResponseCache},
     snapshot_stream::{self, Decoded, Undecoded},
     time_slice::TimeSlice,
+    watched_restore,
 };
 use crate::{
     groups::{persist::snapshot_chunks::Chunker, state_machine::ApplyContext},
@@ -116,6 +117,15 @@ impl Runner {
     /// Returns the state machine's response to the command at this log index, if it is cached.
     pub(crate) fn answer(&self, at: Index) -> Option<EncodedResponse> {
         self.answers.get(at)
+    }
+
+    /// Confirms a barrier, after the size that the commands before it have left (MEM-19).
+    pub(crate) fn on_barrier(&self, barrier: u64, env: &Environment) {
+        let group = env.out.group;
+        if let Ok(Some(size)) = guarded(|| self.machine_lock.read().machine.size_with_keys()) {
+            env.out.fact(Fact::Content { group, size, at_snapshot: false });
+        }
+        env.out.fact(Fact::BarrierReached { group, barrier });
     }
 
     /// Applies commands until the time slice runs out, and returns the remainder.
@@ -238,7 +248,7 @@ impl Runner {
         let last = snapshot.last.index;
         let image = {
             let state = self.machine_lock.read();
-            env.report_size(|| state.machine.size(), true);
+            env.report_size(|| state.machine.size_with_keys(), true);
             match &state.failed {
                 Some(why) => Err(why.to_string()),
                 None => guarded(|| self.sync.freeze(&state.machine)).and_then(|image| image),
@@ -284,7 +294,7 @@ impl Runner {
             env.snapshots.store.set_gap_end(at.index());
         }
         let old = state.machine.replace(machine);
-        env.report_size(|| state.machine.size(), true);
+        env.report_size(|| state.machine.size_with_keys(), true);
         state.machine.run_upkeep(&mut self.timers, env);
         self.check_invariants(&state, env);
         drop(state);
@@ -315,7 +325,9 @@ impl Runner {
         let emptied = free_for_restore(&machine_lock, &source, env);
         let restored = match &emptied {
             Some(state) => self.restore(&state.machine, &*source.reader),
-            None => self.restore(&machine_lock.read().machine, &*source.reader),
+            None => watched_restore::watch(&*source.reader, env, &|reader| {
+                self.restore(&machine_lock.read().machine, reader)
+            }),
         };
         let why = match restored {
             Ok(restored) if restored.head.digest == digest => {

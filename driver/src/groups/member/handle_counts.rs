@@ -1,8 +1,11 @@
 //! Counts a group's handles on this node. They decide whether the member votes, writes and stays.
 
-use mosaik_proto::{groups::MemberOptions, internal::Housekeeping};
+use mosaik_proto::groups::MemberOptions;
 
-use crate::sync::replica_use::{ReplicaUse, Unused};
+use crate::{
+    groups::config::GroupConfig,
+    sync::replica_use::{ReplicaUse, Unused},
+};
 
 /// The access level of a handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,8 +50,9 @@ pub(crate) struct HandleCounts {
 
 impl HandleCounts {
     /// Starts without handles, and with the options that the node gives all its members.
-    pub(crate) fn new(mut options: MemberOptions, housekeeping: Option<Housekeeping>) -> Self {
-        options.housekeeping = housekeeping;
+    pub(crate) fn new(mut options: MemberOptions, settings: &GroupConfig) -> Self {
+        options.housekeeping = settings.housekeeping;
+        options.entry_counter = settings.entry_counter;
         Self { options, ..Self::default() }
     }
 

@@ -136,6 +136,7 @@ fn reason(view: &View) -> &'static str {
         Blocked::OtherCluster { .. } => "diverged",
         Blocked::StoreFailed(_) | Blocked::InUse(_) => "store_failed",
         Blocked::StoreStalled => "store_stalled",
+        Blocked::MemoryFull => "memory",
         Blocked::LoopStalled => "loop_stalled",
         Blocked::Fenced(_) | Blocked::Snapshot(_) => "state_machine",
         _ => "other",

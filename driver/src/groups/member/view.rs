@@ -10,6 +10,7 @@ use std::{
 };
 
 use mosaik_proto::{
+    PeerId,
     groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
     internal::MismatchExt,
     limits,
@@ -96,6 +97,14 @@ impl Published {
         self.note_applied(self.applied.read(|at| at.index()));
     }
 
+    /// Publishes the members that lack memory.
+    pub(crate) fn show_memory(&self, full: Vec<PeerId>, behind: Vec<PeerId>) {
+        self.view.change(|view| {
+            view.full_members = full;
+            view.behind_for_memory = behind;
+        });
+    }
+
     /// Publishes the position of the last applied command.
     pub(crate) fn applied(&self, at: Cursor) {
         self.applied.change(|applied| *applied = at);
@@ -164,6 +173,8 @@ impl Published {
         // A closed handle must not show this node as the leader.
         self.view.change(|view| {
             view.closed = true;
+            view.full_members.clear();
+            view.behind_for_memory.clear();
             let status = Arc::make_mut(&mut view.status);
             (status.role, status.leader, status.online) = (Role::Follower, None, false);
             status.bonds.clear();
@@ -194,6 +205,9 @@ pub(crate) struct View {
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
     pub(crate) lost_voters: LostVoters,
+    /// The lists of [`Report::MemoryStatus`](mosaik_proto::groups::Report::MemoryStatus).
+    pub(crate) full_members: Vec<PeerId>,
+    pub(crate) behind_for_memory: Vec<PeerId>,
     /// True while the latest configuration is joint, or not known to be committed.
     pub(crate) is_changing_voters: bool,
     /// Set while the group has no commands, and lacks only its founders.
@@ -257,6 +271,8 @@ impl View {
             writes_without_vote: false,
             health: Health::default(),
             lost_voters: LostVoters::default(),
+            full_members: Vec::new(),
+            behind_for_memory: Vec::new(),
             is_changing_voters: false,
             founders_wait: None,
             resumed_at: None,

@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub(in crate::groups) use self::announcement::{Announcement, BootId, CommandCount, Details};
 use crate::{
     Digest,
-    admission::MemberRoom,
+    admission::{ContentSize, MemberRoom},
     groups::{
         DeletedLease, DeletionClaim, Index, SessionState,
         death::Death,
@@ -146,6 +146,8 @@ pub(in crate::groups) enum RefusalReason {
     Conflict,
     /// The commands have a deadline that has passed, or is of another term (GRP-160).
     Late,
+    /// The commands add data for which a voter has no memory. Needs `GROUP_INTAKE` (MEM-22).
+    MemoryFull,
 }
 
 /// A time on the monotonic clock of the leader of a term.
@@ -215,6 +217,30 @@ pub(in crate::groups) enum Signal {
     Transferring,
     /// The memory that the sender has left, or `None` without a limit. Needs `MEMORY_ROOM` (MEM-04).
     Memory(Option<MemberRoom>),
+    /// Why the sender applies no entries, if it has stopped. Needs `GROUP_INTAKE`, like the next (MEM-20).
+    Halted(Option<Halt>),
+    /// From the leader: what it takes to catch up (MEM-21).
+    CatchUp(CatchUp),
+}
+
+/// The reason why a member applies no entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::groups) enum Halt {
+    /// The next commands, or the leader's snapshot, do not fit in its memory.
+    Memory,
+    /// Its state machine has failed, and its backlog is full.
+    Failure,
+}
+
+/// What a leader tells a member about catching up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::groups) struct CatchUp {
+    /// The last entry of the leader's snapshot, and the size of its content.
+    pub(in crate::groups) snapshot: Option<(LogIndex, ContentSize)>,
+    /// The size of the leader's content. Only a member that is behind for memory is told.
+    pub(in crate::groups) content: Option<ContentSize>,
+    /// True if the receiver is halted, and the usable voters are no quorum without it.
+    pub(in crate::groups) is_needed: bool,
 }
 
 /// The description of a snapshot that can be fetched.

@@ -3,7 +3,10 @@
 
 use alloc::vec::Vec;
 
-use super::{Bonds, frames::Signal};
+use super::{
+    Bonds,
+    frames::{CatchUp, Halt, Signal},
+};
 use crate::{
     admission::MemberRoom,
     discovery::Abilities,
@@ -25,11 +28,25 @@ pub(super) struct Health {
     room: Option<u64>,
     told_room: Option<u64>,
     /// MEM-04: the same for memory.
-    memory: Option<MemberRoom>,
-    told_memory: Option<MemberRoom>,
+    memory: MemorySignals,
+    told_memory: MemorySignals,
     /// COL-18: the same for sessions.
     sessions: Option<SessionState>,
     told_sessions: Option<SessionState>,
+}
+
+/// What one member tells another about memory. The default needs no message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::groups) struct MemorySignals {
+    pub(in crate::groups) room: Option<MemberRoom>,
+    pub(in crate::groups) halt: Option<Halt>,
+    pub(in crate::groups) catch_up: CatchUp,
+}
+
+impl MemorySignals {
+    const fn list(self) -> [Signal; 3] {
+        [Signal::Halted(self.halt), Signal::Memory(self.room), Signal::CatchUp(self.catch_up)]
+    }
 }
 
 impl Bonds {
@@ -86,30 +103,47 @@ impl Bonds {
         }
     }
 
-    /// Returns the memory that is left to each connected member that can vote and has a limit.
-    pub(in crate::groups) fn memory_rooms(&self) -> impl Iterator<Item = (PeerId, MemberRoom)> {
-        let voting = self.peers().filter(|(_, announced)| announced.can_vote);
-        voting.filter_map(|(peer, _)| Some((peer, self.bond(&peer)?.health.memory?)))
+    /// Returns the memory that a connected member has left, if it has announced a limit.
+    pub(in crate::groups) fn memory(&self, peer: &PeerId) -> Option<MemberRoom> {
+        self.bond(peer)?.health.memory.room
     }
 
-    pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, room: Option<MemberRoom>) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.health.memory = room;
+    /// Returns why a connected member applies no entries.
+    pub(in crate::groups) fn halt(&self, peer: &PeerId) -> Option<Halt> {
+        self.bond(peer)?.health.memory.halt
+    }
+
+    /// Returns what a connected member has said as the leader about catching up.
+    pub(in crate::groups) fn catch_up(&self, peer: &PeerId) -> Option<CatchUp> {
+        Some(self.bond(peer)?.health.memory.catch_up)
+    }
+
+    /// Records one of the [`MemorySignals`].
+    pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, signal: Signal) {
+        let Some(bond) = self.bond_mut(peer) else { return };
+        let known = &mut bond.health.memory;
+        match signal {
+            Signal::Memory(room) => known.room = room,
+            Signal::Halted(halt) => known.halt = halt,
+            Signal::CatchUp(catch_up) => known.catch_up = catch_up,
+            _ => {}
         }
     }
 
-    /// Tells the memory that this member has left to the members that do not know it yet.
-    pub(in crate::groups) fn announce_memory(&mut self, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
-        let outdated = |peer: &PeerId| {
-            self.bond(peer).is_some_and(|bond| bond.health.told_memory != room)
-                && cx.has_ability(peer, Abilities::MEMORY_ROOM)
-        };
-        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
-            if self.signal(&peer, Signal::Memory(room), cx)
-                && let Some(bond) = self.bond_mut(&peer)
-            {
-                bond.health.told_memory = room;
-            }
+    /// Sends a member those of the signals that have changed. It must be able to read them.
+    pub(in crate::groups) fn announce_memory(
+        &mut self,
+        peer: &PeerId,
+        now: MemorySignals,
+        cx: &mut Cx<'_>,
+    ) {
+        let Some(told) = self.bond(peer).map(|bond| bond.health.told_memory) else { return };
+        let mut changed = now.list().into_iter().zip(told.list()).filter(|(now, told)| now != told);
+        if told != now
+            && changed.all(|(signal, _)| self.signal(peer, signal, cx))
+            && let Some(bond) = self.bond_mut(peer)
+        {
+            bond.health.told_memory = now;
         }
     }
 

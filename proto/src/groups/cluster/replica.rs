@@ -213,6 +213,11 @@ impl Replica {
         !self.has_commit_of_term() || self.heard.leader.is_none() || behind
     }
 
+    /// Returns true if the leader has last pointed to its snapshot, instead of sending entries.
+    pub(in crate::groups) fn needs_snapshot(&self) -> bool {
+        self.heard.leader.is_none() && self.heard.commit > self.raft.commit()
+    }
+
     fn has_commit_of_term(&self) -> bool {
         self.raft.log().term_at(self.raft.commit()) == Some(self.raft.term())
     }

@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 use super::{batch::Batch, deadlines::Deadlines};
 use crate::{
+    admission::EntryCounter,
     core::Outbox,
     groups::{
         Index, Outcome, Output, Rejection,
@@ -117,6 +118,7 @@ pub(super) struct Client {
     /// The maximum bytes of commands that may be awaiting their outcome (WIN-11).
     window_bytes: u64,
     pub(super) deadlines: Deadlines,
+    pub(super) entry_counter: Option<EntryCounter>,
 }
 
 impl Client {
@@ -144,6 +146,7 @@ impl Client {
             meter: (Meter::default(), 0),
             window_bytes: limits::COMMANDS_BYTES,
             deadlines: Deadlines::default(),
+            entry_counter: None,
         }
     }
 
@@ -408,6 +411,30 @@ impl Client {
             }
             RefusalReason::ReadOnly => self.reject_from(at, Rejection::ReadOnly, out),
             RefusalReason::Conflict => self.reject_from(at, Rejection::Conflict, out),
+            RefusalReason::MemoryFull => self.give_up_additions(at, out),
+        }
+    }
+
+    /// MEM-22: gives up the commands from the batch `at` onwards that store a value. Removals are resent.
+    fn give_up_additions(&mut self, mut at: usize, out: &mut Outbox<Output>) {
+        let counter = self.entry_counter.unwrap_or(EntryCounter(|_| Some(1)));
+        while let Some(batch) = self.batches.get(at) {
+            let mut kinds = counter.each(&batch.data).map(|size| size.is_some());
+            let Some(adds) = kinds.next() else {
+                at += 1;
+                continue;
+            };
+            let alike = 1 + kinds.take_while(|next| *next == adds).count();
+            self.split(at, alike as u32);
+            at = if adds { self.expire(at, Rejection::MemoryFull, out) } else { at + 1 };
+        }
+    }
+
+    /// Ends all pending commands as their deadline would.
+    pub(super) fn give_up_all(&mut self, rejection: Rejection, out: &mut Outbox<Output>) {
+        let mut at = 0;
+        while at < self.batches.len() {
+            at = self.expire(at, rejection, out);
         }
     }
 
@@ -438,7 +465,7 @@ impl Client {
         while at < self.batches.len()
             && (self.batches[at].reported || self.batches[at].deadline <= now)
         {
-            at = self.expire(at, out);
+            at = self.expire(at, self.timeout_rejection, out);
         }
         if self.deadlines.is_due(now) {
             for command in self.deadlines.take_due(now) {
@@ -464,7 +491,7 @@ impl Client {
         }
         at += usize::from(self.split(at, offset as u32));
         self.split(at, 1);
-        self.expire(at, out);
+        self.expire(at, self.timeout_rejection, out);
     }
 
     /// Splits the batch at `at` after `count` commands. Returns false if a part would be empty.
@@ -479,11 +506,11 @@ impl Client {
     }
 
     /// Times out the batch at `at`. Returns the position of the next batch.
-    fn expire(&mut self, at: usize, out: &mut Outbox<Output>) -> usize {
+    fn expire(&mut self, at: usize, rejection: Rejection, out: &mut Outbox<Output>) -> usize {
         let mut batch = core::mem::replace(&mut self.batches[at], Batch::PLACEHOLDER);
         if !batch.reported {
             let anywhere = batch.may_be_appended || at < self.progress.sent;
-            let rejected = Outcome::Rejected(self.timeout_rejection);
+            let rejected = Outcome::Rejected(rejection);
             self.report(&mut batch, if anywhere { Outcome::Unknown } else { rejected }, out);
         }
         let joins = at > 0

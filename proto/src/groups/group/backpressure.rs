@@ -3,6 +3,7 @@
 use super::Group;
 use crate::{
     groups::context::Cx,
+    limits,
     raft::{self, RaftCore},
 };
 
@@ -19,6 +20,20 @@ impl Group {
     pub(super) fn needs_throttle(&self, raft: &RaftCore) -> bool {
         self.reclaim.needs_throttle(&self.member, raft.unwritten_bytes())
             || self.is_apply_backlog_full(raft)
+            || self.halting.needs_throttle(&self.member)
+            || self.is_backlog_beyond_memory(raft)
+    }
+
+    /// MEM-19: returns true if the entries that wait in a log in memory take the room for applying them.
+    fn is_backlog_beyond_memory(&self, raft: &RaftCore) -> bool {
+        let member = &self.member;
+        let Some(own) = member.memory.room.filter(|_| !member.config.durable) else { return false };
+        let log = raft.log();
+        let waiting = log.weight_after(member.commands.dispatched());
+        let most = (own.room.rewrites / 4).max(limits::LOG_PAGE_BYTES);
+        waiting.saturating_sub(log.weight_after(raft.commit())) > most
+            && !member.cluster.leads()
+            && !member.faults.is_fenced()
     }
 
     /// GRP-142: returns true if as much of the log waits to be applied as a leader may have in all.
@@ -31,7 +46,7 @@ impl Group {
             return false;
         }
         // The throttle must end without the leader's help, because the quorum may need this member.
-        // So uncommitted entries do not count, and neither do those of a failed state machine.
+        // So uncommitted entries do not count, and a failed state machine has its own rule (GRP-161).
         let waiting = log.weight_after(member.commands.dispatched());
         waiting.saturating_sub(log.weight_after(raft.commit())) > limit
             && !member.faults.is_fenced()

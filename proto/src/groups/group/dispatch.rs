@@ -1,6 +1,6 @@
 //! Passes committed entries to the state machine, and control entries to the part that they concern.
 
-use super::Group;
+use super::{Group, memory_credit::Verdict};
 use crate::{
     groups::{commands::control::Control, context::Cx, dirty_flags::Changes},
     raft::{Kind, Run},
@@ -25,6 +25,7 @@ impl Group {
         let mut runs = core::mem::take(&mut self.runs);
         while let Some(raft) = self.member.cluster.raft() {
             if self.member.snapshots.is_installing()
+                || self.is_dispatch_held()
                 || !self.member.commands.next_runs(raft, &mut runs)
             {
                 break;
@@ -32,9 +33,12 @@ impl Group {
             let tenure = self.member.cluster.tenure();
             for run in runs.drain(..) {
                 // Applying an entry may make this member leave the lineage.
-                if self.member.cluster.tenure() == tenure {
-                    self.dispatch(run, cx);
+                if self.member.cluster.tenure() != tenure
+                    || self.member.memory.room.is_some() && !self.admit_run(&run, cx)
+                {
+                    break;
                 }
+                self.dispatch(run, cx);
             }
             if !self.has_undispatched_entries() {
                 break;
@@ -42,6 +46,32 @@ impl Group {
         }
         runs.clear();
         self.runs = runs;
+    }
+
+    const fn is_dispatch_held(&self) -> bool {
+        self.credit.is_waiting() || self.halting.holds_log()
+    }
+
+    /// MEM-19: returns true if there is memory for these entries. Otherwise dispatching is held.
+    fn admit_run(&mut self, run: &Run, cx: &Cx<'_>) -> bool {
+        // A leader has admitted the entries of its own term when it appended them.
+        let cluster = &self.member.cluster;
+        let is_own = cluster.leads() && cluster.raft().is_some_and(|raft| raft.term() == run.term);
+        if run.kind != Kind::Commands || is_own {
+            return true;
+        }
+        if self.halting.is_exempt(&self.member) {
+            self.credit.on_exempt();
+            return true;
+        }
+        let verdict = self.credit.admit_committed(&self.member, &run.data);
+        if let Verdict::Lacks(bytes) = verdict {
+            self.halting.on_shortage(&self.member, &self.recovery, bytes, cx);
+        }
+        if verdict != Verdict::Fits || !self.credit.is_idle() {
+            self.mark_changed();
+        }
+        !self.is_dispatch_held()
     }
 
     fn dispatch(&mut self, run: Run, cx: &mut Cx<'_>) {

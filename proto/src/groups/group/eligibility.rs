@@ -4,12 +4,13 @@
 
 use alloc::vec::Vec;
 
+use super::memory_rooms;
 use crate::{
     Short,
     discovery::Abilities,
     groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::{GroupId, PeerId},
-    raft::{self, Placement, Profile, Seat},
+    raft::{self, Intake, Placement, Profile, Seat},
     support::sorted::SortedMap,
 };
 
@@ -66,6 +67,7 @@ impl Eligibility {
                 is_diskless: !announced.is_durable(),
                 is_leaving: announced.details.is_leaving,
                 is_usable: member.bonds.is_usable(&peer),
+                intake: memory_rooms::intake_of(member, &peer, announced.holds),
                 domain: announced.details.domain,
                 preference: preference(&group, &peer),
             };
@@ -75,6 +77,7 @@ impl Eligibility {
             is_diskless: !member.config.durable,
             is_leaving: member.seeks_replacement(),
             is_usable: true,
+            intake: member.faults.halt().map_or(Intake::Open, |_| Intake::Halted),
             domain: member.failure_domain(),
             preference: preference(&group, &cx.me),
         };
@@ -85,6 +88,16 @@ impl Eligibility {
         };
         if *raft.placement() != placement {
             member.raft(raft::Input::Placement(placement), cx);
+        }
+    }
+
+    /// MEM-23: judges the learners that have a memory limit again, because that depends on this leader too.
+    pub(super) fn review_learners(member: &mut LocalMember, cx: &mut Cx<'_>) {
+        let bonds = &member.bonds;
+        if member.cluster.leads()
+            && bonds.peers().any(|(peer, it)| !it.holds && bonds.memory(&peer).is_some())
+        {
+            Self::place_members(member, cx);
         }
     }
 

@@ -194,9 +194,13 @@ impl Group {
                 member.bonds.on_room(&peer, room);
                 member.changes |= Changes::STATUS;
             }
-            Signal::Memory(room) => {
-                member.bonds.on_memory(&peer, room);
+            Signal::Memory(_) | Signal::Halted(_) | Signal::CatchUp(_) => {
+                if matches!(signal, Signal::Halted(Some(_))) {
+                    member.snapshots.end_hold(&peer);
+                }
+                member.bonds.on_memory(&peer, signal);
                 member.changes |= Changes::STATUS;
+                Eligibility::place_members(member, cx);
             }
             Signal::Sessions(state) => {
                 member.bonds.on_sessions(&peer, state);

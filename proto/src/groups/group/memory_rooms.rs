@@ -1,53 +1,243 @@
-//! Shares the memory that members have left, so that none is killed by the writes of another (MEM-04).
+//! Shares the memory that members have left, and reports who lacks it (MEM-04, MEM-23, MEM-24).
 
+use alloc::vec::Vec;
 use core::mem::{replace, take};
 
 use crate::{
-    admission::{MemberRoom, NodeRoom},
-    groups::{Report, context::Cx, member::LocalMember},
+    admission::{ContentSize, MemberRoom, MemoryRoom, NodeRoom},
+    discovery::Abilities,
+    groups::{
+        Report,
+        bonds::{
+            frames::{CatchUp, Halt},
+            health::MemorySignals,
+        },
+        context::Cx,
+        member::LocalMember,
+    },
     ids::PeerId,
-    raft::Seat,
+    limits,
+    raft::{Intake, LogIndex, RaftCore, Seat},
+    support::sorted::sort,
 };
 
-/// The memory of this member, and what it last reported of the others'.
+/// What this member last announced and reported about memory.
 #[derive(Debug, Default)]
 pub(super) struct MemoryRooms {
-    own: Option<NodeRoom>,
-    is_unannounced: bool,
-    others: Option<(PeerId, MemberRoom)>,
+    is_outdated: bool,
+    /// The circumstances of the last announcement that change without a dirty flag.
+    announced: Circumstances,
+    /// The content of the snapshot that was last begun or restored, and that of the current one.
+    latest_snapshot: Option<ContentSize>,
+    snapshot: Option<(LogIndex, ContentSize)>,
+    /// The rooms that limit this member's writes, at most one for each voter.
+    voters: Vec<(PeerId, MemberRoom)>,
+    least: Option<(PeerId, MemberRoom)>,
+    has_content: bool,
+    full: Vec<PeerId>,
+    behind: Vec<PeerId>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Circumstances {
+    membership: Option<LogIndex>,
+    snapshot: Option<LogIndex>,
+    is_fetching: bool,
+    is_usable: bool,
 }
 
 impl MemoryRooms {
-    pub(super) const fn set_own(&mut self, own: Option<NodeRoom>) {
-        (self.own, self.is_unannounced) = (own, true);
+    pub(super) const fn on_room(&mut self, member: &mut LocalMember, own: Option<NodeRoom>) {
+        member.memory.room = own;
+        self.is_outdated = true;
     }
 
-    /// MEM-05: returns true if writes have to wait while a snapshot is taken.
-    pub(super) fn is_tight(&self) -> bool {
-        self.own.is_some_and(|own| own.is_tight)
-    }
-
-    /// Announces this member's room, and reports that of the others. `changed` is true if the members,
-    /// or what they have announced, may have changed.
-    pub(super) fn share(&mut self, member: &mut LocalMember, changed: bool, cx: &mut Cx<'_>) {
-        if !take(&mut self.is_unannounced) && !changed {
-            return;
+    pub(super) fn on_content(
+        &mut self,
+        member: &mut LocalMember,
+        size: ContentSize,
+        at_snapshot: bool,
+    ) {
+        member.memory.content = size;
+        self.has_content = true;
+        self.is_outdated |= !self.behind.is_empty();
+        if at_snapshot {
+            self.latest_snapshot = Some(size);
         }
-        // A member that cannot vote must not be able to stop the writes of the others. One that
-        // fetches a snapshot has used the memory for a content that it cannot report yet.
-        let own = self.own.filter(|_| member.config.can_vote && !member.snapshots.is_fetching());
-        member.bonds.announce_memory(own.map(NodeRoom::announcement), cx);
+    }
+
+    /// Makes the next [`share`](Self::share) look at the members and at what they have announced.
+    pub(super) const fn on_members_changed(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Announces this member's memory, and reports that of the others. `is_needed` if this member is
+    /// halted and the quorum needs it.
+    pub(super) fn share(
+        &mut self,
+        member: &mut LocalMember,
+        is_usable: bool,
+        is_needed: bool,
+        cx: &mut Cx<'_>,
+    ) {
+        let now = Circumstances {
+            membership: member.cluster.raft().map(RaftCore::membership_index),
+            snapshot: member.snapshots.last(),
+            is_fetching: member.snapshots.is_fetching(),
+            is_usable,
+        };
+        let before = replace(&mut self.announced, now);
+        if before.snapshot != now.snapshot {
+            self.snapshot = now.snapshot.zip(self.latest_snapshot);
+        }
+        if take(&mut self.is_outdated) || before != now {
+            self.announce(member, Self::own_room(member, is_needed), cx);
+            self.report_least_room(member, cx);
+            self.report_status(member, cx);
+        }
+    }
+
+    fn own_room(member: &LocalMember, is_needed: bool) -> Option<MemberRoom> {
+        let own = member.memory.room.filter(|_| member.config.can_vote)?.announcement();
+        match member.faults.halt() {
+            _ if !is_voter(member) => Some(own),
+            // Like a voter that is down, a halted one limits no write that commits without it.
+            Some(_) if !is_needed => None,
+            Some(Halt::Memory) => {
+                Some(MemberRoom { room: MemoryRoom { growth: 0, ..own.room }, ..own })
+            }
+            // A voter that fetches a snapshot has used the memory for a content that it cannot report yet.
+            _ => (!member.snapshots.is_fetching()).then_some(own),
+        }
+    }
+
+    fn announce(&self, member: &mut LocalMember, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
+        let halt = member.faults.halt();
+        for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
+            let mut signals = MemorySignals { room, halt, catch_up: self.catch_up(member, &peer) };
+            if signals != MemorySignals::default()
+                && !cx.has_ability(&peer, Abilities::GROUP_INTAKE)
+            {
+                // An older writer is limited by every room that it hears of.
+                let room = room
+                    .filter(|_| is_voter(member) && cx.has_ability(&peer, Abilities::MEMORY_ROOM));
+                signals = MemorySignals { room, ..MemorySignals::default() };
+            }
+            member.bonds.announce_memory(&peer, signals, cx);
+        }
+    }
+
+    fn catch_up(&self, member: &LocalMember, peer: &PeerId) -> CatchUp {
+        let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
+            return CatchUp::default();
+        };
+        let halt = member.bonds.halt(peer);
+        CatchUp {
+            snapshot: self.snapshot,
+            content: (self.has_content && halt == Some(Halt::Memory))
+                .then_some(member.memory.content),
+            is_needed: halt.is_some()
+                && lists(raft, peer)
+                && lacks_quorum(member, raft, self.announced.is_usable),
+        }
+    }
+
+    fn report_least_room(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+        let raft = member.cluster.raft();
+        let is_present = |seat: &Seat| seat.peer == cx.me || member.bonds.get(&seat.peer).is_some();
         // Voters that restart come back as full as they were.
-        let remembered = self.others.filter(|_| !Self::has_quorum(member, cx.me));
-        let room = MemberRoom::least_of(member.bonds.memory_rooms().chain(remembered));
-        if replace(&mut self.others, room) != room {
+        self.voters.retain(|(peer, _)| {
+            let is_awaited = |raft: &RaftCore| {
+                lists(raft, peer) && !raft.membership().has_majority(is_present, |_| false)
+            };
+            member.bonds.memory(peer).is_none() && raft.is_some_and(is_awaited)
+        });
+        self.voters.extend(of_voters(member));
+        let room = MemberRoom::least_of(self.voters.iter().copied());
+        if replace(&mut self.least, room) != room {
             cx.shared.reports.push(Report::MembersMemory { group: member.config.id, room });
         }
     }
 
-    fn has_quorum(member: &LocalMember, me: PeerId) -> bool {
-        let is_present = |seat: &Seat| seat.peer == me || member.bonds.get(&seat.peer).is_some();
-        let raft = member.cluster.raft();
-        raft.is_some_and(|raft| raft.membership().has_majority(is_present, |_| false))
+    fn report_status(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+        let is_behind = member.faults.is_behind_for_memory();
+        let is_full =
+            is_behind || member.memory.room.is_some_and(|own| own.announcement().is_used_up());
+        let others = self.voters.iter().filter(|(_, room)| room.is_used_up());
+        let mut full =
+            Vec::from_iter(others.map(|(peer, _)| *peer).chain(is_full.then_some(cx.me)));
+        let peers = member.bonds.peers().map(|(peer, _)| peer);
+        let others = peers.filter(|peer| member.bonds.halt(peer) == Some(Halt::Memory));
+        let mut behind = Vec::from_iter(others.chain(is_behind.then_some(cx.me)));
+        sort(&mut full);
+        sort(&mut behind);
+        if full != self.full || behind != self.behind {
+            self.full.clone_from(&full);
+            self.behind.clone_from(&behind);
+            cx.shared.reports.push(Report::MemoryStatus {
+                group: member.config.id,
+                full_members: full,
+                behind_for_memory: behind,
+            });
+        }
     }
+}
+
+pub(super) fn is_voter(member: &LocalMember) -> bool {
+    member.cluster.raft().is_some_and(RaftCore::holds)
+}
+
+/// Returns the room of each other connected voter that has a limit.
+pub(super) fn of_voters(member: &LocalMember) -> impl Iterator<Item = (PeerId, MemberRoom)> {
+    member.bonds.peers().filter_map(|(peer, announced)| {
+        let room = member.bonds.memory(&peer).filter(|_| announced.can_vote)?;
+        // A member that is catching up does not know the voters yet, but each of them knows its own vote.
+        let votes = match member.cluster.replica() {
+            Some(it) if !it.is_catching_up() => {
+                it.raft().is_voter(&Seat { peer, id: announced.seat })
+            }
+            Some(it) => announced.holds && announced.lineage == Some(it.lineage()),
+            None => announced.holds,
+        };
+        votes.then_some((peer, room))
+    })
+}
+
+/// MEM-23: returns whether a connected member has the memory to be a voter.
+pub(super) fn intake_of(member: &LocalMember, peer: &PeerId, is_voter: bool) -> Intake {
+    if member.bonds.halt(peer).is_some() {
+        return Intake::Halted;
+    }
+    // A leader that goes needs a successor, however full that is.
+    let chooses = member.cluster.leads() && member.votes() && !member.leaving.has_begun();
+    let room = member.bonds.memory(peer).filter(|_| chooses && !is_voter);
+    let Some((learner, raft)) = room.zip(member.cluster.raft()) else { return Intake::Open };
+    let content = member.memory.content.bytes;
+    // A learner acknowledges entries before it knows whether it can apply them.
+    let is_unproven = !member.bonds.is_usable(peer)
+        && !member.cluster.is_blank()
+        && learner.room.growth / limits::MEMORY_EXPANSION < content.max(raft.log().weight());
+    // If a voter is about as full, the learner costs few writes, and full voters stay replaceable.
+    let is_matched = || {
+        let near = learner.room.rewrites.max(limits::FULL_ROOM_BYTES);
+        let voters =
+            of_voters(member).map(|(_, it)| it.room).chain(member.memory.room.map(|own| own.room));
+        voters.map(|room| room.growth).any(|growth| growth <= near.saturating_add(content / 4))
+    };
+    let is_full = is_unproven || learner.caught_up(content).is_used_up() && !is_matched();
+    if is_full { Intake::Full } else { Intake::Open }
+}
+
+/// Returns true if the usable voters are no quorum. `counts_self` if this member is one of them.
+pub(super) fn lacks_quorum(member: &LocalMember, raft: &RaftCore, counts_self: bool) -> bool {
+    let seats = member.cluster.seats(&member.bonds);
+    let is_usable = |seat: &Seat| match *seat == raft.seat() {
+        true => counts_self,
+        false => seats.is_linked(seat) && member.bonds.is_usable(&seat.peer),
+    };
+    !raft.membership().has_majority(is_usable, |_| false)
+}
+
+fn lists(raft: &RaftCore, peer: &PeerId) -> bool {
+    raft.membership().sets().any(|set| set.iter().any(|seat| seat.peer == *peer))
 }

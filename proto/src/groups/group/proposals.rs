@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
-use super::Group;
+use super::{Group, memory_credit::Verdict};
 use crate::{
+    discovery::Abilities,
     groups::{
         bonds::frames::RefusalReason,
         commands::{Admission, Proposal, ProposalHeader, Response, control::Control},
@@ -42,10 +43,32 @@ impl Group {
         {
             return Err(RefusalReason::NotLeader);
         }
+        if kind == Kind::Commands && self.credit.limits_leader() {
+            self.admit_proposal(&peer, &data, cx)?;
+        }
         let asker = self.member.bonds.get(&peer).map(|it| Seat { peer, id: it.seat });
         let appended =
             self.member.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx);
         appended.ok_or(RefusalReason::NotLeader)?.map_err(RefusalReason::from)
+    }
+
+    /// MEM-22: checks that the voters have the memory for these commands.
+    fn admit_proposal(
+        &mut self,
+        peer: &PeerId,
+        data: &[u8],
+        cx: &Cx<'_>,
+    ) -> Result<(), RefusalReason> {
+        let is_checked = *peer == cx.me || !cx.lacks(peer, Abilities::MEMORY_ROOM);
+        let verdict = self.credit.admit_proposal(&self.member, data, is_checked);
+        if !self.credit.is_idle() {
+            self.mark_changed();
+        }
+        match verdict {
+            Verdict::Fits => Ok(()),
+            Verdict::Wait => Err(RefusalReason::NotLeader),
+            Verdict::Lacks(_) => Err(RefusalReason::MemoryFull),
+        }
     }
 
     /// GRP-10: returns true while the first command has to wait. If initial members are configured,

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{mem::replace, time::Duration};
 
-use super::{erasure::Erasure, memory_rooms::MemoryRooms};
+use super::erasure::Erasure;
 use crate::{
     admission::NodeRoom,
     compaction::Garbage,
@@ -42,7 +42,8 @@ pub(super) struct Reclaim {
     /// The room that this member last announced, and the quorum's room that it last reported.
     own_room: Option<u64>,
     quorum_room: Option<u64>,
-    memory: MemoryRooms,
+    /// MEM-05: true if writes have to wait while a snapshot is taken.
+    is_memory_tight: bool,
 }
 
 #[derive(Debug)]
@@ -104,7 +105,7 @@ impl Reclaim {
     }
 
     pub(super) fn on_memory(&mut self, member: &LocalMember, own: Option<NodeRoom>) {
-        self.memory.set_own(own);
+        self.is_memory_tight = own.is_some_and(|own| own.is_tight);
         if !member.config.durable {
             self.garbage.set_memory_room(own.map(|own| own.room.growth));
         }
@@ -173,7 +174,8 @@ impl Reclaim {
         if !member.config.snapshots {
             return member.reply(id, Err(OperatorError::NoSnapshots), cx);
         }
-        if !self.garbage.fits() || member.faults.is_fenced() {
+        if !self.garbage.fits() || member.faults.is_fenced() || member.faults.is_behind_for_memory()
+        {
             return member.reply(id, Err(OperatorError::CompactionFailed), cx);
         }
         let (after, until) = (member.commands.dispatched(), Self::request_deadline(member, cx));
@@ -184,7 +186,7 @@ impl Reclaim {
     /// GRP-111, MEM-05: returns true while new commands would take the room of a snapshot that is
     /// under way, or would copy the state that it shares.
     pub(super) fn awaits_room(&self, member: &LocalMember) -> bool {
-        (self.garbage.is_contended(0) || self.memory.is_tight()) && member.snapshots.is_under_way()
+        (self.garbage.is_contended(0) || self.is_memory_tight) && member.snapshots.is_under_way()
     }
 
     /// GRP-111: returns true if a follower's log would take the room of its snapshot. Entries that pile
@@ -193,14 +195,13 @@ impl Reclaim {
         let piles_up = member.faults.store().is_some()
             || member.faults.is_store_stalled()
             || unwritten > limits::COMMANDS_BYTES;
-        (self.garbage.is_contended(unwritten) || self.memory.is_tight())
+        (self.garbage.is_contended(unwritten) || self.is_memory_tight)
             && (member.snapshots.is_under_way() || piles_up)
     }
 
     /// GRP-113: announces this member's room, and reports that of the quorum. `changed` is true if
     /// the members, or what they have announced, may have changed.
     pub(super) fn share_room(&mut self, member: &mut LocalMember, changed: bool, cx: &mut Cx<'_>) {
-        self.memory.share(member, changed, cx);
         let own = self.garbage.scarce_room();
         if replace(&mut self.own_room, own) == own && !changed {
             return;
@@ -248,6 +249,7 @@ impl Reclaim {
         });
         let erases = self.erasure.poll(member, self.garbage.live(), cx) && self.garbage.fits();
         let current = member.cluster.replica().is_some_and(|it| leads || !it.is_catching_up());
+        let current = current && member.faults.halt().is_none();
         let able = member.config.snapshots && current && !member.faults.is_fenced();
         let is_prompt = !self.is_too_soon(member);
         let garbage = &mut self.garbage;

@@ -147,6 +147,7 @@ impl Group {
             && self.readiness.is_idle(&self.member)
             && self.reclaim.is_idle()
             && self.postponement.is_idle(raft)
+            && self.credit.is_idle()
             && self.removals.is_idle()
             && self.session_ends.is_idle()
             && self.checks.is_idle(&self.member)

@@ -62,6 +62,31 @@ pub(in crate::groups) struct Fetched {
     pub(in crate::groups) sessions: Bytes,
 }
 
+/// MEM-21: the snapshots that fit in this member's memory. By default all do.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct SnapshotLimit {
+    /// The last entry of the snapshot whose content the leader has announced, and whether that fits.
+    pub(in crate::groups) announced: Option<(LogIndex, bool)>,
+    /// The largest size of any other snapshot.
+    pub(in crate::groups) unannounced_bytes: u64,
+    /// The largest size of either kind.
+    pub(in crate::groups) most_bytes: u64,
+}
+
+impl SnapshotLimit {
+    pub(in crate::groups) fn admits(self, last: LogIndex, bytes: u64) -> bool {
+        let announced = self.announced.filter(|(at, _)| *at == last);
+        bytes <= self.most_bytes
+            && announced.map_or(bytes <= self.unannounced_bytes, |(_, fits)| fits)
+    }
+}
+
+impl Default for SnapshotLimit {
+    fn default() -> Self {
+        Self { announced: None, unannounced_bytes: u64::MAX, most_bytes: u64::MAX }
+    }
+}
+
 /// The state of fetching at one member. See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Fetch {
@@ -77,6 +102,9 @@ pub(super) struct Fetch {
     backoff_until: Option<Instant>,
     /// The reason for the last failed installation, and the number of consecutive failures.
     refused: Option<(String, u32)>,
+    pub(super) limit: SnapshotLimit,
+    /// The last entry and the size of the snapshot that last exceeded the limit.
+    pub(super) oversized: Option<(LogIndex, u64)>,
 }
 
 impl Fetch {
@@ -107,6 +135,7 @@ impl Fetch {
         self.leader = None;
         self.backoff_until = None;
         self.refused = None;
+        self.oversized = None;
         self.sources.values_mut().for_each(|source| source.offer = None);
     }
 
@@ -151,6 +180,7 @@ impl Fetch {
     pub(super) fn passed(&mut self, handed: LogIndex, out: &mut Outbox<Effect>) {
         if self.leader.is_some_and(|(_, base)| base.index <= handed) {
             self.refused = None;
+            self.oversized = None;
         }
         let is_passed = |target: &Target| !target.installing && target.last() <= handed;
         if self.target.as_ref().is_some_and(is_passed) {
@@ -202,8 +232,25 @@ impl Fetch {
         };
         if leader == from && self.backoff_until.is_none() && self.holders() == 0 {
             let offer = offer.clone();
-            self.begin(offer, out);
+            if self.limit.admits(offer.snapshot.last.index, offer.bytes) {
+                self.begin(offer, out);
+            } else {
+                self.oversized = Some((offer.snapshot.last.index, offer.bytes));
+                self.cancel(out);
+            }
         }
+    }
+
+    /// Returns true if the snapshot that is being fetched no longer fits.
+    pub(super) fn exceeds_limit(&self) -> bool {
+        let target = self.target.as_ref().filter(|target| !target.installing);
+        target.is_some_and(|target| !self.limit.admits(target.last(), target.manifest.bytes))
+    }
+
+    /// Gives up the snapshot, because it does not fit in memory.
+    pub(super) fn on_oversized(&mut self, out: &mut Outbox<Effect>) {
+        self.oversized = self.target.as_ref().map(|target| (target.last(), target.manifest.bytes));
+        self.cancel(out);
     }
 
     /// Handles a received chunk, or `None` if the member no longer has it.

@@ -94,6 +94,10 @@ impl Retention {
         }
     }
 
+    pub(super) fn end_hold(&mut self, peer: &PeerId) {
+        self.members.remove(peer);
+    }
+
     /// Ends all holds.
     pub(super) fn clear(&mut self) {
         self.members.clear();

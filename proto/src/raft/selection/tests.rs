@@ -32,6 +32,7 @@ fn candidate(at: usize, text: &str) -> Candidate {
             is_usable: true,
             domain: text.bytes().find(u8::is_ascii_digit).map(|it| FailureDomain([it; 8])),
             preference: u64::MAX - at as u64,
+            ..Profile::default()
         },
     }
 }

@@ -1,0 +1,357 @@
+//! Halts a member that cannot apply the log, and lets it catch up when it can (MEM-20, MEM-21, GRP-161).
+//!
+//! A halted member keeps its replica and its vote. It takes no entries, unless the quorum needs it: it
+//! then stores them without applying them, so that the removal that frees it can commit.
+
+use core::time::Duration;
+
+use super::{
+    eligibility::Eligibility, memory_credit::MemoryCredit, memory_rooms::lacks_quorum,
+    recovery::Recovery,
+};
+use crate::{
+    discovery::Abilities,
+    groups::{
+        Rejection,
+        bonds::frames::{CatchUp, Halt, Signal},
+        context::Cx,
+        dirty_flags::Changes,
+        member::LocalMember,
+        snapshots::SnapshotLimit,
+    },
+    limits,
+    raft::{LogIndex, Position, RaftCore, Seat, Term},
+    time::{Backoff, Instant},
+};
+
+/// How often a halted member checks whether it can catch up. That takes no message.
+const REVIEW: Duration = Duration::from_millis(500);
+/// The reviews for which a leader that is behind tries to hand over.
+const HANDOVER_REVIEWS: u32 = 20;
+/// The pauses between requests that cost the leader a snapshot, or make it keep its log.
+const REQUESTS: Backoff = Backoff { min: Duration::from_secs(2), max: Duration::from_secs(64) };
+/// How long a snapshot whose restore ran out of memory is not fetched again with the same room.
+const RESTORES: Backoff = Backoff { min: Duration::from_secs(20), max: Duration::from_secs(1_280) };
+
+/// Why this member is halted, and its attempts to catch up.
+#[derive(Debug, Default)]
+pub(super) struct Halting {
+    tenure: u64,
+    halted: Option<Halted>,
+    /// The last dispatched entry when the state machine failed.
+    failed_at: Option<LogIndex>,
+    /// True if this member is halted, and the usable voters are no quorum without it.
+    is_needed: bool,
+    /// The term in which this member has led while behind, and no other voter has taken over.
+    forced_term: Option<Term>,
+    /// The number of recent requests to the leader, and the earliest time for the next.
+    requests: u32,
+    next_request: Instant,
+    aborted: Option<AbortedRestore>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Halted {
+    cause: Cause,
+    /// The last dispatched entry. A shortage ends when the member gets past it.
+    at: LogIndex,
+    review_at: Instant,
+    reviews_as_leader: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// The next commands need this much memory.
+    Commands(u64),
+    /// The leader has only a snapshot, which does not fit.
+    Snapshot,
+    Failure,
+}
+
+/// The last restore that ran out of memory.
+#[derive(Clone, Copy, Debug)]
+struct AbortedRestore {
+    bytes: u64,
+    room: u64,
+    earlier: u32,
+    /// `None` once it may be tried again.
+    until: Option<Instant>,
+}
+
+impl Halting {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.halted.map(|halted| halted.review_at)
+    }
+
+    /// Returns true if no entry may be dispatched.
+    pub(super) const fn holds_log(&self) -> bool {
+        matches!(self.halted, Some(Halted { cause: Cause::Commands(_) | Cause::Failure, .. }))
+    }
+
+    pub(super) const fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    /// Returns true if this member must take no entries.
+    pub(super) fn needs_throttle(&self, member: &LocalMember) -> bool {
+        self.holds_log() && (!self.is_needed || Self::needs_shorter_log(member))
+    }
+
+    /// Returns true if this member applies its log whatever that costs, because no other can lead.
+    pub(super) fn is_exempt(&self, member: &LocalMember) -> bool {
+        member.cluster.raft().is_some_and(|raft| {
+            self.forced_term == Some(raft.term())
+                || raft.membership().sets().all(|set| set.iter().eq([&raft.seat()]))
+        })
+    }
+
+    /// Halts this member because the next commands need `bytes`, unless it has to apply them.
+    pub(super) fn on_shortage(
+        &mut self,
+        member: &LocalMember,
+        recovery: &Recovery,
+        bytes: u64,
+        cx: &Cx<'_>,
+    ) {
+        if !member.faults.is_fenced() && !Self::must_apply(member, recovery, cx) {
+            self.halt(member, Cause::Commands(bytes), cx.now());
+        }
+    }
+
+    pub(super) fn on_restore_aborted(
+        &mut self,
+        member: &mut LocalMember,
+        room: u64,
+        cx: &mut Cx<'_>,
+    ) {
+        let (_, snapshots, mut step) = member.parts(cx);
+        let Some(bytes) = snapshots.on_restore_aborted(&mut step) else { return };
+        let earlier = self.aborted.map_or(0, |it| it.earlier.saturating_add(1));
+        let until = Some(cx.now() + RESTORES.delay(earlier));
+        self.aborted = Some(AbortedRestore { bytes, room, earlier, until });
+    }
+
+    /// Ends a halt that is over, and tries to catch up. Call it before entries are dispatched.
+    pub(super) fn resume(
+        &mut self,
+        member: &mut LocalMember,
+        credit: &MemoryCredit,
+        recovery: &Recovery,
+        cx: &mut Cx<'_>,
+    ) {
+        let tenure = member.cluster.tenure();
+        if self.tenure != tenure {
+            *self = Self { tenure, ..Self::default() };
+        }
+        let limit = self.snapshot_limit(member);
+        let (_, snapshots, mut step) = member.parts(cx);
+        snapshots.set_limit(limit, &mut step);
+        let Some(halted) = &mut self.halted else { return };
+        let is_due = halted.review_at <= cx.now();
+        if is_due {
+            halted.review_at = cx.now() + REVIEW;
+            halted.reviews_as_leader += u32::from(member.cluster.leads());
+        }
+        let has_moved = halted.at != member.commands.dispatched();
+        let must_lead = Self::must_lead(member, halted);
+        if must_lead {
+            self.forced_term = member.cluster.raft().map(RaftCore::term);
+        }
+        let is_over = match halted.cause {
+            Cause::Failure => !member.faults.is_fenced(),
+            _ if has_moved || must_lead || member.faults.is_fenced() => true,
+            Cause::Snapshot => false,
+            Cause::Commands(bytes) => {
+                Self::must_apply(member, recovery, cx)
+                    || is_due && Self::can_replay(member, credit, bytes)
+            }
+        };
+        if is_over {
+            self.halted = None;
+            self.aborted = None;
+            member.snapshots.forget_oversized();
+        } else if is_due {
+            member.changes |= Changes::STEP_DOWN.when(member.cluster.leads());
+            if let Some(aborted) = &mut self.aborted {
+                aborted.until.take_if(|until| *until <= cx.now());
+            }
+            self.seek_snapshot(member, limit, cx);
+        }
+    }
+
+    /// Begins a halt that has become necessary, and lets the rest of the member know of any change.
+    pub(super) fn publish(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        if !member.faults.is_fenced() {
+            self.failed_at = None;
+            if self.halted.is_none() && member.snapshots.oversized().is_some() {
+                self.halt(member, Cause::Snapshot, cx.now());
+            }
+        } else if let Some(raft) = member.cluster.raft().filter(|_| self.halted.is_none()) {
+            let at = *self.failed_at.get_or_insert_with(|| member.commands.dispatched());
+            // A leader has to apply the entries that open sessions, and limits its log itself.
+            if raft.log().weight_after(at) > limits::FAILED_BACKLOG_BYTES && !member.cluster.leads()
+            {
+                self.halt(member, Cause::Failure, cx.now());
+            }
+        }
+        let halt = self.halted.map(|halted| match halted.cause {
+            Cause::Commands(_) | Cause::Snapshot => Halt::Memory,
+            Cause::Failure => Halt::Failure,
+        });
+        let is_needed = halt.is_some() && Self::quorum_needs(member, cx);
+        member.changes |= Changes::STATUS.when(self.is_needed != is_needed);
+        self.is_needed = is_needed;
+        if !member.faults.set_halt(halt) {
+            return;
+        }
+        member.changes |= Changes::STATUS;
+        member.update_rejection();
+        match halt {
+            Some(Halt::Memory) => member.commands.suspend(Rejection::MemoryFull),
+            Some(Halt::Failure) => member.commands.suspend(Rejection::Closed),
+            None => {}
+        }
+        Eligibility::place_members(member, cx);
+    }
+
+    fn halt(&mut self, member: &LocalMember, cause: Cause, now: Instant) {
+        let at = member.commands.dispatched();
+        self.halted = Some(Halted { cause, at, review_at: now + REVIEW, reviews_as_leader: 0 });
+    }
+
+    /// Returns true if halting would stop the group, or would save no memory.
+    fn must_apply(member: &LocalMember, recovery: &Recovery, cx: &Cx<'_>) -> bool {
+        let Some(raft) = member.cluster.raft() else { return false };
+        // Without a disk, entries that are only stored take memory too, and can never be compacted.
+        let is_needed = || raft.holds() && lacks_quorum(member, raft, false);
+        recovery.is_pending()
+            || !member.config.durable && (is_needed() || Self::quorum_needs(member, cx))
+    }
+
+    /// Returns true if this member leads, and no other voter takes over.
+    fn must_lead(member: &LocalMember, halted: &Halted) -> bool {
+        let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
+            return false;
+        };
+        let is_halted =
+            |seat: &Seat| *seat == raft.seat() || member.bonds.halt(&seat.peer).is_some();
+        halted.reviews_as_leader > HANDOVER_REVIEWS
+            || raft.membership().seats().iter().all(is_halted)
+    }
+
+    fn quorum_needs(member: &LocalMember, cx: &Cx<'_>) -> bool {
+        let Some((raft, leader)) = member.cluster.raft().zip(member.cluster.leader()) else {
+            return false;
+        };
+        // The voters in this member's log may be outdated, so a leader that can tell is believed.
+        if leader != cx.me && cx.has_ability(&leader, Abilities::GROUP_INTAKE) {
+            return Self::catch_up(member).is_needed;
+        }
+        raft.holds() && lacks_quorum(member, raft, false)
+    }
+
+    /// Returns true if the next commands fit now, and the member would not just halt at those after them.
+    fn can_replay(member: &LocalMember, credit: &MemoryCredit, bytes: u64) -> bool {
+        let memory = &member.memory;
+        let fits = |size| memory.fits(size, Self::obsolete_log(member));
+        let is_worthwhile =
+            bytes <= memory.growth() || Self::catch_up(member).content.is_none_or(fits);
+        bytes <= credit.allowance(member) && is_worthwhile && !member.snapshots.is_fetching()
+    }
+
+    /// Fetches a snapshot that gets this member past its halt, or asks the leader to take one.
+    fn seek_snapshot(&mut self, member: &mut LocalMember, limit: SnapshotLimit, cx: &mut Cx<'_>) {
+        let leader = member.cluster.raft().and_then(RaftCore::leader);
+        let Some(leader) = leader.filter(|it| it.peer != cx.me && member.config.snapshots) else {
+            return;
+        };
+        let next = member.commands.dispatched().next();
+        let catch_up = Self::catch_up(member);
+        let fetches = if member.snapshots.is_fetching() {
+            true
+        } else if member.faults.is_fenced() {
+            let replica = member.cluster.replica();
+            let lacks_entries = replica.is_some_and(|it| it.needs_snapshot());
+            self.is_needed && (lacks_entries || Self::needs_shorter_log(member))
+        } else if let Some((last, size)) = catch_up.snapshot {
+            let known = member.snapshots.oversized().filter(|(refused, _)| *refused == last);
+            last >= next && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
+        } else {
+            // An older leader tells the size of its snapshot only when asked.
+            catch_up.content.is_none() && self.may_request(cx.now())
+        };
+        let fits = |size| member.memory.fits(size, Self::obsolete_log(member));
+        if fetches {
+            let (_, snapshots, mut step) = member.parts(cx);
+            snapshots.on_behind(leader, Position { term: Term(0), index: next }, &mut step);
+        } else if catch_up.content.is_some_and(|size| fits(size) && size.bytes <= limit.most_bytes)
+            && catch_up
+                .snapshot
+                .is_none_or(|(last, size)| last < next || Some(size) != catch_up.content)
+            && self.may_request(cx.now())
+        {
+            member.bonds.signal(&leader.peer, Signal::Compact(false), cx);
+        }
+    }
+
+    /// The pauses outlast a halt, because a member at the edge of its room halts again and again.
+    fn may_request(&mut self, now: Instant) -> bool {
+        if now < self.next_request {
+            return false;
+        }
+        if now.since(self.next_request) > REQUESTS.max {
+            self.requests = 0;
+        }
+        self.next_request = now + REQUESTS.delay(self.requests);
+        self.requests = self.requests.saturating_add(1);
+        true
+    }
+
+    /// MEM-21: returns which snapshots fit.
+    fn snapshot_limit(&self, member: &LocalMember) -> SnapshotLimit {
+        let memory = &member.memory;
+        // Without storage, the chunks that have arrived are part of the use.
+        let is_staging = !member.config.durable && member.snapshots.is_fetching();
+        let Some(own) = memory.room.filter(|_| !is_staging) else {
+            return SnapshotLimit::default();
+        };
+        let freed = Self::obsolete_log(member);
+        let announced = Self::catch_up(member).snapshot;
+        let like = announced.map_or(memory.content, |(_, size)| size);
+        // Another attempt needs an eighth more room for each byte.
+        let scaled = |it: AbortedRestore| {
+            let bytes = u128::from(it.bytes / 8 * 7) * u128::from(own.room.rewrites);
+            u64::try_from(bytes / u128::from(it.room.max(1))).unwrap_or(u64::MAX)
+        };
+        SnapshotLimit {
+            announced: announced.map(|(last, size)| (last, memory.fits(size, freed))),
+            unannounced_bytes: memory.largest_snapshot(like, freed),
+            most_bytes: self.aborted.filter(|it| it.until.is_some()).map_or(u64::MAX, scaled),
+        }
+    }
+
+    /// Returns the measured memory of the log that a snapshot would free, beyond the content's own copy.
+    fn obsolete_log(member: &LocalMember) -> u64 {
+        let counts =
+            !member.config.durable && member.memory.room.is_some_and(|own| own.is_measured);
+        let log = member.cluster.raft().filter(|_| counts).map_or(0, |raft| raft.log().weight());
+        log.saturating_sub(member.memory.content.bytes)
+    }
+
+    /// GRP-161: returns true if a failed member has as much log as a leader may have.
+    fn needs_shorter_log(member: &LocalMember) -> bool {
+        // Only committed entries count, because a snapshot covers no others.
+        let is_long = |raft: &RaftCore| {
+            let log = raft.log();
+            log.weight() - log.weight_after(raft.commit()) > member.snapshots.log_limit()
+        };
+        member.faults.is_fenced()
+            && member.config.snapshots
+            && member.cluster.raft().is_some_and(is_long)
+    }
+
+    fn catch_up(member: &LocalMember) -> CatchUp {
+        let leader = member.cluster.leader();
+        leader.and_then(|leader| member.bonds.catch_up(&leader)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,296 @@
+//! Members of a group with unequal memory limits. Runs in virtual time, where the use is estimated.
+
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures::future::join_all;
+use mosaik::{
+    Bytes, PeerId,
+    collections::{CollectionConfig, Error, Map, Store},
+    driver::Network,
+    groups::{Blocked, Rejection},
+    proto::rng::Rng,
+};
+use mosaik_sim::{Cluster, HostId, Role};
+
+use super::{KB, pass, value};
+use crate::common::simulated_nodes::modelled;
+
+const SMALL: u64 = 2_000_000;
+const NO_LIMIT: u64 = u64::MAX;
+const VALUE: usize = 50 * KB;
+/// These take more than the small limit.
+const KEYS: Range<u32> = 0..60;
+
+struct Member {
+    host: HostId,
+    limit: Arc<AtomicU64>,
+    /// How often each byte is in memory.
+    copies: usize,
+    config: CollectionConfig,
+    node: Network,
+    store: Store,
+    map: Map<u32, Bytes>,
+}
+
+impl Member {
+    fn start(nodes: &mut Cluster, role: Role, limit: u64, config: CollectionConfig) -> Self {
+        let limit = Arc::new(AtomicU64::new(limit));
+        let setting = Arc::clone(&limit);
+        let copies = if role == Role::Server { 1 } else { 3 };
+        let host = nodes.add_node(role, move |it| it.with_memory_limit(setting.load(Relaxed)));
+        let node = nodes.start(host);
+        let store = <Store>::writer_with_config(&node, "shop", config.clone());
+        Self { host, limit, copies, config, node, map: store.map("map"), store }
+    }
+
+    /// Starts the member again after a crash.
+    fn reopen(&mut self, nodes: &mut Cluster, limit: u64) {
+        self.limit.store(limit, Relaxed);
+        self.node = nodes.start(self.host);
+        self.store = <Store>::writer_with_config(&self.node, "shop", self.config.clone());
+        self.map = self.store.map("map");
+    }
+
+    fn restart(&mut self, nodes: &mut Cluster, limit: u64) {
+        nodes.crash(self.host);
+        self.reopen(nodes, limit);
+    }
+
+    fn id(&self) -> PeerId {
+        self.node.local().id()
+    }
+
+    fn is_behind(&self) -> bool {
+        self.store.admin().status().blocked == Some(Blocked::MemoryFull)
+    }
+
+    fn fits(&self) -> bool {
+        (self.map.len() * VALUE * self.copies) as u64 <= self.limit.load(Relaxed)
+    }
+
+    #[track_caller]
+    fn insert(&self, nodes: &mut Cluster, keys: Range<u32>) {
+        for key in keys {
+            nodes.wait(self.map.insert(key, value(VALUE))).expect("the voters have room");
+        }
+    }
+
+    #[track_caller]
+    fn await_content_of(&self, nodes: &mut Cluster, other: &Self) {
+        let admin = self.store.admin();
+        let caught_up = async {
+            self.map.when().reaches(other.map.version()).await;
+            admin.when().online().await;
+        };
+        assert!(nodes.within(Duration::from_secs(90), caught_up).is_some(), "{:?}", admin.status());
+        assert!(self.map.keys().eq(other.map.keys()));
+    }
+}
+
+fn voting() -> CollectionConfig {
+    CollectionConfig::default().with_founders(3)
+}
+
+fn voters(seed: u64, limits: [u64; 3]) -> (Cluster, [Member; 3]) {
+    let mut nodes = modelled(seed);
+    let voters = limits.map(|limit| Member::start(&mut nodes, Role::Server, limit, voting()));
+    voters[0].insert(&mut nodes, 0..1);
+    nodes.wait(voters[0].store.admin().redundant());
+    (nodes, voters)
+}
+
+#[track_caller]
+fn is_refused<T, V>(result: Result<V, Error<T>>) -> bool {
+    match result {
+        Ok(_) => false,
+        Err(Error::Refused(_, Rejection::MemoryFull)) => true,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+/// MEM-04, MEM-19, MEM-24
+#[test]
+fn mem_20_a_small_worker_falls_behind_alone_until_entries_are_removed() {
+    for role in [Role::Server, Role::Client] {
+        let (mut nodes, [server, other, _third]) = voters(1, [NO_LIMIT; 3]);
+        let worker = Member::start(&mut nodes, role, SMALL, voting().non_voting());
+        let _guard = nodes.wait(worker.store.lock("lock").lock()).expect("locked");
+        let jobs = nodes.wait(worker.store.queue::<u8>("jobs")).expect("opened");
+        nodes.wait(jobs.push(1)).expect("pushed");
+        let mut taker = jobs.worker(1);
+        let _job = nodes.wait(taker.next()).expect("a job");
+        server.insert(&mut nodes, KEYS);
+        pass(&mut nodes, 1);
+        assert!(worker.is_behind() && worker.fits() && !worker.map.is_empty());
+        for member in [&server, &other, &worker] {
+            assert_eq!(member.store.admin().behind_for_memory(), [worker.id()]);
+        }
+        assert!(server.store.admin().full_members().is_empty());
+
+        let start = nodes.now();
+        assert!(is_refused(nodes.wait(worker.map.insert(0, value(1)))));
+        assert!(nodes.wait(worker.store.sync()).is_err());
+        assert!(nodes.now().since(start) < Duration::from_secs(1));
+        nodes.wait(server.store.lock("lock").lock()).expect("the lock has moved on");
+        let jobs = nodes.wait(server.store.queue::<u8>("jobs")).expect("opened");
+        nodes.wait(jobs.worker(1).next()).expect("so has the job");
+        assert!(nodes.now().since(start) < Duration::from_secs(20));
+
+        nodes.wait(server.map.remove_many(2..KEYS.end)).expect("removed");
+        worker.await_content_of(&mut nodes, &server);
+        worker.insert(&mut nodes, 2..3);
+        assert!(other.store.admin().behind_for_memory().is_empty());
+    }
+}
+
+/// MEM-06
+#[test]
+fn mem_21_a_returning_voter_keeps_its_replica_until_its_limit_is_raised() {
+    let (mut nodes, [server, _other, mut small]) = voters(2, [NO_LIMIT; 3]);
+    server.insert(&mut nodes, 0..10);
+    pass(&mut nodes, 3);
+    nodes.crash(small.host);
+    // That is more than the log that a leader keeps.
+    server.insert(&mut nodes, 10..110);
+    nodes.wait(server.store.admin().compact()).expect("compacted");
+    pass(&mut nodes, 6);
+    small.reopen(&mut nodes, SMALL);
+    pass(&mut nodes, 5);
+    assert!(small.is_behind() && small.map.len() == 10, "{}", small.map.len());
+    assert_eq!(server.store.admin().status().tolerates, 0);
+    server.insert(&mut nodes, 110..111);
+    small.restart(&mut nodes, 10 * SMALL);
+    small.await_content_of(&mut nodes, &server);
+}
+
+#[test]
+fn mem_20_a_member_catches_up_when_other_memory_of_its_node_is_freed() {
+    let (mut nodes, [server, _other, _third]) = voters(3, [NO_LIMIT; 3]);
+    let reader = Member::start(&mut nodes, Role::Server, SMALL, voting().non_voting());
+    let own = Map::<u32, Bytes>::new(&reader.node, "own");
+    for key in 0..15 {
+        nodes.wait(own.insert(key, value(VALUE))).expect("there is room");
+    }
+    server.insert(&mut nodes, 0..24);
+    nodes.wait_until(|| reader.is_behind());
+    nodes.wait(own.clear()).expect("cleared");
+    reader.await_content_of(&mut nodes, &server);
+}
+
+/// RAFT-42
+#[test]
+fn mem_20_voters_that_are_behind_commit_the_removal_that_frees_them() {
+    for first_limit in [NO_LIMIT, SMALL] {
+        let (mut nodes, mut voters) = voters(4, [NO_LIMIT; 3]);
+        let writer = Member::start(&mut nodes, Role::Client, NO_LIMIT, voting().non_voting());
+        writer.insert(&mut nodes, KEYS);
+        pass(&mut nodes, 3);
+        for (voter, limit) in voters.iter_mut().zip([first_limit, SMALL, SMALL]) {
+            voter.restart(&mut nodes, limit);
+        }
+        pass(&mut nodes, 20);
+        assert_eq!(voters.iter().filter(|it| it.is_behind() && it.fits()).count(), 2);
+        assert!(
+            first_limit == SMALL || writer.store.admin().status().leader == Some(voters[0].id())
+        );
+        assert!(is_refused(nodes.wait(writer.map.insert(KEYS.end, value(VALUE)))));
+        assert!(writer.store.admin().full_members().contains(&voters[2].id()));
+        nodes.wait(writer.map.clear()).expect("cleared");
+        for voter in &voters {
+            voter.await_content_of(&mut nodes, &writer);
+        }
+        writer.insert(&mut nodes, 0..1);
+    }
+}
+
+/// RAFT-42
+#[test]
+fn mem_23_a_full_member_gets_no_vote_until_it_has_room() {
+    for count in [22, KEYS.end] {
+        let (mut nodes, [server, _other, _third]) = voters(5, [NO_LIMIT; 3]);
+        server.insert(&mut nodes, 0..count);
+        let small = Member::start(&mut nodes, Role::Server, SMALL, voting());
+        pass(&mut nodes, 15);
+        assert_eq!(small.is_behind(), count == KEYS.end);
+        assert_eq!(server.store.admin().status().voters.len(), 3);
+        server.insert(&mut nodes, count..count + 1);
+        nodes.wait(server.map.clear()).expect("cleared");
+        nodes.wait_until(|| server.store.admin().status().voters.len() == 4);
+    }
+}
+
+#[test]
+fn mem_22_the_leader_refuses_what_unconnected_writers_have_queued() {
+    let (mut nodes, voters) = voters(6, [NO_LIMIT, SMALL, SMALL]);
+    let mut inserts = Vec::new();
+    let mut removals = Vec::new();
+    let _writers = [100, 200].map(|from| {
+        let writer = Member::start(&mut nodes, Role::Client, NO_LIMIT, voting().non_voting());
+        inserts.extend(KEYS.map(|key| writer.map.insert(from + key, value(VALUE))));
+        removals.push(writer.map.remove(&0));
+        writer
+    });
+    let (inserts, removals) =
+        nodes.wait(futures::future::join(join_all(inserts), join_all(removals)));
+    let accepted = inserts.into_iter().map(is_refused).filter(|is_refused| !is_refused).count();
+    assert!(removals.iter().all(Result::is_ok));
+    pass(&mut nodes, 3);
+    for voter in &voters {
+        assert!(voter.fits() && voter.map.len() == accepted, "{} of {accepted}", voter.map.len());
+    }
+}
+
+#[test]
+fn members_with_any_limits_and_roles_stay_within_them_and_converge() {
+    for seed in 0..3 {
+        let mut rng = Rng::new([seed; 32]);
+        let draw = |rng: &mut Rng| [SMALL, 3 * SMALL, NO_LIMIT, NO_LIMIT][rng.below(4) as usize];
+        let (mut nodes, voters) = voters(seed.into(), [(); 3].map(|()| draw(&mut rng)));
+        let writer = Member::start(&mut nodes, Role::Client, NO_LIMIT, voting().non_voting());
+        let mut members = Vec::from(voters);
+        for role in [Role::Server, Role::Client] {
+            let config = if role == Role::Server && rng.below(3) == 0 {
+                voting()
+            } else {
+                voting().non_voting()
+            };
+            members.push(Member::start(&mut nodes, role, SMALL, config));
+        }
+        for _ in 0..6 {
+            pass(&mut nodes, 5);
+            // A voter that is behind may need a snapshot, so it is no substitute for one that is down.
+            let is_redundant = writer.store.admin().status().tolerates > 0;
+            let down = (is_redundant && rng.below(2) == 0).then(|| rng.below(5) as usize);
+            if let Some(down) = down {
+                nodes.crash(members[down].host);
+                pass(&mut nodes, 12);
+            }
+            let from = rng.below(60) as u32;
+            if rng.below(4) == 0 {
+                nodes.wait(writer.map.remove_many(from / 2..90)).expect("removed");
+            } else if (from..from + 30)
+                .any(|key| is_refused(nodes.wait(writer.map.insert(key, value(VALUE)))))
+            {
+                assert!(!writer.store.admin().full_members().is_empty(), "seed {seed}");
+            }
+            if let Some(member) = down.map(|down| &mut members[down]) {
+                member.reopen(&mut nodes, member.limit.load(Relaxed));
+            }
+            assert!(members.iter().all(Member::fits), "seed {seed}");
+        }
+        nodes.wait(writer.map.clear()).expect("cleared");
+        for member in &members {
+            member.await_content_of(&mut nodes, &writer);
+        }
+        pass(&mut nodes, 1);
+        writer.insert(&mut nodes, 0..1);
+        assert!(writer.store.admin().behind_for_memory().is_empty(), "seed {seed}");
+    }
+}
