@@ -176,5 +176,7 @@ pub(super) const fn named(id: GroupId, name: Option<String>, is_eventual: bool) 
         other_cluster: None,
         blocked: None,
         warning: None,
+        full_members: Vec::new(),
+        behind_for_memory: Vec::new(),
     }
 }

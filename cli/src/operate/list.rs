@@ -197,6 +197,20 @@ fn print_problems(group: &GroupState) {
     if !group.missing().is_empty() {
         errln!("{}: unreachable voters: {}", title(group), join(group.missing()));
     }
+    if !group.full_members.is_empty() {
+        errln!(
+            "{}: members without memory for more data: {}",
+            title(group),
+            join(&group.full_members)
+        );
+    }
+    if !group.behind_for_memory.is_empty() {
+        errln!(
+            "{}: members that are behind for lack of memory: {}",
+            title(group),
+            join(&group.behind_for_memory)
+        );
+    }
     if let Some(why) = group.blocked.as_ref().or(group.warning.as_ref()) {
         errln!("{}: {}", title(group), format::clean(why));
     }
@@ -248,6 +262,8 @@ fn print_json(me: Option<PeerId>, groups: &[GroupState], addresses: Option<&Addr
             "state": state(group),
             "blocked": group.blocked,
             "warning": group.warning,
+            "full_members": group.full_members,
+            "behind_for_memory": group.behind_for_memory,
             "leader": group.leader,
             "lineage": group.lineage.map(|lineage| lineage.to_string()),
             "committed": group.committed,

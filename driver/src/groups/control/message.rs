@@ -143,6 +143,12 @@ pub struct GroupState {
     /// A condition that needs attention although the member is online, not escaped.
     #[serde(default)]
     pub warning: Option<String>,
+    /// See [`Admin::full_members`].
+    #[serde(default)]
+    pub full_members: Vec<PeerId>,
+    /// See [`Admin::behind_for_memory`].
+    #[serde(default)]
+    pub behind_for_memory: Vec<PeerId>,
 }
 
 /// A member of a group.
@@ -244,6 +250,8 @@ impl GroupState {
             other_cluster,
             blocked: explanation::blocked(&admin.member, &status),
             warning: explanation::warning(&admin.member, &status),
+            full_members: admin.full_members(),
+            behind_for_memory: admin.behind_for_memory(),
         }
     }
 
