@@ -14,6 +14,12 @@ pub trait Reopenable: Sized {
     fn reopen(self) -> impl Future<Output = Result<Self, OpenError>> + Send;
 }
 
+/// A collection whose listings share a state with the replica.
+pub trait MarkState {
+    /// Marks the present state, to learn later how much of it only a listing still holds.
+    fn mark_state(&self) -> mosaik_driver::internal::memory::StateMark;
+}
+
 /// Generates the constructors of a collection type and its methods for versions and watches.
 /// Without `key => value` it has no watches. With `; settings` the handle has a second field.
 macro_rules! collection {
@@ -167,6 +173,14 @@ macro_rules! collection {
         {
             async fn reopen(self) -> Result<Self, $crate::OpenError> {
                 Ok(Self(self.0.reopen().await? $(, <$settings>::clone(&self.1))?))
+            }
+        }
+
+        impl<$($type: $bound,)* $(const $constant: u64,)? const IS_WRITER: bool>
+            $crate::common_methods::MarkState for $name<$($type,)* $($constant,)? IS_WRITER>
+        {
+            fn mark_state(&self) -> mosaik_driver::internal::memory::StateMark {
+                self.0.read_at(|replica, _| replica.mark_state())
             }
         }
 

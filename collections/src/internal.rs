@@ -4,7 +4,7 @@ use crate::{CollectionConfig, StoreId};
 pub use crate::{
     batch::Batch,
     cell::CellExt,
-    common_methods::{InStore, Reopenable},
+    common_methods::{InStore, MarkState, Reopenable},
     feed::{Feed, FeedEvent, FeedKeys, FeedSince, FeedValues},
     key::encoded_size,
     lock::client::{ClientClaim, ClientClaims, LockExt},

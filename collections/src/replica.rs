@@ -13,6 +13,7 @@ use mosaik_driver::{
     internal::{
         Versioned,
         journal::{HistoryBudget, SharedJournal},
+        memory::{Replaced, StateMark},
     },
 };
 use mosaik_proto::{
@@ -45,6 +46,7 @@ pub(crate) struct Replica<C: Content> {
     /// The recent changes. It starts with the first command after a restore.
     journal: SharedJournal<RawChange<C>>,
     subscriptions: Subscriptions<RawChange<C>>,
+    replaced: Replaced,
     /// How often this member has discarded its replica and started empty.
     generation: u64,
     session: SessionNumber,
@@ -65,6 +67,7 @@ impl<C: Content> Replica<C> {
             writes,
             journal: SharedJournal::new(JOURNAL_BYTES),
             subscriptions: Subscriptions::default(),
+            replaced: Replaced::default(),
             generation,
             session,
             written: Index::ZERO,
@@ -119,6 +122,7 @@ impl<C: Content> Replica<C> {
             content,
             journal: SharedJournal::new(JOURNAL_BYTES),
             subscriptions: Subscriptions::default(),
+            replaced: Replaced::default(),
             written: Index::ZERO,
             types: self.types.clone(),
             ..*self
@@ -146,14 +150,19 @@ impl<C: Content> Replica<C> {
         let at = context.index();
         self.written = at;
         let from = context.committed().index();
+        let marked_bytes = self.replaced.is_marked().then(|| self.content.bytes());
         let is_large = self.content.entry_count() > LARGE_ENTRIES;
         let former = if is_large { self.content.take_if_cleared(&command, at) } else { None };
-        self.subscriptions.record(|subscribers| {
+        if former.is_some() {
+            self.replaced = Replaced::default();
+        }
+        let replaced = marked_bytes.map(|_| &self.replaced);
+        let answer = self.subscriptions.record(|subscribers| {
             self.journal.record(
                 from,
                 || context.memory_account(),
                 |journal| {
-                    let mut recorder = Recorder::<C> { journal, subscribers, at };
+                    let mut recorder = Recorder::<C> { journal, subscribers, replaced, at };
                     let Some(former) = former else {
                         return self.content.apply(command, at, |change| recorder.push(change));
                     };
@@ -162,7 +171,17 @@ impl<C: Content> Replica<C> {
                     None
                 },
             )
-        })
+        });
+        // A queue reports no changes, so the loss of size counts too.
+        if let Some(bytes) = marked_bytes {
+            self.replaced.add(0, bytes.saturating_sub(self.content.bytes()));
+        }
+        answer
+    }
+
+    /// MEM-33: marks the present content.
+    pub(crate) fn mark_state(&self) -> StateMark {
+        self.replaced.mark(self.content.bytes(), self.content.entry_count() as u64)
     }
 
     /// Returns an empty replica of the next generation.
@@ -305,6 +324,8 @@ impl<C: Content> SnapshotMachine for Replica<C> {
 struct Recorder<'a, C: Content> {
     journal: &'a mut Journal<RawChange<C>>,
     subscribers: Option<&'a mut Table<RawChange<C>>>,
+    /// `None` unless a reader has an earlier state.
+    replaced: Option<&'a Replaced>,
     at: Index,
 }
 
@@ -312,6 +333,9 @@ impl<C: Content> Recorder<'_, C> {
     fn push(&mut self, change: RawChange<C>) {
         let key = C::key_bytes(&change.at);
         let before = change.before.as_ref().map(C::size);
+        if let Some(replaced) = self.replaced {
+            replaced.add(1, before.unwrap_or(0) as u64);
+        }
         let size = ChangeSize::new(key.len(), before, change.after.as_ref().map(C::size));
         if let Some(subscribers) = &mut self.subscribers {
             subscribers.push(key, self.at, size.bytes(), &change);

@@ -49,7 +49,7 @@ mod stats;
 pub(crate) mod streaming_client;
 mod streaming_server;
 pub(crate) mod suspension;
-mod upload_stream;
+pub(crate) mod upload_stream;
 mod wait_conditions;
 
 pub use mosaik_proto::ids::FunctionId;

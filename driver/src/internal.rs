@@ -7,6 +7,7 @@ pub use crate::{
     functions::{
         caller::ext::{CallerBuilderExt, CallerExt},
         streaming_client::{CallerStreaming, Offer},
+        upload_stream::RequestsExt,
     },
     groups::{
         admin::AdminExt,
@@ -59,7 +60,7 @@ pub mod journal {
 /// The budget for memory that a node holds besides its content.
 pub mod memory {
     pub use mosaik_proto::internal::admission::Purpose;
-    pub use mosaik_storage::internal::{Charge, Evict, Memory};
+    pub use mosaik_storage::internal::{Charge, Estimate, Evict, Memory, Replaced, StateMark};
 }
 
 /// The queue of tasks that were woken.

@@ -16,7 +16,7 @@ pub(crate) use self::charges::kept_tail_bytes;
 pub(crate) use self::received::MemberMemory;
 pub use self::{
     account::Account,
-    charges::{ChargeId, Charges, Purpose, is_charge_outdated},
+    charges::{ChargeId, Charges, Headroom, Purpose, is_charge_outdated},
     demand::Demand,
     memory::{Footprint, MemberRoom, Memory, MemoryRoom, NodeRoom, Usage},
     received::{ContentSize, EntryCounter},

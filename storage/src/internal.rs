@@ -9,7 +9,10 @@ pub use crate::{
     full_io::{read_full, write_full},
     loaded::last_command,
     log_reader::LogReaderExt,
-    memory_limit::{Charge, Evict, Memory, NEARLY_FULL_BYTES, Probe, StagedSnapshot},
+    memory_limit::{
+        Charge, Estimate, Evict, Memory, NEARLY_FULL_BYTES, Probe, Replaced, StagedSnapshot,
+        StateMark,
+    },
     pinned_file::PinnedFile,
     queue::{Hints, Request, StoreFn},
     removed_files::Freed,

@@ -4,6 +4,8 @@ mod cgroup;
 mod charge;
 mod limit;
 mod probe;
+mod requests;
+mod state_mark;
 
 use std::{
     collections::BTreeMap,
@@ -22,6 +24,8 @@ use mosaik_proto::internal::admission::{self, ChargeId, Footprint, NodeRoom, Usa
 pub use self::{
     charge::{Charge, Evict},
     probe::Probe,
+    requests::Estimate,
+    state_mark::{Replaced, StateMark},
 };
 use crate::blocking::Background;
 
@@ -40,6 +44,7 @@ pub struct Memory {
     is_timed: AtomicBool,
     /// Locked before the account of a holder.
     state: Mutex<State>,
+    estimator: Mutex<Option<Weak<dyn Estimate>>>,
     clock: Background,
     limit_gauge: Gauge,
     room_gauge: Gauge,
@@ -80,6 +85,7 @@ impl Memory {
             countdown: AtomicI64::new(0),
             is_timed: AtomicBool::new(false),
             state: Mutex::default(),
+            estimator: Mutex::default(),
             clock,
             limit_gauge,
             room_gauge,
@@ -109,6 +115,7 @@ impl Memory {
 
     /// Measures, unless another thread is doing so. It reads a few files of the kernel, and no disk.
     pub fn measure(&self) {
+        self.update_estimates();
         self.update_room();
         self.evict();
     }

@@ -2,9 +2,14 @@
 
 use mosaik_driver::{
     groups::GroupFuture,
-    internal::eventual::{Observer, View},
+    internal::{
+        eventual::{Observer, View},
+        memory::StateMark,
+    },
 };
 use mosaik_proto::eventual::{Dot, Neighbour};
+
+use crate::common_methods::MarkState;
 
 /// Creates futures that resolve when an eventual collection reaches a state.
 ///
@@ -129,5 +134,11 @@ impl When {
             closed.await;
             observer.read(|view| view.not_handed_over)
         })
+    }
+}
+
+impl MarkState for When {
+    fn mark_state(&self) -> StateMark {
+        self.0.read(View::mark_state)
     }
 }

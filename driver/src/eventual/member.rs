@@ -20,7 +20,7 @@ use mosaik_proto::{
     limits,
     tickets::{TicketValidator, Zone},
 };
-use mosaik_storage::internal::{Background, Reserved, Space};
+use mosaik_storage::internal::{Background, Replaced, Reserved, Space, StateMark};
 
 use super::{
     store::{Event, Store},
@@ -93,6 +93,7 @@ pub struct View {
     pub(super) version: Index,
     /// The number of watches, and the recent changes. `None` while there is no watch.
     pub(super) journal: Option<(usize, SharedJournal<Change>)>,
+    replaced: Replaced,
 }
 
 /// The number of a member's leases, and what the core knows of them.
@@ -340,9 +341,24 @@ impl View {
         self.status.loaded && self.unavailable.is_none() && !self.closed
     }
 
+    /// MEM-33: marks the present content.
+    #[must_use]
+    pub fn mark_state(&self) -> StateMark {
+        self.replaced.mark(self.content.encoded_bytes(), self.content.len() as u64)
+    }
+
+    fn count_replaced(&mut self, changes: Option<&[Change]>) {
+        let Some(changes) = changes else { return self.replaced = Replaced::default() };
+        let size = |it: &Change| it.before.as_ref().map_or(0, |value| it.key.len() + value.len());
+        self.replaced.add(changes.len(), changes.iter().map(size).sum::<usize>() as u64);
+    }
+
     /// Records changes for the watches. `None` makes them read the whole content.
     pub(super) fn record(&mut self, changes: Option<Vec<Change>>, space: &Space) {
         self.version.0 += 1;
+        if self.replaced.is_marked() {
+            self.count_replaced(changes.as_deref());
+        }
         let Some((_, journal)) = &self.journal else { return };
         journal.record(
             Index(self.version.0 - 1),

@@ -297,6 +297,21 @@ impl Reader {
         Poll::Pending
     }
 
+    /// Polls for the length prefix of the next item. It grants no credit, and leaves errors to `poll`.
+    pub(super) fn poll_size(&self, cx: &Context<'_>) -> Poll<usize> {
+        let state = lock(&self.end.pipe.0);
+        let received = state.received.iter().flat_map(|chunk| chunk.iter());
+        let prefix = Vec::from_iter(self.buffer.iter().chain(received).copied().take(4));
+        match item_length(&prefix) {
+            Some(length) => Poll::Ready(length.min(limits::CALL_BYTES)),
+            None if state.ended || state.released => Poll::Ready(0),
+            None => {
+                set_waker(state, |state| &mut state.reader, cx);
+                Poll::Pending
+            }
+        }
+    }
+
     /// Polls for the next item; `None` at the end of the stream.
     pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
         ready!(self.budget.poll(cx));
@@ -329,19 +344,24 @@ impl Reader {
 
 /// Removes the first item from the buffer, if it is complete.
 fn split_item(buffer: &mut BytesMut) -> Result<Option<Bytes>, ReadError> {
-    let length = match **buffer {
-        [first, second, ..] if first & 0x80 == 0 => {
-            usize::from(u16::from_be_bytes([first, second]))
-        }
-        [first, b, c, d, ..] => u32::from_be_bytes([first & 0x7f, b, c, d]) as usize,
-        _ => return Ok(None),
-    };
+    let Some(length) = item_length(buffer) else { return Ok(None) };
     if length > limits::CALL_BYTES {
         return Err(ReadError::Malformed);
     }
     let Ok((at, length)) = item::locate(buffer, 0) else { return Ok(None) };
     buffer.advance(at);
     Ok(Some(buffer.split_to(length).freeze()))
+}
+
+#[inline]
+fn item_length(prefix: &[u8]) -> Option<usize> {
+    match *prefix {
+        [first, second, ..] if first & 0x80 == 0 => {
+            Some(u16::from_be_bytes([first, second]).into())
+        }
+        [first, b, c, d, ..] => Some(u32::from_be_bytes([first & 0x7f, b, c, d]) as usize),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -92,6 +92,18 @@ impl<Req: Datum> Requests<Req> {
     }
 }
 
+/// The internal methods of [`Requests`].
+pub trait RequestsExt {
+    /// Waits for the start of the next item, and returns its encoded size, or zero if none follows.
+    fn next_size(&mut self) -> impl Future<Output = usize> + Send;
+}
+
+impl<Req> RequestsExt for Requests<Req> {
+    fn next_size(&mut self) -> impl Future<Output = usize> + Send {
+        poll_fn(|cx| self.reader.poll_size(cx))
+    }
+}
+
 impl<Req: Datum> Stream for Requests<Req> {
     type Item = Req;
 

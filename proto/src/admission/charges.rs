@@ -48,6 +48,17 @@ pub enum Purpose {
 pub(super) struct Budget {
     pub(super) growth: u64,
     pub(super) rewrites: u64,
+    /// The room with the whole margin.
+    pub(super) free: u64,
+}
+
+/// The memory up to the limit, which a request may use for a moment (MEM-31).
+#[derive(Clone, Copy, Debug)]
+pub struct Headroom {
+    /// The bytes that are unused, or that histories hold.
+    pub free: u64,
+    /// The further bytes that readers hold.
+    pub of_readers: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -101,6 +112,14 @@ impl Charges {
     #[must_use]
     pub const fn held(&self, purpose: Purpose) -> u64 {
         self.held[purpose as usize]
+    }
+
+    /// Returns `None` without a memory limit.
+    #[must_use]
+    pub fn headroom(&self) -> Option<Headroom> {
+        let left = self.budget?.free.saturating_sub(self.unevictable());
+        let of_readers = self.held(Purpose::Reader).min(left);
+        Some(Headroom { free: left - of_readers, of_readers })
     }
 
     /// MEM-26: returns the charges of a purpose that have to shrink, and the bytes that each may keep.
@@ -179,7 +198,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn with_room(mib: u64) -> Charges {
-        let budget = Some(Budget { growth: mib * MIB, rewrites: mib * MIB });
+        let budget = Some(Budget { growth: mib * MIB, rewrites: mib * MIB, free: mib * MIB });
         Charges { budget, ..Charges::default() }
     }
 

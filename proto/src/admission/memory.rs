@@ -199,7 +199,11 @@ impl Memory {
         let room = |charged: u64, margin: u64| {
             (free + i128::from(charged) - i128::from(margin)).max(0) as u64
         };
-        let budget = Budget { growth: room(charged, margin), rewrites: room(charged, margin / 2) };
+        let budget = Budget {
+            growth: room(charged, margin),
+            rewrites: room(charged, margin / 2),
+            free: room(charged, 0),
+        };
         self.charges.set_budget(Some(budget));
         // Charges within their budget are at most this. The bound keeps the content out of the margin
         // if a holder frees less than it has reported.
