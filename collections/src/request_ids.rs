@@ -203,6 +203,12 @@ impl Attempt {
         }
     }
 
+    /// JSON-43: returns false if its record would enlarge the map beyond what this free memory allows.
+    #[must_use]
+    pub fn fits(&self, free_bytes: u64) -> bool {
+        self.has_record() || self.read(|table| table::may_add(table, free_bytes))
+    }
+
     /// Makes the next write return the result of the command with this version, and send nothing.
     pub fn replay(&self, version: Version, note: u64) {
         let mut state = self.state();
@@ -234,16 +240,16 @@ impl Attempt {
     }
 
     /// Records the end of the attempt, which voids the commands of all others that are in flight. A large
-    /// response displaces the oldest such ones.
+    /// response displaces the oldest such ones, and more of them if the node has few `free_bytes` of memory.
     ///
     /// # Errors
     /// If the write fails, or the attempt is overtaken.
-    pub async fn end(&self, progress: Progress) -> Result<(), Error<()>> {
+    pub async fn end(&self, progress: Progress, free_bytes: u64) -> Result<(), Error<()>> {
         if let Progress::Done(response) = &progress {
             if self.has_record() && response.len() as u64 > forgetting::TABLE_BYTES {
                 return Ok(());
             }
-            forgetting::make_room(self.group(), response.len()).await?;
+            forgetting::make_room(self.group(), response.len(), free_bytes).await?;
         }
         let mut command =
             Command::Transact { when: Vec::new(), then: Vec::new(), or_else: Vec::new() };

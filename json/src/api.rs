@@ -25,6 +25,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
     audience::{Audience, warn_replaced_zone},
+    memory::Buffers,
     resource::{Context, Resource, names::Names},
     server::OPEN_STREAMS,
     wait::before,
@@ -203,6 +204,7 @@ impl Api {
         let (stop, stopping) = oneshot::channel();
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
         let tasks = Arc::new(Mutex::new(tasks));
+        let spawn = Context::spawner(&tasks);
         let clock = network.local().clone();
         let table = Arc::default();
         let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
@@ -220,6 +222,8 @@ impl Api {
                 writers,
                 groups: network.groups().clone(),
                 stopping: stopping.shared(),
+                buffers: Buffers::of(&network),
+                spawn,
                 tasks,
             },
             streams: Arc::default(),

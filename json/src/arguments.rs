@@ -11,7 +11,7 @@ use serde::{
 use serde_json::value::RawValue;
 
 use crate::{
-    convert::decode,
+    convert::{decode, elements},
     error::{Error, ErrorKind, Result},
 };
 
@@ -131,7 +131,7 @@ impl<'a> Arguments<'a> {
         if self.has("value") {
             return Err(self.invalid("values", "cannot be combined with `value`"));
         }
-        let items = items.into_iter().enumerate();
+        let items = items.enumerate();
         items.map(|(at, item)| self.convert(item.get(), || format!("values[{at}]"))).collect()
     }
 
@@ -149,16 +149,21 @@ impl<'a> Arguments<'a> {
             entry.only(known)?;
             convert(&entry)
         };
-        items.into_iter().enumerate().map(entry).collect()
+        items.enumerate().map(entry).collect()
     }
 
     /// Returns the objects of an array, which is empty if it is absent.
     pub(crate) fn objects(
         &self,
         name: &'static str,
-    ) -> Result<impl ExactSizeIterator<Item = Result<Self>> + use<'_, 'a>> {
-        let items = self.items(name)?.unwrap_or_default().into_iter().enumerate();
+    ) -> Result<impl Iterator<Item = Result<Self>> + use<'_, 'a>> {
+        let items = self.items(name)?.into_iter().flatten().enumerate();
         Ok(items.map(move |(at, item)| self.object(name, at, item)))
+    }
+
+    /// Returns the length of an array, or zero if there is none.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.text(name).and_then(elements).map_or(0, Iterator::count)
     }
 
     /// Reads `wait_ms`. The client does the waiting.
@@ -193,12 +198,12 @@ impl<'a> Arguments<'a> {
         Ok(Self { fields, entry: Some((array, at)), is_dry_run: self.is_dry_run })
     }
 
-    fn items(&self, name: &str) -> Result<Option<Vec<&'a RawValue>>> {
-        let items = self.text(name).map(serde_json::from_str).transpose();
-        items.map_err(|_| self.invalid(name, "expected an array"))
+    fn items(&self, name: &str) -> Result<Option<impl Iterator<Item = &'a RawValue> + use<'a>>> {
+        let items = |text| elements(text).ok_or_else(|| self.invalid(name, "expected an array"));
+        self.text(name).map(items).transpose()
     }
 
-    fn text(&self, name: &str) -> Option<&'a str> {
+    pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
         self.fields.iter().find(|(field, _)| field == name).map(|&(_, value)| value.get())
     }
 

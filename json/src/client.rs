@@ -1,5 +1,6 @@
 //! [`Client`], which sends requests to whichever nodes serve a name.
 
+pub(crate) mod forwarder;
 mod ids;
 pub(crate) mod import;
 pub(crate) mod lines;
@@ -167,21 +168,25 @@ impl Client {
 
     /// Sends a request, and returns the first line of its response.
     pub(crate) async fn send(&self, name: &str, verb: Verb, arguments: &str) -> Result<String> {
-        let request = || new_request(name, verb.name(), arguments);
+        self.send_request(name, verb, new_request(name, verb.name(), arguments)?).await
+    }
+
+    async fn send_request(&self, name: &str, verb: Verb, request: Request) -> Result<String> {
+        let arguments = &request.arguments;
         match verb.class() {
-            Class::Read => lines::read_one(self, name, &request()?).await,
+            Class::Read => lines::read_one(self, name, &request).await,
             Class::Stream | Class::Follow => {
                 let first = Lines::open(self, name, verb, arguments).await?.next().await;
                 first.unwrap_or_else(|| Err(Error::not_found("the response has no lines")))
             }
             Class::Write | Class::IdempotentWrite | Class::Publish => {
-                self.write(name, verb, &request()?).await
+                self.write(name, verb, &request).await
             }
-            Class::Take => self.take(name, &request()?, future::pending::<()>()).await,
+            Class::Take => self.take(name, &request, future::pending::<()>()).await,
             Class::Lock => self.request_lock(name, arguments, future::pending::<()>()).await,
             Class::Call => {
                 let timeout_ms = self.timeout.as_millis().try_into().unwrap_or(u64::MAX);
-                self.write(name, verb, &Request { cursor: Some(timeout_ms), ..request()? }).await
+                self.write(name, verb, &Request { cursor: Some(timeout_ms), ..request }).await
             }
         }
     }
@@ -285,11 +290,12 @@ impl fmt::Debug for Client {
     }
 }
 
-fn new_request(name: &str, operation: &str, arguments: &str) -> Result<Request> {
+fn new_request(name: &str, operation: &str, arguments: impl Into<String>) -> Result<Request> {
     if !wire::is_valid_name(name) {
         return Err(Error::new(ErrorKind::Invalid, format_args!("`{name}` is not a valid name")));
     }
-    wire::check_size(arguments)?;
+    let arguments = arguments.into();
+    wire::check_size(&arguments)?;
     Ok(Request { operation: operation.into(), arguments: arguments.into(), cursor: None })
 }
 

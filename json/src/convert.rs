@@ -9,13 +9,18 @@ use serde::{
     de::{self, DeserializeOwned, MapAccess, SeqAccess, Visitor},
 };
 use serde_ignored::Path;
+use serde_json::value::RawValue;
 
 use crate::{
     document::Document,
     error::{Error, ErrorKind, Result, escape, is_unsafe},
     finite::Finite,
+    memory::PART_BYTES,
     wire::MAX_REQUEST_BYTES,
 };
+
+/// The most that follows the value in a line.
+const LATER_FIELDS_BYTES: usize = 64;
 
 /// Deserializes one JSON value (JSON-02). `at` returns its path, for the error.
 pub(crate) fn decode<T: Serialize + DeserializeOwned>(
@@ -25,7 +30,9 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     if Document::is::<T>() {
         let value = serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why))?;
         // A document loses nothing, but its escapes can make it six times as long.
-        if text.len() > MAX_REQUEST_BYTES / 6 {
+        if text.len() > MAX_REQUEST_BYTES
+            || text.len() > MAX_REQUEST_BYTES / 6 && text.contains(is_unsafe)
+        {
             check_kept(text, &value, &at)?;
         }
         return Ok(value);
@@ -79,6 +86,21 @@ fn check_kept<T: Serialize + DeserializeOwned>(
     }
 }
 
+/// Returns the elements of valid JSON one at a time, or `None` if it is no array.
+pub(crate) fn elements(json: &str) -> Option<impl Iterator<Item = &RawValue>> {
+    let mut rest = json.strip_prefix('[')?;
+    Some(std::iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        if rest.starts_with(']') {
+            return None;
+        }
+        let element =
+            <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
+        rest = rest[element.get().len()..].trim_ascii_start().trim_start_matches(',');
+        Some(element)
+    }))
+}
+
 /// Serializes a value on one line (JSON-09, JSON-13).
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<String> {
     let text = serde_json::to_string(value)?;
@@ -104,6 +126,13 @@ impl Object {
 
     pub(crate) fn with<T: Serialize + ?Sized>(mut self, name: &str, value: &T) -> Self {
         match encode(value) {
+            Ok(mut json) if name == "value" && json.len() > PART_BYTES => {
+                // A large value is not copied, and further fields do not double its buffer.
+                self = self.with_json(name, "");
+                json.reserve_exact(self.text.len() + LATER_FIELDS_BYTES);
+                json.insert_str(0, &self.text);
+                self.text = json;
+            }
             Ok(json) => return self.with_json(name, &json),
             Err(why) => {
                 self.error.get_or_insert_with(|| format!("`{name}` has no JSON form: {why}"));

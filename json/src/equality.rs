@@ -1,9 +1,22 @@
 //! Compares values whose types need not implement `PartialEq` (JSON-21).
 
-use std::{any::type_name, collections::BTreeMap};
+use std::{
+    any::type_name,
+    fmt::{self, Write as _},
+};
 
-use serde::{Serialize, ser};
+use mosaik_proto::Digest;
+use serde::{
+    Deserializer as _, Serialize,
+    de::{MapAccess, Visitor},
+    ser,
+};
 use serde_json::{Error, Result, value::RawValue};
+
+use crate::{convert::elements, wire::short_hash};
+
+/// The size above which the start of a list is replaced by its hash.
+const LIST_BYTES: usize = 1_024;
 
 /// Returns true if two values differ at most in the order of their maps and hash sets, or in the
 /// spelling of JSON that they hold as text.
@@ -11,33 +24,87 @@ pub(crate) fn are_equal<T: Serialize>(first: &T, second: &T) -> bool {
     matches!([first, second].map(|value| value.serialize(Normalizer)), [Ok(a), Ok(b)] if a == b)
 }
 
-/// The normal form of a value.
+/// The normal form of a value. A tree would take fifty times the size of an array of digits.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Form {
     Scalar(String),
     Text(String),
-    List(Vec<Self>),
-    /// Sorted pairs.
-    Map(Vec<(Self, Self)>),
+    /// The elements, each with its kind and its length.
+    List(String),
+    /// The hash of the sorted pairs.
+    Map(String),
 }
 
 impl Form {
     fn of_json(json: &str) -> Result<Self> {
-        let of_raw = |raw: &RawValue| Self::of_json(raw.get());
+        if let Some(items) = elements(json) {
+            return Self::list(items.map(|item| Self::of_json(item.get())));
+        }
         Ok(match json.bytes().next() {
-            Some(b'[') => {
-                let items: Vec<&RawValue> = serde_json::from_str(json)?;
-                Self::List(items.into_iter().map(of_raw).collect::<Result<_>>()?)
-            }
-            Some(b'{') => {
-                let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
-                let pair = |(name, raw)| Ok((Self::Text(name), of_raw(raw)?));
-                Self::Map(fields.into_iter().map(pair).collect::<Result<_>>()?)
-            }
+            Some(b'{') => serde_json::Deserializer::from_str(json).deserialize_map(JsonFields)?,
             Some(b'"') => Self::Text(serde_json::from_str(json)?),
             Some(b'-' | b'0'..=b'9') => Self::Scalar(number(json).unwrap_or_else(|| json.into())),
             _ => Self::Scalar(json.into()),
         })
+    }
+
+    fn list(forms: impl Iterator<Item = Result<Self>>) -> Result<Self> {
+        let mut list = String::new();
+        for form in forms {
+            form?.append_to(&mut list);
+        }
+        Ok(Self::List(list))
+    }
+
+    fn map(mut pairs: Vec<[Hash; 2]>) -> Self {
+        pairs.sort_unstable();
+        Self::Map(Digest::from_parts(&[pairs.as_flattened().as_flattened()]).to_string())
+    }
+
+    fn append_to(&self, list: &mut String) {
+        let [kind, text] = self.parts();
+        _ = write!(list, "{kind}{}:{text}", text.len());
+        if list.len() > LIST_BYTES {
+            *list = format!("#{}", Digest::from_parts(&[&*list]));
+        }
+    }
+
+    fn hash(&self) -> Hash {
+        short_hash(&self.parts())
+    }
+
+    fn parts(&self) -> [&str; 2] {
+        match self {
+            Self::Scalar(text) => ["s", text],
+            Self::Text(text) => ["t", text],
+            Self::List(text) => ["l", text],
+            Self::Map(text) => ["m", text],
+        }
+    }
+}
+
+type Hash = [u8; 16];
+
+/// Reads the form of a JSON object. Of fields with the same name, the last counts.
+struct JsonFields;
+
+impl<'de> Visitor<'de> for JsonFields {
+    type Value = Form;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> std::result::Result<Form, A::Error> {
+        let mut pairs = Vec::new();
+        while let Some((name, value)) = fields.next_entry::<String, &RawValue>()? {
+            let value = Form::of_json(value.get()).map_err(serde::de::Error::custom)?;
+            pairs.push([Form::Text(name).hash(), value.hash()]);
+        }
+        pairs.reverse();
+        pairs.sort_by_key(|[name, _]| *name);
+        pairs.dedup_by_key(|[name, _]| *name);
+        Ok(Form::map(pairs))
     }
 }
 
@@ -61,34 +128,47 @@ fn number(json: &str) -> Option<String> {
 struct Normalizer;
 
 /// The parts of a compound value so far.
-struct Parts {
-    forms: Vec<Form>,
-    finish: fn(Vec<Form>) -> Result<Form>,
+enum Parts {
+    List(String),
+    /// The pairs, and the key of the next one.
+    Map(Vec<[Hash; 2]>, Option<Hash>),
+    /// A `RawValue` serializes as a struct whose only field is its text.
+    RawJson(Vec<Form>),
 }
 
 impl Parts {
     fn list(variant: Option<Name>) -> Self {
-        let forms = Vec::from_iter(variant.map(|name| Form::Text(name.into())));
-        Self { forms, finish: |forms| Ok(Form::List(forms)) }
+        let mut list = Self::List(String::new());
+        if let Some(name) = variant {
+            list.push(Form::Text(name.into()));
+        }
+        list
     }
 
-    fn map() -> Self {
-        let finish = |forms: Vec<Form>| {
-            let mut forms = forms.into_iter();
-            let mut pairs = Vec::from_iter(std::iter::from_fn(|| forms.next().zip(forms.next())));
-            pairs.sort_unstable();
-            Ok(Form::Map(pairs))
-        };
-        Self { forms: Vec::new(), finish }
+    const fn map() -> Self {
+        Self::Map(Vec::new(), None)
     }
 
-    /// A `RawValue` serializes as a struct whose only field is its text.
-    fn raw_json() -> Self {
-        let finish = |forms: Vec<Form>| match &forms[..] {
-            [_, Form::Text(json)] => Form::of_json(json),
-            _ => Ok(Form::List(forms)),
-        };
-        Self { forms: Vec::new(), finish }
+    fn push(&mut self, form: Form) {
+        match self {
+            Self::List(list) => form.append_to(list),
+            Self::Map(pairs, next) => match next.take() {
+                Some(key) => pairs.push([key, form.hash()]),
+                None => *next = Some(form.hash()),
+            },
+            Self::RawJson(forms) => forms.push(form),
+        }
+    }
+
+    fn finish(self) -> Result<Form> {
+        match self {
+            Self::List(list) => Ok(Form::List(list)),
+            Self::Map(pairs, _) => Ok(Form::map(pairs)),
+            Self::RawJson(forms) => match &forms[..] {
+                [_, Form::Text(json)] => Form::of_json(json),
+                _ => Form::list(forms.into_iter().map(Ok)),
+            },
+        }
     }
 }
 
@@ -143,7 +223,7 @@ impl ser::Serializer for Normalizer {
     }
 
     fn serialize_struct(self, name: Name, _: usize) -> Result<Parts> {
-        Ok(if name.ends_with("::RawValue") { Parts::raw_json() } else { Parts::map() })
+        Ok(if name.ends_with("::RawValue") { Parts::RawJson(Vec::new()) } else { Parts::map() })
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Form> {
@@ -161,7 +241,7 @@ impl ser::Serializer for Normalizer {
         variant: Name,
         value: &T,
     ) -> Result<Form> {
-        Ok(Form::Map(vec![(Form::Text(variant.into()), value.serialize(self)?)]))
+        Ok(Form::map(vec![[Form::Text(variant.into()).hash(), value.serialize(self)?.hash()]]))
     }
 
     /// Only the name of its type tells a set from a list.
@@ -170,11 +250,12 @@ impl ser::Serializer for Normalizer {
         I::Item: Serialize,
     {
         let forms = items.into_iter().map(|item| item.serialize(Self));
-        let mut forms = forms.collect::<Result<Vec<_>>>()?;
         if type_name::<I>().split('<').next().is_some_and(|name| name.ends_with("HashSet")) {
+            let mut forms = forms.collect::<Result<Vec<_>>>()?;
             forms.sort_unstable();
+            return Form::list(forms.into_iter().map(Ok));
         }
-        Ok(Form::List(forms))
+        Form::list(forms)
     }
 }
 
@@ -185,13 +266,13 @@ macro_rules! compound {
             type Error = Error;
 
             $(fn $method<T: Serialize + ?Sized>(&mut self, $($field: Name,)? value: &T) -> Result<()> {
-                $(self.forms.push(Form::Text($field.into()));)?
-                self.forms.push(value.serialize(Normalizer)?);
+                $(self.push(Form::Text($field.into()));)?
+                self.push(value.serialize(Normalizer)?);
                 Ok(())
             })+
 
             fn end(self) -> Result<Form> {
-                (self.finish)(self.forms)
+                self.finish()
             }
         }
     )*};

@@ -4,10 +4,12 @@ pub use crate::{
     audience::AudienceExt,
     client::{
         ClientExt,
+        forwarder::{Forwarder, Pieces, Reply},
         import::{ClientImports, Import},
         lines::LinesExt,
         scope::{is_delegate_accepted, members_are_limited},
     },
+    memory::Reservation,
     operations::{Class, Verb},
     wire::MAX_BATCH_BYTES,
 };

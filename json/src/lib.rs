@@ -38,6 +38,7 @@ mod error;
 mod finite;
 #[doc(hidden)]
 pub mod internal;
+mod memory;
 mod operations;
 pub mod remote;
 mod resource;

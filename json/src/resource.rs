@@ -7,7 +7,7 @@ mod log;
 mod maps;
 pub(crate) mod names;
 pub(crate) mod once;
-mod queue;
+pub(crate) mod queue;
 mod reopening;
 pub(crate) mod revocation;
 mod selection;
@@ -32,7 +32,7 @@ use futures::{
 };
 use mosaik_collections::{
     self as collections, Admin, Exchange, ReadError, Version,
-    internal::{Ticks, WhenExt},
+    internal::{MarkState, Ticks, WhenExt},
 };
 use mosaik_driver::{Datum, LocalNode, groups::Groups};
 use mosaik_proto::{discovery::PeerEntry, ids::StreamId};
@@ -47,8 +47,9 @@ use crate::{
     audience::Audience,
     convert::{Object, encode},
     error::{Error, ErrorKind, Result, unknown_outcome},
+    memory::{Buffers, Item, Marker, Spawn},
     operations::{Kind, Verb, subsets::Subset},
-    wait::{SECOND, before},
+    wait::{SECOND, before, lock},
     wire::{BatchHeader, Stage, WriteId},
 };
 
@@ -66,6 +67,8 @@ pub struct Resource {
     pub(crate) wait: Option<Wait>,
     /// The stream of a producer, if only the type of its items identifies it.
     pub(crate) unnamed_stream: Option<StreamId>,
+    /// `None` if no response reads from a snapshot.
+    pub(crate) marker: Option<Marker>,
     reopen: Option<Reopen>,
     successor: Option<Arc<Successor>>,
     pub(crate) participant: Option<Arc<dyn Participant>>,
@@ -90,6 +93,8 @@ pub(crate) struct Request<'a> {
     pub(crate) id: Option<WriteId>,
     pub(crate) stage: Option<Stage>,
     pub(crate) context: &'a Context,
+    /// That of the resource, for a read.
+    pub(crate) marker: Option<&'a Marker>,
 }
 
 /// What the requests of one `Api` share.
@@ -102,12 +107,17 @@ pub(crate) struct Context {
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
     /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.
-    pub(crate) tasks: Arc<Mutex<mpsc::Sender<BoxFuture<'static, ()>>>>,
+    pub(crate) tasks: Tasks,
+    /// Adds to those tasks.
+    pub(crate) spawn: Spawn,
+    pub(crate) buffers: Arc<Buffers>,
 }
+
+type Tasks = Arc<Mutex<mpsc::Sender<BoxFuture<'static, ()>>>>;
 
 /// The response to a read.
 pub(crate) struct Response {
-    pub(crate) lines: BoxStream<'static, Line>,
+    pub(crate) lines: BoxStream<'static, Item>,
     /// Where another node can continue before the first line.
     pub(crate) cursor: Option<u64>,
     /// True if the lines have no end, so that any end is a failure.
@@ -115,7 +125,7 @@ pub(crate) struct Response {
 }
 
 /// A line of a response, or an error in its place, and the cursor after it if that has changed.
-/// An empty line is [only a cursor](Self::progress).
+/// An empty line only advances the client's cursor.
 pub(crate) struct Line(pub(crate) Result<String>, pub(crate) Option<u64>);
 
 /// The state that decides whether this node can serve a request.
@@ -136,6 +146,7 @@ impl Resource {
             write: None,
             wait: None,
             unnamed_stream: None,
+            marker: None,
             reopen: None,
             successor: None,
             participant: None,
@@ -145,6 +156,16 @@ impl Resource {
     /// Converts the input of a write.
     pub(crate) fn convert(&self, request: &Request<'_>) -> Result<Write> {
         self.write.as_ref().expect("only such resources serve writes")(request)
+    }
+
+    /// Returns true if the values are [`Document`](crate::Document)s, which stay text.
+    pub(crate) fn has_documents(&self) -> bool {
+        self.rust_type.ends_with("Document>")
+    }
+
+    fn marks(mut self, handle: impl MarkState + Send + Sync + 'static) -> Self {
+        self.marker = Some(Arc::new(move || handle.mark_state()));
+        self
     }
 
     fn reads<S: Subset>(
@@ -190,11 +211,15 @@ impl Response {
     }
 
     fn streamed(lines: impl Stream<Item = Result<String>> + Send + 'static) -> Self {
-        Self { lines: lines.map(|line| Line(line, None)).boxed(), cursor: None, follows: false }
+        Self {
+            lines: lines.map(|line| Item::Line(line, None)).boxed(),
+            cursor: None,
+            follows: false,
+        }
     }
 
     fn following(cursor: Option<u64>, lines: impl Stream<Item = Line> + Send + 'static) -> Self {
-        Self { lines: lines.boxed(), cursor, follows: true }
+        Self { lines: lines.map(Item::from).boxed(), cursor, follows: true }
     }
 
     /// Responds with a value, or with `not_found` and this text.
@@ -205,6 +230,12 @@ impl Response {
 }
 
 impl Context {
+    /// A task is dropped if the `serve` future is thousands behind.
+    pub(crate) fn spawner(tasks: &Tasks) -> Spawn {
+        let tasks = Arc::clone(tasks);
+        Arc::new(move |task| _ = lock(&tasks).try_send(task))
+    }
+
     /// Returns a timer that has an item each second while the node runs.
     fn ticks(&self) -> Ticks {
         let tick =
@@ -213,10 +244,9 @@ impl Context {
     }
 }
 
-impl Line {
-    /// Advances the client's cursor, and gives its caller nothing.
-    const fn progress(cursor: u64) -> Self {
-        Self(Ok(String::new()), Some(cursor))
+impl From<Line> for Item {
+    fn from(Line(line, cursor): Line) -> Self {
+        Self::Line(line, cursor)
     }
 }
 
@@ -309,7 +339,7 @@ macro_rules! collection {
     (@impl [$($generics:tt)*] $reader:ty, $writer:ty, $reads:expr, $write:expr $(, $reopen:ident $(, $participant:expr)?)?) => {
         impl<$($generics)*> From<$reader> for Resource {
             fn from(handle: $reader) -> Self {
-                $reads(handle.clone())$(.reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
+                $reads(handle.clone())$(.marks(handle.clone()).reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
             }
         }
 
@@ -318,7 +348,7 @@ macro_rules! collection {
                 let written = handle.clone();
                 $reads(handle.clone())
                     .writes(move |verb, request| $write(written.clone(), verb, request))
-                    $($(.in_transactions($participant(handle.clone())))?.reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
+                    $($(.in_transactions($participant(handle.clone())))?.marks(handle.clone()).reopens(handle, mosaik_collections::internal::Reopenable::$reopen))?
             }
         }
     };

@@ -1,7 +1,6 @@
 //! Answers the requests for one name.
 
 use std::{
-    collections::VecDeque,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -15,9 +14,10 @@ use futures::{
     stream::{self, BoxStream},
 };
 use mosaik_driver::{
+    LocalNode,
     functions::Requests,
     groups::Blocked,
-    internal::{GroupWhenExt, LocalNodeExt, with_deadline},
+    internal::{GroupWhenExt, LocalNodeExt, RequestsExt, with_deadline},
 };
 use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
@@ -25,16 +25,21 @@ use crate::{
     arguments::Arguments,
     convert::Object,
     error::{Error, ErrorKind, Result},
-    operations::Verb,
-    resource::{Context, Line, Replica, Request, Resource, Response, once::Once, revocation},
+    memory::{
+        Buffers, Item, MEMORY_PATIENCE, Outgoing, PART_BYTES, Piece, Reservation, Step, cost,
+    },
+    operations::{Kind, Verb},
+    resource::{Context, Replica, Request, Resource, Response, once::Once, queue, revocation},
     wait::{SECOND, before},
     wire::{self, BatchHeader, Failure, Frame, Function, KIND, REVOKE, Validity, WriteHeader},
 };
 
 /// The streams that one `Api` keeps open.
 pub(crate) const OPEN_STREAMS: usize = 4_096;
-/// The size of a frame. On a slow path, one must arrive before the client gives up on the node.
-const PART_BYTES: usize = 16 * 1024;
+/// The number of open streams up to which none waits for its turn.
+const UNPACED_STREAMS: usize = 8;
+/// The size up to which no request expands enough to be charged.
+const UNCHARGED_TEXT_BYTES: usize = 256;
 /// How long a request waits for a new leader.
 const ELECTION: Duration = Duration::from_millis(500);
 
@@ -45,6 +50,15 @@ pub(crate) struct Server {
     pub(crate) context: Context,
     /// The number of open streams of all names.
     pub(crate) streams: Arc<AtomicUsize>,
+}
+
+/// Adds heartbeats to the frames of a response, and slows them down while memory is short.
+struct Sender {
+    frames: BoxStream<'static, Result<Frame>>,
+    clock: LocalNode,
+    buffers: Arc<Buffers>,
+    streams: Arc<AtomicUsize>,
+    unpaced_bytes: usize,
 }
 
 /// Counts as an open stream until it is dropped.
@@ -59,7 +73,10 @@ impl Server {
     ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
         let node = self.node;
         let clock = self.context.clock.clone();
+        let buffers = Arc::clone(&self.context.buffers);
+        let streams = Arc::clone(&self.streams);
         let open = async move {
+            let _reserved = self.admit(&request).await?;
             match self.open(function, &request, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
                     self.open(function, &request, &caller).await
@@ -68,38 +85,64 @@ impl Server {
             }
         };
         let frames = stream::once(open).try_flatten().boxed();
-        let frames = stream::unfold((frames, clock), |(mut frames, clock)| async move {
-            let beat = async {
-                if !clock.sleep(SECOND).await {
-                    std::future::pending::<()>().await;
-                }
-            };
-            let frame = before(beat, frames.next()).await;
-            Some((frame.unwrap_or(Some(Ok(Frame::Heartbeat)))?, (frames, clock)))
-        });
+        let sender = Sender { frames, clock, buffers, streams, unpaced_bytes: 0 };
+        let frames =
+            stream::unfold(
+                sender,
+                |mut sender| async move { Some((sender.next().await?, sender)) },
+            );
         frames.map_err(move |error| (node, error.to_json()))
     }
 
     pub(crate) async fn write(
         self: Arc<Self>,
-        mut upload: Requests<wire::Request>,
+        upload: Requests<wire::Request>,
         caller: PeerEntry,
     ) -> Result<Frame, Failure> {
         // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
         let accepted = self.context.clock.uptime();
-        // JSON-05: a client that has not ended its upload is free to send it elsewhere.
-        let result = match (upload.recv().await, upload.recv().await) {
-            (Ok(Some(request)), Ok(None)) => {
-                match self.execute(&request, &caller, accepted).await {
-                    Err(error) if self.outlasts_election(&error).await => {
-                        self.execute(&request, &caller, accepted).await
-                    }
-                    result => result,
+        let result = match self.receive(upload).await {
+            Ok((request, _reserved)) => match self.execute(&request, &caller, accepted).await {
+                Err(error) if self.outlasts_election(&error).await => {
+                    self.execute(&request, &caller, accepted).await
                 }
-            }
-            _ => Err(Error::invalid("request", "expected a complete upload of one item")),
+                result => result,
+            },
+            Err(error) => Err(error),
         };
         result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
+    }
+
+    /// MEM-31: returns a write, and the memory for its execution.
+    async fn receive(
+        &self,
+        mut upload: Requests<wire::Request>,
+    ) -> Result<(wire::Request, Reservation)> {
+        // The buffer of the item is copied as it grows, and again when it is decoded.
+        let bytes = 3 * upload.next_size().await as u64;
+        let _received = self.context.buffers.admit(Step::Upload, bytes, MEMORY_PATIENCE).await?;
+        // JSON-05: a client that has not ended its upload is free to send it elsewhere.
+        let (Ok(Some(request)), Ok(None)) = (upload.recv().await, upload.recv().await) else {
+            return Err(Error::invalid("request", "expected a complete upload of one item"));
+        };
+        drop(upload);
+        let reserved = self.admit(&request).await?;
+        Ok((request, reserved))
+    }
+
+    async fn admit(&self, request: &wire::Request) -> Result<Reservation> {
+        let buffers = &self.context.buffers;
+        let text = &request.arguments;
+        if text.len() <= UNCHARGED_TEXT_BYTES || !buffers.memory().is_limited() {
+            return Ok(Reservation::default());
+        }
+        let bytes = cost::of_request(&self.resource, text);
+        let reserved = buffers.admit(Step::Execution, bytes, MEMORY_PATIENCE).await;
+        // Clients do not repeat what no node can accept.
+        if reserved.is_err() && self.resource.kind == Kind::Queue {
+            queue::check_count(&Arguments::parse(text)?)?;
+        }
+        reserved
     }
 
     /// Waits for the end of an election that has failed a request, and returns true if it can be repeated.
@@ -191,7 +234,8 @@ impl Server {
             return Ok(self.frames(&Replica::None, response, true, None));
         }
         let successor = self.resource.successor()?;
-        let Resource { replica, read, wait, .. } = successor.as_deref().unwrap_or(&self.resource);
+        let Resource { replica, read, wait, marker, .. } =
+            successor.as_deref().unwrap_or(&self.resource);
         if function == Function::Wait {
             replica.check()?;
             let wait = wait.as_ref().expect("only such resources serve waits");
@@ -202,12 +246,18 @@ impl Server {
                 None,
             ));
         }
-        let request = self.parse(request, caller, false)?;
+        let request = Request { marker: marker.as_ref(), ..self.parse(request, caller, false)? };
         let stale = request.arguments.flag("stale")?;
         let open = request.verb.streams().then(|| OpenStream::new(&self.streams)).transpose()?;
         replica.prepare_read(stale).await?;
         let read = read.as_ref().expect("only such resources serve reads");
-        Ok(self.frames(replica, read(&request)?, stale, open))
+        let is_listing = matches!(request.verb, Verb::List | Verb::Jobs | Verb::DeadLetters);
+        let pin = request.marker.filter(|_| is_listing).map(|mark| mark());
+        let mut response = read(&request)?;
+        if pin.is_some() {
+            response.lines = stream::iter([Item::Pin(pin)]).chain(response.lines).boxed();
+        }
+        Ok(self.frames(replica, response, stale, open))
     }
 
     /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
@@ -248,6 +298,7 @@ impl Server {
             stage: header.as_ref().and_then(|header| header.stage),
             id: header.and_then(|header| header.id),
             context: &self.context,
+            marker: None,
         })
     }
 
@@ -263,37 +314,50 @@ impl Server {
             // JSON-06: a replica that is offline would be silent while the others change.
             let replica = replica.clone();
             let offline = if stale { std::future::pending().boxed() } else { replica.offline() };
-            let end = stream::once(async move { Line(Err(replica.why_ended()), None) });
+            let end = stream::once(async move { Item::Line(Err(replica.why_ended()), None) });
             lines =
                 lines.take_until(select(offline, self.context.stopping.clone())).chain(end).boxed();
         }
         let node = self.node;
-        let frames = lines.flat_map(move |line| {
+        // JSON-09: an error ends the response, unless it concerns one entry.
+        let lines = lines.map(|item| match item {
+            Item::Line(Err(error), cursor) if error.kind() == ErrorKind::Unconvertible => {
+                Item::Line(Ok(error.to_json()), cursor)
+            }
+            item => item,
+        });
+        let Context { buffers, spawn, .. } = &self.context;
+        let frames = Outgoing::new(lines.boxed(), follows, buffers, spawn).map(move |piece| {
             let _open = &open;
-            stream::iter(split(node, line))
+            match piece {
+                Piece::Part(part) => Ok(Frame::Part(part)),
+                Piece::End(Ok(end), cursor) if end.is_empty() => Ok(Frame::Open(node, cursor)),
+                Piece::End(end, cursor) => Ok(Frame::Line(end?, cursor)),
+            }
         });
         stream::iter([Ok(Frame::Open(node, cursor))]).chain(frames).boxed()
     }
 }
 
-/// Splits a line into frames. An error ends the response, unless it concerns one entry (JSON-09).
-fn split(node: PeerId, Line(line, cursor): Line) -> VecDeque<Result<Frame>> {
-    let mut text = match line {
-        Ok(text) if text.is_empty() => return [Ok(Frame::Open(node, cursor))].into(),
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::Unconvertible => error.to_json(),
-        Err(error) => return [Err(error)].into(),
-    };
-    let mut frames = VecDeque::new();
-    let mut start = 0;
-    while text.len() - start > PART_BYTES {
-        let end = text.floor_char_boundary(start + PART_BYTES);
-        frames.push_back(Ok(Frame::Part(text[start..end].into())));
-        start = end;
+impl Sender {
+    async fn next(&mut self) -> Option<Result<Frame>> {
+        if self.unpaced_bytes >= PART_BYTES {
+            let bytes = std::mem::take(&mut self.unpaced_bytes);
+            if self.streams.load(Ordering::Relaxed) > UNPACED_STREAMS {
+                self.buffers.pace(bytes).await;
+            }
+        }
+        let beat = async {
+            if !self.clock.sleep(SECOND).await {
+                std::future::pending::<()>().await;
+            }
+        };
+        let frame = before(beat, self.frames.next()).await.unwrap_or(Some(Ok(Frame::Heartbeat)));
+        if let Some(Ok(Frame::Part(text) | Frame::Line(text, _))) = &frame {
+            self.unpaced_bytes += text.len();
+        }
+        frame
     }
-    text.drain(..start);
-    frames.push_back(Ok(Frame::Line(text, cursor)));
-    frames
 }
 
 impl OpenStream {

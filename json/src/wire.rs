@@ -2,7 +2,7 @@
 //!
 //! The messages are released formats. New arguments and results go into their JSON text.
 
-use std::{num::NonZeroU32, time::Duration};
+use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use mosaik_proto::{Digest, PeerId};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
@@ -82,7 +82,9 @@ pub(crate) enum Function {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) operation: String,
-    pub(crate) arguments: String,
+    /// Shared by the attempts at the request.
+    #[serde(with = "shared_string")]
+    pub(crate) arguments: Arc<String>,
     /// The last cursor of a stream that is resumed. For a `call`, the client's timeout in milliseconds.
     /// For a `pub`, any value asks a node that is cut off to refuse it. For any other write, its [`Validity`].
     pub(crate) cursor: Option<u64>,
@@ -270,4 +272,18 @@ fn is_batch(arguments: &str) -> bool {
     }
     serde_json::from_str(arguments)
         .is_ok_and(|Batch { entries, values }| entries.or(values).is_some())
+}
+
+mod shared_string {
+    use std::sync::Arc;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(text: &str, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(text)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<String>, D::Error> {
+        String::deserialize(from).map(Arc::new)
+    }
 }

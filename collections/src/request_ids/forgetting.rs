@@ -23,6 +23,10 @@ pub(super) const TABLE_BYTES: u64 = 8 << 20;
 const SMALL_RECORD_BYTES: usize = 336;
 /// The room that large responses have however many small ones there are.
 const LARGE_BYTES_MIN: u64 = 2 << 20;
+/// The free memory below which they have only that room. It leaves the map its margin (MEM-01).
+const SHORT_BELOW_BYTES: u64 = 3 * TABLE_BYTES;
+/// The size of a record whose response is a version.
+const USUAL_RECORD_BYTES: usize = 96;
 /// What is freed beyond the need, so that the map is rarely searched.
 const SPARE_BYTES: u64 = 1 << 20;
 /// The responses that one command removes.
@@ -57,12 +61,20 @@ impl Doomed {
 }
 
 /// Makes room for a response of this size.
-pub(super) async fn make_room(store: &Group<StoreMachine>, bytes: usize) -> Result<(), Error<()>> {
-    submit(store, read(store, |table| displaced(table, bytes))).await
+pub(super) async fn make_room(
+    store: &Group<StoreMachine>,
+    bytes: usize,
+    free_bytes: u64,
+) -> Result<(), Error<()>> {
+    submit(store, read(store, |table| displaced(table, bytes, free_bytes))).await
 }
 
-fn displaced(table: &Table, bytes: usize) -> Vec<Bytes> {
-    let limit = TABLE_BYTES.max(table::bytes_with(table, SMALL_RECORD_BYTES) + LARGE_BYTES_MIN);
+fn displaced(table: &Table, bytes: usize, free_bytes: u64) -> Vec<Bytes> {
+    let limit = if free_bytes < SHORT_BELOW_BYTES && bytes > SMALL_RECORD_BYTES {
+        table::bytes_with(table, USUAL_RECORD_BYTES) + LARGE_BYTES_MIN
+    } else {
+        TABLE_BYTES.max(table::bytes_with(table, SMALL_RECORD_BYTES) + LARGE_BYTES_MIN)
+    };
     let mut size = table.bytes() + bytes as u64;
     let mut steps = Vec::new();
     if size <= limit {

@@ -22,6 +22,8 @@ use crate::{part_id::Part, store_machine::Command};
 const REQUESTS: usize = 32_768;
 /// The requests that one command evicts.
 const EVICTED: usize = 256;
+/// The memory that the map leaves for the content of an emptied store.
+const FREE_LEAST_BYTES: u64 = 4 << 20;
 const HOUR_MS: u64 = 3_600_000;
 /// For how long a record is safe from eviction after its client's deadline. Wall clocks differ.
 const MARGIN_MS: u64 = 2_000;
@@ -60,6 +62,13 @@ pub(super) fn replacement(
 
 pub(super) fn is_full(table: &Table) -> bool {
     table.len() >= 2 * REQUESTS
+}
+
+/// Returns true if a node with this free memory may add a record.
+pub(super) fn may_add(table: &Table, free_bytes: u64) -> bool {
+    // A map that has been full only replaces what it has evicted. Twice its size is its margin (MEM-01).
+    let is_growing = (EVICTED..REQUESTS - EVICTED).contains(&(table.len() / 2));
+    !is_growing || free_bytes >= 2 * table.bytes() + FREE_LEAST_BYTES
 }
 
 /// Returns the size that the map would have if each record had this one.

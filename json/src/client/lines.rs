@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    memory::{Buffers, LineKind, Text},
     operations::Verb,
     wait::{TICK, before, lock},
     wire::{Failure, Frame, Function, RESET, Request},
@@ -32,6 +33,8 @@ use crate::{
 /// no line, because a node that converts a large reset is silent too.
 const SILENCE: Duration = Duration::from_secs(3);
 const SILENCE_DOUBLINGS: u32 = 5;
+/// How the lines with the changes of a version begin, and no others of a read.
+const VERSION_STARTS: [&str; 2] = [r#"{"version":"#, r#"{"changes":"#];
 
 /// The lines of a response: compact JSON, without a newline. Dropping it cancels the request.
 ///
@@ -42,14 +45,14 @@ const SILENCE_DOUBLINGS: u32 = 5;
 /// Dropping a pending `next()` loses no line.
 #[must_use = "streams do nothing unless polled"]
 pub struct Lines {
-    lines: Fuse<BoxStream<'static, Result<String>>>,
+    pub(super) texts: Fuse<BoxStream<'static, Result<Text>>>,
     /// The cursor of a watch.
-    version: Option<Cursor>,
+    pub(super) version: Option<Cursor>,
 }
 
 /// Where another node can continue a response.
 #[derive(Clone, Default)]
-struct Cursor(Arc<Mutex<Option<u64>>>);
+pub(super) struct Cursor(Arc<Mutex<Option<u64>>>);
 
 /// The response of one node.
 struct Response {
@@ -60,7 +63,9 @@ struct Response {
     node: Option<PeerId>,
     cursor: Cursor,
     /// The start of the next line.
-    parts: String,
+    parts: Text,
+    /// Where long lines are kept, if they are only passed on.
+    buffers: Option<Arc<Buffers>>,
     has_lines: bool,
 }
 
@@ -74,7 +79,7 @@ struct Reader {
 
 impl Lines {
     pub(super) fn one(line: String) -> Self {
-        Self { lines: stream::iter([Ok(line)]).boxed().fuse(), version: None }
+        Self { texts: stream::iter([Ok(Text::whole(line))]).boxed().fuse(), version: None }
     }
 
     pub(crate) async fn open(
@@ -83,8 +88,19 @@ impl Lines {
         verb: Verb,
         arguments: &str,
     ) -> Result<Self> {
+        Self::open_in(client, name, verb, arguments, None).await
+    }
+
+    pub(super) async fn open_in(
+        client: &Client,
+        name: &str,
+        verb: Verb,
+        arguments: &str,
+        buffers: Option<&Arc<Buffers>>,
+    ) -> Result<Self> {
         let request = new_request(name, verb.name(), arguments)?;
         let response = read(client, name, Function::Read, &request, future::ok).await?;
+        let response = Response { buffers: buffers.cloned(), ..response };
         let version = (verb == Verb::Watch).then(|| response.cursor.clone());
         let reader = Reader { client: client.clone(), name: name.into(), request, response };
         let lines = stream::unfold(Some(reader), |reader| async move {
@@ -94,7 +110,7 @@ impl Lines {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        Ok(Self { lines: lines.boxed().fuse(), version })
+        Ok(Self { texts: lines.boxed().fuse(), version })
     }
 }
 
@@ -108,7 +124,7 @@ pub trait LinesExt {
 
 impl LinesExt for Lines {
     fn version(&self) -> Option<u64> {
-        self.version.as_ref()?.get().filter(|version| *version != RESET)
+        self.version.as_ref()?.version()
     }
 }
 
@@ -116,7 +132,7 @@ impl Stream for Lines {
     type Item = Result<String>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.lines.poll_next_unpin(cx)
+        self.texts.poll_next_unpin(cx).map_ok(Text::into_string)
     }
 }
 
@@ -128,7 +144,17 @@ impl fmt::Debug for Lines {
 
 /// Reads a response of one line.
 pub(super) async fn read_one(client: &Client, name: &str, request: &Request) -> Result<String> {
+    read_text(client, name, request, None).await.map(Text::into_string)
+}
+
+pub(super) async fn read_text(
+    client: &Client,
+    name: &str,
+    request: &Request,
+    buffers: Option<&Arc<Buffers>>,
+) -> Result<Text> {
     read(client, name, Function::Read, request, |mut response| async move {
+        response.buffers = buffers.cloned();
         let line = response.line().await?;
         Ok(line.ok_or_else(|| Error::unavailable("the response is empty"))?)
     })
@@ -142,7 +168,7 @@ pub(super) async fn wait_for_turn(
     name: &str,
     token: Option<u64>,
 ) -> Result<impl Send + use<>> {
-    let request = &Request { operation: String::new(), arguments: String::new(), cursor: token };
+    let request = &Request { operation: String::new(), arguments: Arc::default(), cursor: token };
     let mut response = read(client, name, Function::Wait, request, future::ok).await?;
     response.line().await.map_err(|_| Error::unavailable("the serving node was lost"))?;
     Ok(response)
@@ -169,12 +195,16 @@ async fn read<T, F: Future<Output = Result<T, Setback>>>(
     }
 }
 
-fn into_result(line: String) -> Result<String> {
-    if line.starts_with("{\"error\":") { Err(Error::from_json(&line)) } else { Ok(line) }
+fn into_result(line: Text) -> Result<Text> {
+    if line.start().starts_with("{\"error\":") {
+        Err(Error::from_json(&line.into_string()))
+    } else {
+        Ok(line)
+    }
 }
 
 impl Reader {
-    async fn next(&mut self) -> Result<Option<String>> {
+    async fn next(&mut self) -> Result<Option<Text>> {
         loop {
             let error = match self.response.line().await {
                 Ok(line) => return Ok(line),
@@ -193,11 +223,14 @@ impl Reader {
                     "the response is incomplete: {error}"
                 )));
             }
+            self.response.parts = Text::default();
             self.request.cursor = self.response.cursor.get();
             self.client.router.clock.sleep(TICK).await;
             let response =
                 read(&self.client, &self.name, Function::Read, &self.request, future::ok);
-            self.response = Response { cursor: self.response.cursor.clone(), ..response.await? };
+            let buffers = self.response.buffers.clone();
+            self.response =
+                Response { cursor: self.response.cursor.clone(), buffers, ..response.await? };
         }
     }
 }
@@ -218,7 +251,8 @@ impl Response {
             clock,
             node: None,
             cursor: Cursor::default(),
-            parts: String::new(),
+            parts: Text::default(),
+            buffers: None,
             has_lines: false,
         };
         loop {
@@ -236,22 +270,36 @@ impl Response {
         }
     }
 
-    async fn line(&mut self) -> Result<Option<String>, Setback> {
+    async fn line(&mut self) -> Result<Option<Text>, Setback> {
         loop {
             match self.frame().await? {
-                Some(Frame::Part(part)) => self.parts += &part,
+                Some(Frame::Part(part)) => self.push_part(part).map_err(Setback::Interrupted)?,
                 Some(Frame::Line(end, cursor)) => {
                     self.cursor.advance(cursor);
                     self.has_lines = true;
                     self.route.silences.store(0, Ordering::Relaxed);
-                    let parts = std::mem::take(&mut self.parts);
-                    return Ok(Some(if parts.is_empty() { end } else { parts + &end }));
+                    self.parts.push_end(end);
+                    return Ok(Some(std::mem::take(&mut self.parts)));
                 }
                 Some(Frame::Open(_, cursor)) => self.cursor.advance(cursor),
                 Some(Frame::Heartbeat) => {}
                 None => return Ok(None),
             }
         }
+    }
+
+    fn push_part(&mut self, part: String) -> Result<()> {
+        let Some(buffers) = &self.buffers else {
+            self.parts.push_end(part);
+            return Ok(());
+        };
+        let start = if self.parts.has_parts() { self.parts.start() } else { &part };
+        if !VERSION_STARTS.iter().any(|it| start.starts_with(it)) {
+            return self.parts.push_part(part, LineKind::Entry, buffers);
+        }
+        // MEM-32: the watch resumes with a reset.
+        let pushed = self.parts.push_part(part, LineKind::Version, buffers);
+        pushed.inspect_err(|_| self.cursor.advance(Some(RESET)))
     }
 
     /// Returns true if no other node can continue this response.
@@ -276,6 +324,10 @@ impl Response {
 }
 
 impl Cursor {
+    pub(super) fn version(&self) -> Option<u64> {
+        self.get().filter(|version| *version != RESET)
+    }
+
     fn get(&self) -> Option<u64> {
         *lock(&self.0)
     }

@@ -1,6 +1,6 @@
 //! Sends a write, and again where that cannot apply it twice (JSON-05, JSON-14).
 
-use std::{num::NonZeroU32, time::Duration};
+use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use mosaik_driver::{
     functions::{CallError, Caller},
@@ -86,7 +86,7 @@ impl<'a> Write<'a> {
     }
 
     /// A batch of an import that has a number (JSON-37).
-    pub(super) const fn of_numbered_batch(request: &'a Request) -> Self {
+    pub(super) fn of_numbered_batch(request: &'a Request) -> Self {
         let is_patient = request.arguments.len() > QUICK_WRITE_BYTES;
         Self { request, effect: Effect::Once, is_patient, role: Role::NumberedBatch, once: None }
     }
@@ -254,7 +254,7 @@ impl OlderNodes {
 async fn invalidate(client: &Client, name: &str, validity: Validity) {
     let revoked = async {
         let cursor = Some(validity.to_cursor());
-        let request = &Request { operation: REVOKE.into(), arguments: String::new(), cursor };
+        let request = &Request { operation: REVOKE.into(), arguments: Arc::default(), cursor };
         let write = Write {
             request,
             effect: Effect::Once,

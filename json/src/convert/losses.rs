@@ -10,6 +10,8 @@ use std::{
 
 use serde_json::value::RawValue;
 
+use super::elements;
+
 /// A value that hardly any type accepts, and that is recognized if one keeps it.
 const PROBE: &str = r#"[{"mosaik.json/probe":[]}]"#;
 /// The distinct fields that are probed in one value. Each probe converts all of it again.
@@ -61,9 +63,9 @@ impl Search<'_> {
     }
 
     fn compare_arrays(&mut self, given: &str, kept: &str) -> Result<(), &'static str> {
-        let items = |text| serde_json::from_str::<Vec<&RawValue>>(text).unwrap_or_default();
+        let items = |text| elements(text).into_iter().flatten();
         let length = self.path.len();
-        for (index, (given, kept)) in items(given).into_iter().zip(items(kept)).enumerate() {
+        for (index, (given, kept)) in items(given).zip(items(kept)).enumerate() {
             _ = write!(self.path, "[{index}]");
             self.compare(given.get(), kept.get())?;
             self.path.truncate(length);

@@ -5,7 +5,6 @@ use std::ops::Bound;
 use mosaik_collections::{
     Key, ReadError, Value,
     eventual::{self, Cell, Counter, Dot, Map, Set},
-    internal::{FeedKeys, FeedValues},
 };
 
 use super::{
@@ -34,6 +33,7 @@ collection!(eventual [] Counter<false>, Counter, counter_reads, counter_write);
 
 fn resource(kind: Kind, rust_type: &str, when: &eventual::When) -> Resource {
     Resource::new(kind, format!("eventual::{rust_type}"), Replica::Eventual(when.clone()))
+        .marks(when.clone())
 }
 
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
@@ -48,9 +48,7 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
             let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        EntryRead::Watch => {
-            watch::eventual(request, |keys, resets| map.feed(keys, resets), watch::keyed)
-        }
+        EntryRead::Watch => watch::eventual(request, watch::of_keys(map.clone()), watch::keyed),
     })
 }
 
@@ -98,9 +96,7 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
             let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
         }
-        EntryRead::Watch => {
-            watch::eventual(request, |keys, resets| set.feed(keys, resets), watch::key_only)
-        }
+        EntryRead::Watch => watch::eventual(request, watch::of_keys(set.clone()), watch::key_only),
     })
 }
 
@@ -136,7 +132,7 @@ fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resour
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
         EntryRead::List => list_values(vec.try_iter(), &request.arguments),
-        EntryRead::Watch => watch::eventual(request, |_, resets| vec.feed(resets), watch::keyed),
+        EntryRead::Watch => watch::eventual(request, watch::of_values(vec.clone()), watch::keyed),
     })
 }
 
@@ -168,7 +164,7 @@ fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::value(cell.try_get(), NO_VALUE),
         ValueRead::Watch => {
-            watch::eventual(request, |_, resets| cell.feed(resets), watch::value_only)
+            watch::eventual(request, watch::of_values(cell.clone()), watch::value_only)
         }
     })
 }
@@ -192,7 +188,7 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::one(Object::of("value", &counter.get())),
         ValueRead::Watch => {
-            watch::eventual(request, |_, resets| counter.feed(resets), watch::value_only)
+            watch::eventual(request, watch::of_values(counter.clone()), watch::value_only)
         }
     })
 }

@@ -40,7 +40,7 @@ fn read<T: Value + Json, const W: bool>(
     let arguments = &request.arguments;
     let after = request.cursor.or(arguments.optional("after")?);
     if !arguments.flag("follow")? {
-        let lines = read_present(log, after).take(arguments.limit()?).boxed();
+        let lines = read_present(log, after).take(arguments.limit()?).map(Into::into).boxed();
         return Ok(Response { lines, cursor: None, follows: false });
     }
     if arguments.has("limit") {

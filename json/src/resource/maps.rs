@@ -2,15 +2,15 @@
 
 use std::{convert::identity, time::Duration};
 
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt, stream};
 use mosaik_collections::{
     Condition, Exchange, Key, Map, Set, Step, Transaction, Value, Version, VersionError, Versioned,
-    internal::{FeedSince, MapExt, MapVersions, SetExt, TransactionExt},
+    internal::{MapExt, MapVersions, SetExt, TransactionExt},
 };
 use mosaik_proto::{collections::Lease, groups::Index};
 
 use super::{
-    Line, NO_KEY, Replica, Request, Resource, Response, Write, collection,
+    NO_KEY, Replica, Request, Resource, Response, Write, collection,
     comparison::{self, Comparisons},
     count, matched, read_error, rust_type,
     selection::{self, has_entry, remove_prefix},
@@ -87,9 +87,9 @@ fn get<K: Key + Json, V: Value + Json, const W: bool>(
         try_enable_versions(&map).await;
         let entry = map.get_versioned(&key).ok().flatten();
         let line = entry.and_then(|entry| with_version(&entry).finish().ok());
-        Line(Ok(line.unwrap_or(plain)), None)
+        Ok(line.unwrap_or(plain))
     };
-    Ok(Response { lines: stream::once(line).boxed(), cursor: None, follows: false })
+    Ok(Response::streamed(stream::once(line)))
 }
 
 fn with_version<V: Json>(entry: &Versioned<V>) -> Object {
@@ -134,7 +134,7 @@ fn follow<K: Key + Json, V: Value, const W: bool>(
     request: &Request<'_>,
     shape: Shape<K, V>,
 ) -> Result<Response> {
-    watch::raft(request, map.version(), |keys, since, ticks| map.feed(keys, since, ticks), shape)
+    watch::raft(request, map.version(), map.clone(), shape)
 }
 
 fn ttl<K: Key + Json, V: Value, const W: bool>(

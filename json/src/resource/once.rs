@@ -57,6 +57,11 @@ impl Once<'_> {
                 let why = "the store has too many recent writes with ids; nothing changed";
                 return if is_brief { write.await } else { Err(Error::unavailable(why)) };
             }
+            if !attempt.fits(request.context.buffers.free_bytes())
+                && let Some(error) = self.refusal()
+            {
+                return Err(error);
+            }
             let result = match progress {
                 Progress::Done(line) if line.starts_with(FAILED) => {
                     return Err(Error::from_json(&line));
@@ -77,6 +82,26 @@ impl Once<'_> {
             write = resource.convert(request)?;
         }
         Err(unknown_outcome("other nodes are executing it too"))
+    }
+
+    /// JSON-43: returns the error of a request whose record does not fit, unless it needs one anyway.
+    fn refusal(&self) -> Option<Error> {
+        let Request { verb, context, .. } = self.request;
+        if !self.id.is_chosen {
+            // The client repeats the write without its id, which is safe only if no attempt is in flight.
+            let can_omit = !self.id.is_repeated && *verb != Verb::Lock;
+            return can_omit.then(|| Error::invalid(KEY_FIELD, context.buffers.full("for an id")));
+        }
+        let stores = matches!(
+            verb,
+            Verb::Put | Verb::Push | Verb::Append | Verb::Add | Verb::Replace | Verb::Txn
+        );
+        stores.then(|| {
+            context.buffers.full(
+                "to remember another idempotency key; nothing changed. Remove entries, raise the \
+             memory limit, or write without a key",
+            )
+        })
     }
 
     /// Continues after the command that another attempt has applied at `version`.
@@ -128,7 +153,7 @@ impl Once<'_> {
             _ => return self.unrecorded(attempt, result).await,
         };
         let has_taken_effect = result.is_ok() && attempt.has_record() && progress != Progress::Open;
-        match attempt.end(progress).await {
+        match attempt.end(progress, self.request.context.buffers.free_bytes()).await {
             Err(error) if !has_taken_effect => Err(write_error(error)),
             _ => result,
         }

@@ -20,8 +20,9 @@ use super::{
 };
 use crate::{
     arguments::{Arguments, Json},
-    convert::Object,
+    convert::{Object, elements},
     error::{Error, ErrorKind, Result},
+    memory::{Buffers, MEMORY_PATIENCE, Step, cost::COPIES},
     operations::{
         Kind,
         subsets::{QueueRead, QueueWrite},
@@ -32,6 +33,8 @@ use crate::{
 
 /// The time in which a job must be confirmed, unless `take` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The least size of a job in a command: a byte for each field.
+const JOB_LEAST_BYTES: usize = 8;
 
 impl<T: Value + Json> From<Queue<T, false>> for Resource {
     fn from(queue: Queue<T, false>) -> Self {
@@ -90,7 +93,8 @@ impl<T: Value> Waiters<T> {
 
 fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     let replica = Replica::Raft(queue.admin(), queue.when().clone());
-    let resource = Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica);
+    let resource =
+        Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica).marks(queue.clone());
     resource.reads(move |verb, request| match verb {
         QueueRead::Stats => Response::one(stats(&queue)),
         QueueRead::DeadLetters => dead_letters(&queue, &request.arguments),
@@ -142,7 +146,7 @@ fn any_write<T: Value + Json>(
         QueueWrite::Take => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);
             arguments.wait()?;
-            return Ok(take(queue, timeout).boxed());
+            return Ok(take(queue, timeout, Arc::clone(&request.context.buffers)).boxed());
         }
         QueueWrite::Revive => {
             let id = arguments.required("id")?;
@@ -195,6 +199,7 @@ pub(super) fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<
     if arguments.has("values") && once.is_some() {
         return Err(arguments.invalid("once", "cannot be combined with `values`"));
     }
+    check_count(arguments)?;
     let job = |value: T| {
         let job = NewJob::new(value).after(delay);
         let job = order_key.iter().fold(job, NewJob::ordered_by);
@@ -203,16 +208,48 @@ pub(super) fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<
     Ok(arguments.values()?.into_iter().map(job).collect())
 }
 
+/// Refuses a push that no command can hold, before its jobs take a hundred times the size of their text.
+pub(crate) fn check_count(arguments: &Arguments<'_>) -> Result<()> {
+    let Some(values) = arguments.text("values") else { return Ok(()) };
+    let key_bytes = arguments.optional::<String>("order_key")?.map_or(0, |key| key.len());
+    let most = limits::COMMAND_BYTES / (JOB_LEAST_BYTES + key_bytes);
+    let may_exceed = values.len() / 2 > most && !arguments.is_dry_run();
+    if may_exceed && elements(values).is_some_and(|mut values| values.nth(most).is_some()) {
+        let limit = limits::COMMAND_BYTES;
+        let why = format_args!(
+            "so many jobs exceed the limit of {limit} bytes for a write; nothing changed"
+        );
+        return Err(Error::new(ErrorKind::TooLarge, why));
+    }
+    Ok(())
+}
+
+/// Returns the mean size of the jobs, or zero if none is ready.
+fn expected_job_bytes<T: Value>(queue: &Queue<T>) -> u64 {
+    let stats = queue.stats();
+    let jobs = stats.ready + stats.delayed + stats.blocked + stats.running + stats.dead;
+    if stats.ready == 0 { 0 } else { stats.bytes / jobs }
+}
+
 /// Returns the number of jobs that a `take` can get.
 fn takeable<T: Value>(queue: &Queue<T>) -> u64 {
     if queue.is_paused() { 0 } else { queue.stats().ready }
 }
 
-async fn take<T: Value + Json>(queue: Queue<T>, timeout: Duration) -> Result<String> {
+async fn take<T: Value + Json>(
+    queue: Queue<T>,
+    timeout: Duration,
+    buffers: Arc<Buffers>,
+) -> Result<String> {
     // A client that polls an empty queue writes nothing, so the replica must be current.
     if takeable(&queue) == 0 {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
     }
+    let is_replaying = Attempt::current().is_some_and(|it| it.is_replaying());
+    // A refusal would say that nothing has changed.
+    let is_charged = !is_replaying && buffers.memory().is_limited();
+    let bytes = if is_charged { COPIES * expected_job_bytes(&queue) } else { 0 };
+    let _reserved = buffers.admit(Step::Delivery, bytes, MEMORY_PATIENCE).await?;
     // An earlier attempt at this request may have taken the last job.
     while takeable(&queue) > 0 || Attempt::current().is_some_and(|it| it.is_replaying()) {
         let command = Command::Take { count: 1, timeout_ms: millis(timeout) };

@@ -35,7 +35,7 @@ pub(crate) async fn revoke(
     if !attempt.make_room().await.map_err(Error::unavailable)? {
         return Err(Error::unavailable("the store has too many recent writes with ids"));
     }
-    match attempt.end(Progress::Forgotten).await {
+    match attempt.end(Progress::Forgotten, u64::MAX).await {
         // The record of an earlier revocation is as good.
         Err(error) if !attempt.is_overtaken() => Err(Error::unavailable(error)),
         _ => Object::default().finish(),

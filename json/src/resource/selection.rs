@@ -6,6 +6,7 @@ use mosaik_collections::{
     internal::{Attempt, KeySelection},
 };
 use mosaik_driver::Datum;
+use mosaik_proto::limits::COMMAND_BYTES;
 
 use super::{Replica, Write, read_error, write_error};
 use crate::{
@@ -97,8 +98,18 @@ where
         replica.sync().await?;
         let selected = keys_from(lowest).take_while(|key| has_entry(&prefix, key.as_ref()));
         let mut keys = Vec::new();
+let mut bytes = 0;
         for key in selected.take(limit.unwrap_or(PREFIX_KEYS + 1)) {
-            keys.push(key.map_err(read_error::<K>)?);
+            let key = key.map_err(read_error::<K>)?;
+            bytes += key.encode_ordered().map_or(0, |key| key.len());
+            keys.push(key);
+            if bytes > COMMAND_BYTES {
+                let why = format_args!(
+                    "the keys with this prefix have more than {COMMAND_BYTES} bytes; nothing \
+                     changed. Repeat the request with a lower `limit` until its `count` is 0"
+                );
+                return Err(Error::new(ErrorKind::TooLarge, why));
+            }
             if keys.len().is_multiple_of(BURST_KEYS) {
                 yield_now().await;
             }

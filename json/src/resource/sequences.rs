@@ -4,7 +4,6 @@ use std::convert::identity;
 
 use mosaik_collections::{
     self as collections, Key, OrderedKey, PriorityQueue, ReadError, Taken, Value,
-    internal::FeedSince,
 };
 
 use super::{
@@ -34,12 +33,7 @@ fn vec_reads<T: Value + Json, const W: bool>(vec: collections::Vec<T, W>) -> Res
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
         EntryRead::List => list_values(vec.try_iter(), &request.arguments),
-        EntryRead::Watch => watch::raft(
-            request,
-            vec.version(),
-            |keys, since, ticks| vec.feed(keys, since, ticks),
-            watch::keyed,
-        ),
+        EntryRead::Watch => watch::raft(request, vec.version(), vec.clone(), watch::keyed),
     })
 }
 
@@ -133,12 +127,7 @@ where
                     )
                 })))
             }
-            EntryRead::Watch => watch::raft(
-                request,
-                queue.version(),
-                |keys, since, ticks| queue.feed(keys, since, ticks),
-                ranked,
-            ),
+            EntryRead::Watch => watch::raft(request, queue.version(), queue.clone(), ranked),
         }
     })
 }

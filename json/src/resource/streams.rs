@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
     task::{Poll, Waker},
     time::Duration,
 };
@@ -18,7 +18,10 @@ use mosaik_driver::{
     Datum, LocalNode,
     functions::{CallError, Caller},
     groups::Groups,
-    internal::{CallerExt, GroupsExt},
+    internal::{
+        CallerExt, GroupsExt,
+        memory::{Charge, Evict, Purpose},
+    },
     streams::{
         consumer::Consumer,
         producer::{self, Producer},
@@ -31,6 +34,7 @@ use crate::{
     arguments::Json,
     convert::{Object, decode, encode},
     error::{Error, ErrorKind, Result},
+    memory::PART_BYTES,
     operations::{
         Kind,
         subsets::{FunctionWrite, StreamRead, StreamWrite},
@@ -41,6 +45,8 @@ use crate::{
 
 /// The bytes of lines that a `tail` keeps for a slow client.
 const TAIL_BYTES: usize = 1 << 20;
+/// The memory of such a line besides its text.
+const TAIL_LINE_BYTES: usize = 64;
 /// The items that a `tail` converts before it lets other tasks run.
 const TAIL_BURST: usize = 64;
 /// The seconds without a quorum after which a node counts as cut off. An election takes less.
@@ -98,18 +104,21 @@ impl Resource {
         let resource = Self::new(Kind::Stream, rust_type::<(D,)>("Stream"), Replica::None);
         resource.reads(move |StreamRead::Tail, request| {
             let is_resumed = request.cursor.is_some();
-            let buffer =
-                Arc::new(Mutex::new(Buffer { unknown_gap: is_resumed, ..Buffer::default() }));
+            let tail = Arc::new_cyclic(|this: &Weak<Tail>| Tail {
+                buffer: Mutex::new(Buffer { unknown_gap: is_resumed, ..Buffer::default() }),
+                charge: request.context.buffers.memory().charge(Some(Weak::<Tail>::clone(this))),
+            });
             // JSON-10: the response is not polled while its client is slow, so another task reads the consumer.
             let (open, closed) = oneshot::channel::<()>();
-            let drain = before(closed, drain(consumer(), Arc::clone(&buffer))).map(drop);
+            let drain = before(closed, drain(consumer(), Arc::clone(&tail))).map(drop);
             lock(&request.context.tasks).try_send(drain.boxed()).map_err(|_| {
                 Error::unavailable("the service does not run the future that `serve()` returned")
             })?;
             let lines = stream::poll_fn(move |cx| {
                 let _open = &open;
-                let mut buffer = lock(&buffer);
+                let mut buffer = lock(&tail.buffer);
                 let line = buffer.next_line();
+                buffer.report(&tail.charge);
                 let previous = line.is_none().then(|| buffer.reader.replace(cx.waker().clone()));
                 drop((buffer, previous));
                 line.map_or(Poll::Pending, |line| Poll::Ready(Some(Line(line, None))))
@@ -188,12 +197,20 @@ async fn call<Req: Datum, Res: Datum + Json, E: Datum + Json>(
     Err(Error::new(kind, error))
 }
 
+/// The buffer of a `tail`, which is part of the node's budget (MEM-33).
+struct Tail {
+    buffer: Mutex<Buffer>,
+    charge: Charge,
+}
+
 /// The lines of a `tail` that its client has not read.
 #[derive(Default)]
 struct Buffer {
     /// Each line, its size, and the number of items that it stands for.
     lines: VecDeque<(Result<String>, usize, u64)>,
     bytes: usize,
+    /// The memory that was last reported.
+    charged: usize,
     /// The items that were dropped before the first line.
     missed: u64,
     /// True if a gap of unknown size comes before the first line.
@@ -201,19 +218,45 @@ struct Buffer {
     reader: Option<Waker>,
 }
 
+impl Evict for Tail {
+    fn evict(&self, _: Purpose, keep: u64) {
+        let mut buffer = lock(&self.buffer);
+        while buffer.memory() as u64 > keep && buffer.drop_oldest() {}
+        buffer.lines.shrink_to_fit();
+        buffer.report(&self.charge);
+    }
+}
+
 impl Buffer {
     /// Adds a line for this many items. Zero stands for an unknown number.
     fn push(&mut self, line: Result<String>, items: u64) {
         let bytes = line.as_ref().map_or_else(|error| error.message().len(), String::len);
         self.bytes += bytes;
-        while self.bytes > TAIL_BYTES
-            && let Some((_, bytes, items)) = self.lines.pop_front()
-        {
-            self.bytes -= bytes;
-            self.missed += items;
-            self.unknown_gap |= items == 0;
-        }
+        while self.bytes > TAIL_BYTES && self.drop_oldest() {}
         self.lines.push_back((line, bytes, items));
+    }
+
+    /// Returns false if there is no line.
+    fn drop_oldest(&mut self) -> bool {
+        let Some((_, bytes, items)) = self.lines.pop_front() else { return false };
+        self.bytes -= bytes;
+        self.missed += items;
+        self.unknown_gap |= items == 0;
+        true
+    }
+
+    fn memory(&self) -> usize {
+        self.bytes + self.lines.len() * TAIL_LINE_BYTES
+    }
+
+    /// Updates the charge in steps, and returns its growth.
+    fn report(&mut self, charge: &Charge) -> usize {
+        let memory = self.memory();
+        if memory.abs_diff(self.charged) < PART_BYTES {
+            return 0;
+        }
+        charge.set(Purpose::Reader, memory as u64);
+        memory.saturating_sub(std::mem::replace(&mut self.charged, memory))
     }
 
     fn next_line(&mut self) -> Option<Result<String>> {
@@ -248,7 +291,7 @@ async fn cut_off(groups: Groups, clock: LocalNode, is_resumed: bool) {
     }
 }
 
-async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buffer>>) {
+async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, tail: Arc<Tail>) {
     let mut events = consumer.events();
     let mut reported = 0;
     let mut unknown_gaps = 0;
@@ -262,7 +305,7 @@ async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buf
             };
             let gaps = consumer.unknown_gaps();
             let lost = consumer.missed().saturating_sub(gaps);
-            let mut buffer = lock(&buffer);
+            let mut buffer = lock(&tail.buffer);
             if gaps > std::mem::replace(&mut unknown_gaps, gaps) {
                 buffer.push(missed(None), 0);
             }
@@ -274,7 +317,11 @@ async fn drain<D: Datum + Json>(mut consumer: Consumer<D>, buffer: Arc<Mutex<Buf
                 buffer.push(line, 1);
             }
             let reader = buffer.reader.take();
+            let growth = buffer.report(&tail.charge);
             drop(buffer);
+            if growth > 0 {
+                tail.charge.memory().on_allocated(growth as u64);
+            }
             if let Some(reader) = reader {
                 reader.wake();
             }

@@ -97,7 +97,8 @@ fn convert(
 ) -> Result<Write> {
     let conditions = request.arguments.objects("if")?;
     let steps = request.arguments.objects("then")?;
-    let count = conditions.len() + steps.len();
+    let condition_count = request.arguments.count("if");
+    let count = condition_count + request.arguments.count("then");
     if count > TERMS {
         let why = format_args!(
             "the transaction has {count} conditions and steps, limit {TERMS}; nothing changed"
@@ -113,7 +114,7 @@ fn convert(
     // A lock is looked up in the local replica. So is a job with follow-ups, which the client may have
     // taken through another node.
     let reads_replica =
-        conditions.len() > 0 || has_step(request, Verb::Confirm) && has_step(request, Verb::Push);
+        condition_count > 0 || has_step(request, Verb::Confirm) && has_step(request, Verb::Push);
     let terms = match (participants.terms(conditions, steps), participants.missing.take()) {
         (Err(error), Some(name)) if !request.arguments.flag("dry_run")? => {
             return Ok(confirm_missing(name, error, replica, Arc::clone(directory)).boxed());

@@ -3,10 +3,7 @@
 use std::convert::identity;
 
 use futures::FutureExt;
-use mosaik_collections::{
-    Cell, Counter, Once, Value,
-    internal::{CellExt, FeedSince},
-};
+use mosaik_collections::{Cell, Counter, Once, Value, internal::CellExt};
 
 use super::{
     NO_VALUE, Replica, Request, Resource, Response, Write, collection, comparison, matched,
@@ -31,12 +28,7 @@ fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
     let resource = Resource::new(Kind::Cell, rust_type::<(T,)>("Cell"), replica);
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::value(cell.try_get(), NO_VALUE),
-        ValueRead::Watch => watch::raft(
-            request,
-            cell.version(),
-            |keys, since, ticks| cell.feed(keys, since, ticks),
-            watch::value_only,
-        ),
+        ValueRead::Watch => watch::raft(request, cell.version(), cell.clone(), watch::value_only),
     })
 }
 
@@ -71,12 +63,7 @@ fn once_reads<T: Value + Json, const W: bool>(once: Once<T, W>) -> Resource {
     let resource = Resource::new(Kind::Once, rust_type::<(T,)>("Once"), replica);
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::value(once.try_get(), NO_VALUE),
-        ValueRead::Watch => watch::raft(
-            request,
-            once.version(),
-            |keys, since, ticks| once.feed(keys, since, ticks),
-            watch::value_only,
-        ),
+        ValueRead::Watch => watch::raft(request, once.version(), once.clone(), watch::value_only),
     })
 }
 
@@ -96,8 +83,7 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::one(Object::of("value", &counter.get())),
         ValueRead::Watch => {
-            let feed = |keys, since, ticks| counter.feed(keys, since, ticks);
-            watch::raft(request, counter.version(), feed, watch::value_only)
+            watch::raft(request, counter.version(), counter.clone(), watch::value_only)
         }
     })
 }

@@ -17,6 +17,7 @@ mod keys;
 mod locks;
 mod lost_members;
 mod members;
+mod memory;
 mod names;
 mod pauses;
 mod queues;

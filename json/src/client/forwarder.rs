@@ -1,0 +1,156 @@
+//! [`Forwarder`], the client side of a server that passes requests on for clients of its own.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures::{StreamExt, future::BoxFuture, stream};
+use mosaik_driver::Network;
+use mosaik_proto::limits::FLOW_WINDOW;
+
+use super::{
+    Client,
+    lines::{self, Cursor, Lines},
+    new_request,
+};
+use crate::{
+    error::Result,
+    memory::{Buffers, Item, Outgoing, Piece, Reservation, Spawn, Step, Text},
+    operations::{Class, Verb},
+};
+
+/// Sends requests like a [`Client`], and keeps them and their responses within the node's memory limit.
+pub struct Forwarder {
+    buffers: Arc<Buffers>,
+    spawn: Spawn,
+}
+
+/// A response of one line.
+#[derive(Debug)]
+pub enum Reply {
+    /// The line, without a newline.
+    Short(String),
+    /// The size of the line with its newline, and its pieces.
+    Long(usize, Pieces),
+}
+
+/// The lines of a response in pieces of a few kilobytes. Errors are as for [`Lines`].
+pub struct Pieces {
+    outgoing: Outgoing,
+    version: Option<Cursor>,
+    is_within_line: bool,
+}
+
+impl Forwarder {
+    /// Creates a forwarder, which runs short tasks through `spawn`.
+    pub fn new(
+        network: &Network,
+        spawn: impl Fn(BoxFuture<'static, ()>) + Send + Sync + 'static,
+    ) -> Self {
+        Self { buffers: Buffers::of(network), spawn: Arc::new(spawn) }
+    }
+
+    /// Reserves the memory to receive and send arguments of this size.
+    ///
+    /// # Errors
+    /// If they do not fit, or other requests do not make room within `patience`.
+    pub async fn admit(&self, bytes: usize, patience: Duration) -> Result<Reservation> {
+        // Each attempt encodes the arguments, and copies that into its upload.
+        self.buffers.admit(Step::Body, 3 * bytes as u64, patience).await
+    }
+
+    /// Sends a request whose response is a stream.
+    ///
+    /// # Errors
+    /// As for [`Client::request`].
+    pub async fn stream(
+        &self,
+        client: &Client,
+        name: &str,
+        verb: Verb,
+        arguments: &str,
+    ) -> Result<Pieces> {
+        let lines = Lines::open_in(client, name, verb, arguments, Some(&self.buffers)).await?;
+        let items = lines.texts.map(|line| match line {
+            Ok(text) => Item::Text(text, None),
+            Err(error) => Item::Line(Err(error), None),
+        });
+        let follows = verb.class() == Class::Follow;
+        let outgoing = Outgoing::new(items.boxed(), follows, &self.buffers, &self.spawn);
+        Ok(Pieces { outgoing, version: lines.version, is_within_line: false })
+    }
+
+    /// Sends a request whose response is one line.
+    ///
+    /// # Errors
+    /// As for [`Client::request`].
+    pub async fn request(
+        &self,
+        client: &Client,
+        name: &str,
+        verb: Verb,
+        arguments: String,
+    ) -> Result<Reply> {
+        let request = new_request(name, verb.name(), arguments)?;
+        if verb.class() == Class::Read {
+            let text = lines::read_text(client, name, &request, Some(&self.buffers)).await?;
+            return Ok(self.reply_with(text));
+        }
+        Ok(self.reply(client.send_request(name, verb, request).await?))
+    }
+
+    /// Passes on the result of a write.
+    #[must_use]
+    pub fn reply(&self, line: String) -> Reply {
+        self.reply_with(Text::of_outcome(line, &self.buffers))
+    }
+
+    fn reply_with(&self, text: Text) -> Reply {
+        if !text.has_parts() {
+            return Reply::Short(text.into_string());
+        }
+        let bytes = text.len() + 1;
+        let items = stream::iter([Item::Text(text, None)]).boxed();
+        let outgoing = Outgoing::new(items, false, &self.buffers, &self.spawn);
+        Reply::Long(bytes, Pieces { outgoing, version: None, is_within_line: false })
+    }
+}
+
+impl Pieces {
+    /// Returns the next piece. The last one of each line ends with a newline. A line begins only when
+    /// all of it has arrived. Cancel safe.
+    pub async fn next(&mut self) -> Option<Result<String>> {
+        let piece = match self.outgoing.next().await? {
+            Piece::Part(part) => Ok(part),
+            Piece::End(end, _) => end.map(|end| end + "\n"),
+        };
+        Some(piece.inspect(|text| self.is_within_line = !text.ends_with('\n')))
+    }
+
+    /// Returns true if the last piece has not ended its line. After an error, that line stays incomplete.
+    #[must_use]
+    pub const fn is_within_line(&self) -> bool {
+        self.is_within_line
+    }
+
+    /// Records that the caller now waits for its own client, while further lines may arrive.
+    pub fn on_sending(&mut self) {
+        self.outgoing.expect(FLOW_WINDOW);
+    }
+
+    /// See [`LinesExt::version`](super::lines::LinesExt::version).
+    #[must_use]
+    pub fn version(&self) -> Option<u64> {
+        self.version.as_ref()?.version()
+    }
+}
+
+impl fmt::Debug for Forwarder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Forwarder").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Pieces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pieces").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,115 @@
+//! What the responses of a node hold, and which of them end when memory is short (MEM-33).
+
+use std::{cmp::Reverse, sync::Arc, time::Duration};
+
+use mosaik_driver::internal::memory::StateMark;
+use mosaik_proto::internal::sorted::{self, SortedMap};
+
+use super::text::POOL_LEAST_BYTES;
+
+/// A response is slow once its client has not asked for the next line for this long.
+const SLOW_AFTER: Duration = Duration::from_millis(250);
+/// The replaced data that a response may pin on any node. All that do so pin the same recent writes.
+const PINNED_LEAST_BYTES: u64 = 1 << 20;
+/// What slow responses may buffer together on any node: the largest value, and the lines after it.
+const BUFFERED_LEAST_BYTES: u64 = POOL_LEAST_BYTES + (1 << 20);
+
+/// The open responses that hold more than a few bytes.
+#[derive(Default)]
+pub(super) struct Loads {
+    last_id: u64,
+    loads: SortedMap<u64, Load>,
+}
+
+#[derive(Clone)]
+pub(super) struct Load {
+    /// The state that the response lists.
+    pub(super) pin: Option<StateMark>,
+    pub(super) unread: Option<Unread>,
+    /// True if its client can resume it.
+    pub(super) follows: bool,
+    /// Ends it soon. It can be called under the lock of a collection.
+    pub(super) end: Arc<dyn Fn() + Send + Sync>,
+}
+
+/// What waits for a client.
+#[derive(Clone, Copy)]
+pub(super) struct Unread {
+    /// The uptime at which the client last asked for a line.
+    pub(super) since: Duration,
+    /// The size of that line, if it is in the pool.
+    pub(super) text: u64,
+    /// The most that can have arrived after it.
+    pub(super) window: u64,
+}
+
+/// The bytes that ending one or more responses would free.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Held {
+    pinned: u64,
+    pub(super) text: u64,
+    window: u64,
+}
+
+impl Loads {
+    pub(super) fn add(&mut self, load: Load) -> u64 {
+        self.last_id += 1;
+        self.loads.insert(self.last_id, load);
+        self.last_id
+    }
+
+    pub(super) fn remove(&mut self, id: u64) {
+        self.loads.remove(&id);
+    }
+
+    /// `pooled` is the size of all lines, each shared part counted once.
+    pub(super) fn held(&self, now: Duration, pooled: u64) -> Held {
+        self.shares(now, pooled).fold(Held::default(), |sum, (.., held)| Held {
+            pinned: sum.pinned + held.pinned,
+            text: sum.text + held.text,
+            window: sum.window + held.window,
+        })
+    }
+
+    /// Removes the responses that have to end so that at most `keep` bytes are held.
+    pub(super) fn evict(&mut self, now: Duration, pooled: u64, keep: u64) -> Vec<Load> {
+        let mut shares = Vec::from_iter(self.shares(now, pooled));
+        sorted::sort_by_key(&mut shares, |(_, follows, held)| (!follows, Reverse(held.total())));
+        let mut total: u64 = shares.iter().map(|(.., held)| held.total()).sum();
+        let mut buffered: u64 = shares.iter().map(|(.., held)| held.buffered()).sum();
+        let mut evicted = Vec::new();
+        for (id, follows, held) in shares {
+            // An export through this node's HTTP server has a line at each end.
+            let least = if follows { BUFFERED_LEAST_BYTES } else { 2 * BUFFERED_LEAST_BYTES };
+            let may_end =
+                held.pinned > PINNED_LEAST_BYTES || held.buffered() > 0 && buffered > least;
+            if total > keep && may_end {
+                total -= held.total();
+                buffered -= held.buffered();
+                evicted.extend(self.loads.remove(&id));
+            }
+        }
+        evicted
+    }
+
+    fn shares(&self, now: Duration, pooled: u64) -> impl Iterator<Item = (u64, bool, Held)> {
+        let slow = move |load: &Load| load.unread.filter(|it| it.since + SLOW_AFTER <= now);
+        let lines: u64 = self.loads.values().filter_map(slow).map(|unread| unread.text).sum();
+        let sharers = (lines / pooled.max(1)).max(1);
+        self.loads.iter().map(move |(id, load)| {
+            let pinned = load.pin.as_ref().map_or(0, StateMark::pinned_bytes);
+            let (text, window) = slow(load).map_or((0, 0), |it| (it.text / sharers, it.window));
+            (*id, load.follows, Held { pinned, text, window })
+        })
+    }
+}
+
+impl Held {
+    pub(super) const fn total(&self) -> u64 {
+        self.pinned + self.buffered()
+    }
+
+    const fn buffered(&self) -> u64 {
+        self.text + self.window
+    }
+}

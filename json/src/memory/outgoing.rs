@@ -1,0 +1,204 @@
+//! A response that the node can end while its client does not read (MEM-33).
+
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex},
+    task::{Context, Poll, Waker, ready},
+};
+
+use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use mosaik_driver::internal::{LocalNodeExt, memory::StateMark};
+
+use super::{
+    Buffers, LineKind, Text,
+    loads::{Load, Unread},
+};
+use crate::{
+    error::{Error, Result},
+    wait::lock,
+};
+
+/// The rest of a line that an evicted response still sends.
+const FINISHED_BYTES: usize = 256 << 10;
+
+/// Runs a task.
+pub(crate) type Spawn = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
+/// Marks the present state of a collection.
+pub(crate) type Marker = Arc<dyn Fn() -> StateMark + Send + Sync>;
+
+/// Splits the lines of a response into pieces, and reports what it holds meanwhile.
+pub(crate) struct Outgoing {
+    source: Arc<Mutex<Source>>,
+    account: Account,
+}
+
+/// What an eviction frees.
+struct Source {
+    items: Items,
+    /// The rest of the current line, and the cursor after it.
+    line: Option<(Text, Option<u64>)>,
+    reader: Option<Waker>,
+}
+
+enum Items {
+    Open(BoxStream<'static, Item>),
+    Evicted,
+    Ended,
+}
+
+/// The entry of a response in the loads of its node.
+struct Account {
+    buffers: Arc<Buffers>,
+    load: Load,
+    id: Option<u64>,
+}
+
+/// An item of a response. Each line has the cursor after it, if that has changed.
+pub(crate) enum Item {
+    Line(Result<String>, Option<u64>),
+    /// A line that is already split.
+    Text(Text, Option<u64>),
+    /// The lines that follow are read from this state, or from none.
+    Pin(Option<StateMark>),
+}
+
+pub(crate) enum Piece {
+    Part(String),
+    /// The end of a line, or an error in its place.
+    End(Result<String>, Option<u64>),
+}
+
+impl Outgoing {
+    pub(crate) fn new(
+        items: BoxStream<'static, Item>,
+        follows: bool,
+        buffers: &Arc<Buffers>,
+        spawn: &Spawn,
+    ) -> Self {
+        let source = Source { items: Items::Open(items), line: None, reader: None };
+        let source = Arc::new(Mutex::new(source));
+        let weak = Arc::downgrade(&source);
+        let spawn = Arc::clone(spawn);
+        // Dropping the items takes locks that the evicting thread may hold.
+        let end = Arc::new(move || {
+            let weak = std::sync::Weak::clone(&weak);
+            let evict = async move {
+                if let Some(reader) = weak.upgrade().and_then(|source| lock(&source).evict()) {
+                    reader.wake();
+                }
+            };
+            spawn(evict.boxed());
+        });
+        let load = Load { pin: None, unread: None, follows, end };
+        Self { source, account: Account { buffers: Arc::clone(buffers), load, id: None } }
+    }
+
+    /// Records that up to `window` bytes may arrive until the next line is read.
+    pub(crate) fn expect(&mut self, window: u64) {
+        let unread = self.account.load.unread;
+        if unread.is_none_or(|unread| unread.window != window) {
+            self.account.set_unread(unread.map_or(0, |unread| unread.text), window);
+        }
+    }
+}
+
+impl Stream for Outgoing {
+    type Item = Piece;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Piece>> {
+        let Self { source, account } = &mut *self;
+        let source = &mut *lock(source);
+        let piece = source.poll(account, cx);
+        if piece.is_pending() {
+            source.reader = Some(cx.waker().clone());
+        }
+        piece
+    }
+}
+
+impl Source {
+    fn poll(&mut self, account: &mut Account, cx: &mut Context<'_>) -> Poll<Option<Piece>> {
+        loop {
+            if let Some(part) = self.line.as_mut().and_then(|(text, _)| text.pop_part()) {
+                return Poll::Ready(Some(Piece::Part(part)));
+            }
+            if let Some((text, cursor)) = self.line.take() {
+                return Poll::Ready(Some(Piece::End(Ok(text.into_string()), cursor)));
+            }
+            if account.load.unread.take().is_some() {
+                account.report();
+            }
+            let item = match &mut self.items {
+                Items::Open(items) => ready!(items.poll_next_unpin(cx)),
+                Items::Evicted => return Poll::Ready(Some(self.fail(account.evicted()))),
+                Items::Ended => None,
+            };
+            let (text, cursor) = match item {
+                None => return Poll::Ready(None),
+                Some(Item::Pin(pin)) => {
+                    account.load.pin = pin;
+                    account.report();
+                    continue;
+                }
+                Some(Item::Text(text, cursor)) => (text, cursor),
+                Some(Item::Line(Ok(line), cursor)) => {
+                    match Text::new(line, LineKind::Entry, &account.buffers) {
+                        Ok(text) => (text, cursor),
+                        Err(error) => return Poll::Ready(Some(self.fail(error))),
+                    }
+                }
+                Some(Item::Line(error, cursor)) => {
+                    return Poll::Ready(Some(Piece::End(error, cursor)));
+                }
+            };
+            if text.has_parts() {
+                account.set_unread(text.len() as u64, 0);
+            }
+            self.line = Some((text, cursor));
+        }
+    }
+
+    fn fail(&mut self, error: Error) -> Piece {
+        self.items = Items::Ended;
+        Piece::End(Err(error), None)
+    }
+
+    fn evict(&mut self) -> Option<Waker> {
+        if matches!(self.items, Items::Open(_)) {
+            self.items = Items::Evicted;
+        }
+        self.line.take_if(|(text, _)| text.len() > FINISHED_BYTES);
+        self.reader.take()
+    }
+}
+
+impl Account {
+    fn set_unread(&mut self, text: u64, window: u64) {
+        self.load.unread = Some(Unread { since: self.buffers.node.uptime(), text, window });
+        self.report();
+    }
+
+    fn evicted(&mut self) -> Error {
+        self.load.pin = None;
+        self.report();
+        self.buffers.full("to keep what this response has yet to send; repeat it, and read faster")
+    }
+
+    fn report(&mut self) {
+        let mut loads = lock(&self.buffers.loads);
+        if let Some(id) = self.id.take() {
+            loads.remove(id);
+        }
+        if self.load.pin.is_some() || self.load.unread.is_some() {
+            self.id = Some(loads.add(self.load.clone()));
+        }
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            lock(&self.buffers.loads).remove(id);
+        }
+    }
+}
