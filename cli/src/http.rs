@@ -19,7 +19,11 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::{__private::driver::NetworkDraining, Network, json::Client};
+use mosaik::{
+    __private::driver::NetworkDraining,
+    Network,
+    json::{Client, internal::Forwarder},
+};
 use tokio::net::TcpListener;
 
 use self::{routes::Routes, server::Server, token::Token};
@@ -116,7 +120,9 @@ impl<'a> Gateway<'a> {
         let Self { listener, token, token_file, options } = self;
         let timeout_or = |default| timeout.map_or(default, |timeout| timeout.0);
         let client = client.with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
+        let runtime = tokio::runtime::Handle::current();
         let routes = Routes {
+            forwarder: Forwarder::new(network, move |task| drop(runtime.spawn(task))),
             network: network.clone(),
             caller: client.clone().with_timeout(timeout_or(CALL_TIMEOUT)),
             client,

@@ -26,9 +26,13 @@ const ERRORS: [(u16, Scope, &str); 12] = [
     (413, Scope::All, "The request is too large; nothing changed"),
     (422, Scope::Calls, "The function returned the error in `value`"),
     (500, Scope::All, "A stored value or a result has no JSON form"),
-    (503, Scope::All, "No node, no quorum or too many connections; nothing changed"),
+    (
+        503,
+        Scope::All,
+        "No node, no quorum, too many connections, or a member's memory or disk is full; nothing changed",
+    ),
     (504, Scope::Writes, "The write may or may not have been applied"),
-    (507, Scope::Writes, "The collection is full; nothing changed"),
+    (507, Scope::Writes, "The collection has reached its own size limit; nothing changed"),
 ];
 /// Arguments of which a request has exactly one, if its operation knows several.
 const ALTERNATIVES: [&[&str]; 2] = [&["key", "key_text", "entries"], &["value", "values"]];

@@ -7,14 +7,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, stream};
 use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::{
     StatusCode,
     body::Frame,
-    header::{CONTENT_TYPE, HeaderName, HeaderValue},
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue},
 };
-use mosaik::json::{Error, ErrorKind, Lines, internal::LinesExt};
+use mosaik::json::{
+    Error, ErrorKind,
+    internal::{Pieces, Reply},
+};
 use tokio::{sync::watch, time::timeout};
 
 use super::socket;
@@ -64,6 +67,22 @@ pub(super) fn json(mut text: String) -> Response {
     with_header(Response::new(body), CONTENT_TYPE, JSON)
 }
 
+/// Sends one line. If a long one is evicted, the body is shorter than its announced length.
+pub(super) fn reply(reply: Reply) -> Response {
+    let (bytes, pieces) = match reply {
+        Reply::Short(line) => return json(line),
+        Reply::Long(bytes, pieces) => (bytes, pieces),
+    };
+    let frames = stream::unfold(Some(pieces), |pieces| async move {
+        let mut pieces = pieces?;
+        let frame = pieces.next().await?.map(|text| Frame::data(Bytes::from(text)));
+        Some((frame.map_err(io::Error::other), pieces.is_within_line().then_some(pieces)))
+    });
+    let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
+    response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
+    with_header(response, CONTENT_TYPE, JSON)
+}
+
 pub(super) fn error(error: &Error) -> Response {
     let status = match error.kind() {
         ErrorKind::Invalid => StatusCode::BAD_REQUEST,
@@ -100,7 +119,7 @@ pub(super) fn with_header(mut to: Response, name: HeaderName, value: &'static st
 
 /// Streams the lines. An error becomes a line too, and the body then lacks its last chunk, so that
 /// even a client that only saves the body notices.
-pub(super) fn lines(lines: Lines, signals: Signals) -> Response {
+pub(super) fn lines(lines: Pieces, signals: Signals) -> Response {
     let since = lines.version();
     let chunks = Chunks { lines: Some(lines), has_failed: false, signals };
     let frames = stream::unfold(chunks, |mut chunks| async move {
@@ -119,7 +138,7 @@ pub(super) fn lines(lines: Lines, signals: Signals) -> Response {
 /// The body of a streamed response.
 struct Chunks {
     /// `None` after the last line.
-    lines: Option<Lines>,
+    lines: Option<Pieces>,
     has_failed: bool,
     signals: Signals,
 }
@@ -127,7 +146,8 @@ struct Chunks {
 impl Chunks {
     async fn next(&mut self) -> Option<io::Result<String>> {
         let mut chunk = String::new();
-        if let Some(lines) = &mut self.lines {
+        // The rest of a line is ready, and is sent even if the server stops.
+        if let Some(lines) = self.lines.as_mut().filter(|lines| !lines.is_within_line()) {
             tokio::select! {
                 biased;
                 () = self.signals.stopping() => {
@@ -147,6 +167,9 @@ impl Chunks {
             self.append(&mut chunk, line);
         }
         if !chunk.is_empty() {
+            if let Some(lines) = &mut self.lines {
+                lines.on_sending();
+            }
             return Some(Ok(chunk));
         }
         if !self.has_failed {
@@ -157,14 +180,17 @@ impl Chunks {
         Some(Err(io::Error::other("the stream has failed")))
     }
 
-    fn append(&mut self, chunk: &mut String, line: Option<Result<String, Error>>) {
-        let Some(line) = line else {
-            self.lines = None;
-            return;
-        };
-        self.has_failed |= line.is_err();
-        chunk.push_str(&line.unwrap_or_else(|error| self.error_line(&error)));
-        chunk.push('\n');
+    fn append(&mut self, chunk: &mut String, piece: Option<Result<String, Error>>) {
+        self.has_failed |= matches!(piece, Some(Err(_)));
+        match piece {
+            Some(Ok(text)) => chunk.push_str(&text),
+            // MEM-33: a newline would pass the start of an evicted line off as a whole one.
+            Some(Err(error)) if !self.lines.as_ref().is_some_and(Pieces::is_within_line) => {
+                chunk.push_str(&self.error_line(&error));
+                chunk.push('\n');
+            }
+            Some(Err(_)) | None => self.lines = None,
+        }
     }
 
     /// JSON-26: the last line of a watch has the version to resume from, which for a quiet key is far
@@ -172,7 +198,7 @@ impl Chunks {
     fn error_line(&self, error: &Error) -> String {
         let line = error.to_json();
         let is_last = error.kind() != ErrorKind::Unconvertible;
-        let version = self.lines.as_ref().filter(|_| is_last).and_then(Lines::version);
+        let version = self.lines.as_ref().filter(|_| is_last).and_then(Pieces::version);
         match (line.strip_suffix('}'), version) {
             (Some(fields), Some(version)) => format!("{fields},\"version\":{version}}}"),
             _ => line,

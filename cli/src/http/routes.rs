@@ -13,7 +13,7 @@ use mosaik::{
     Network,
     json::{
         Argument, Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation,
-        internal::{Class, ClientExt, MAX_BATCH_BYTES, Verb},
+        internal::{Class, ClientExt, Forwarder, MAX_BATCH_BYTES, Reservation, Verb},
     },
 };
 use percent_encoding::percent_decode_str;
@@ -21,7 +21,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{
@@ -33,6 +33,8 @@ use crate::input;
 
 /// How long a request may still take when the server stops.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(3);
+/// The sizes of the buffer for a body of unknown length, before it gets the largest.
+const BUFFER_STEPS: [usize; 2] = [8 << 10, 256 << 10];
 /// The headers that make a `POST` conditional (RFC 9110 and RFC 4918).
 const PRECONDITIONS: [&str; 4] = ["If-Match", "If-None-Match", "If-Unmodified-Since", "If"];
 
@@ -42,6 +44,7 @@ pub(super) struct Routes {
     pub(super) client: Client,
     /// The client for function calls, which may have a longer timeout.
     pub(super) caller: Client,
+    pub(super) forwarder: Forwarder,
     pub(super) token: Token,
     pub(super) client_timeout: Duration,
 }
@@ -73,7 +76,7 @@ impl Routes {
                 "Bearer",
             );
         }
-        let body = match self.read(body).await {
+        let (body, _reserved) = match self.read(body).await {
             Ok(body) => body,
             Err((status, error)) => return refusal(status, &error),
         };
@@ -137,7 +140,8 @@ impl Routes {
         response::error(&Error::new(ErrorKind::Unavailable, problem))
     }
 
-    async fn read(&self, body: Incoming) -> Result<Vec<u8>, (StatusCode, Error)> {
+    /// MEM-31: reads a body once there is memory for it, which stays reserved for the request.
+    async fn read(&self, body: Incoming) -> Result<(Vec<u8>, Reservation), (StatusCode, Error)> {
         let too_large = || {
             let text = format!(
                 "the body is larger than the limit of {MAX_REQUEST_BYTES} bytes; nothing changed"
@@ -147,24 +151,36 @@ impl Routes {
         if body.size_hint().lower() > MAX_BATCH_BYTES as u64 {
             return Err(too_large());
         }
+        let announced = body.size_hint().lower() as usize;
         let mut body = Limited::new(body, MAX_BATCH_BYTES);
         // `collect` would keep a buffer for each chunk, however small.
-        let read = async {
-            let mut bytes = Vec::new();
-            while let Some(frame) = body.frame().await {
-                match frame {
-                    Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                    Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
-                    Err(_) => {
-                        let error = invalid("the body is incomplete or has a malformed chunk");
-                        return Err((StatusCode::BAD_REQUEST, error));
-                    }
+        let mut bytes = Vec::new();
+        let mut reserved = Reservation::default();
+        let mut deadline = Instant::now() + self.client_timeout;
+        loop {
+            let data = match timeout_at(deadline, body.frame()).await {
+                Ok(None) => return Ok((bytes, reserved)),
+                Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+                Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
+                Ok(Some(Err(_))) => {
+                    let error = invalid("the body is incomplete or has a malformed chunk");
+                    return Err((StatusCode::BAD_REQUEST, error));
                 }
+                Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, self.too_slow("body"))),
+            };
+            let needed = bytes.len() + data.len();
+            if needed > bytes.capacity() {
+                let size = buffer_size(needed, announced);
+                let began = Instant::now();
+                drop(reserved);
+                let admitted = self.forwarder.admit(size, self.client_timeout).await;
+                reserved = admitted.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error))?;
+                // The wait was not the client's fault.
+                deadline += began.elapsed();
+                bytes.reserve_exact(size - bytes.len());
             }
-            Ok(bytes)
-        };
-        let read = timeout(self.client_timeout, read).await;
-        read.unwrap_or_else(|_| Err((StatusCode::REQUEST_TIMEOUT, self.too_slow("body"))))
+            bytes.extend_from_slice(&data);
+        }
     }
 
     async fn execute(
@@ -214,25 +230,27 @@ impl Routes {
         signals: &Signals,
     ) -> Result<Response, Error> {
         signals.end_with_input(waits(verb, &arguments));
-        let line = match verb.class() {
+        let forwarder = &self.forwarder;
+        let reply = match verb.class() {
             Class::Stream | Class::Follow => {
-                let lines = client.request(name, verb.name(), &arguments).await?;
+                let lines = forwarder.stream(client, name, verb, &arguments).await?;
                 return Ok(response::lines(lines, signals.clone()));
             }
             Class::Read | Class::Write | Class::IdempotentWrite | Class::Publish => {
-                client.request_one(name, verb.name(), &arguments).await?
+                forwarder.request(client, name, verb, arguments).await?
             }
             Class::Call => {
                 // A missing service is reported after the shorter timeout.
                 self.client.kind(name).await?;
-                client.request_one(name, verb.name(), &arguments).await?
+                forwarder.request(client, name, verb, arguments).await?
             }
-            Class::Take => {
-                Self::take(client.clone(), name.into(), arguments, signals.clone()).await?
+            Class::Take => forwarder
+                .reply(Self::take(client.clone(), name.into(), arguments, signals.clone()).await?),
+            Class::Lock => {
+                forwarder.reply(Self::lock(client.clone(), name.into(), arguments, signals).await?)
             }
-            Class::Lock => Self::lock(client.clone(), name.into(), arguments, signals).await?,
         };
-        Ok(response::json(line))
+        Ok(response::reply(reply))
     }
 
     /// Takes a job in a task of its own, which returns the job if this future is dropped.
@@ -305,6 +323,17 @@ impl Route {
             }
             _ => stopped(),
         }
+    }
+}
+
+/// Returns the size of the buffer for the first `needed` bytes of a body. It grows in few steps, because
+/// a request keeps what it has read while it waits for the next.
+fn buffer_size(needed: usize, announced: usize) -> usize {
+    match announced {
+        // A client that sends next to nothing reserves nothing.
+        1.. if needed <= BUFFER_STEPS[0] => announced.min(BUFFER_STEPS[0]),
+        1.. => announced,
+        0 => BUFFER_STEPS.into_iter().find(|size| needed <= *size).unwrap_or(MAX_BATCH_BYTES),
     }
 }
 
