@@ -372,7 +372,7 @@ impl Channel {
             return Err(CloseCode::CANCELLED.into());
         }
         self.is_staging = host.replica.stage(self.peer, &self.has, resumed, cx.now());
-        // MEM-12: only a staged catch-up can make room for itself.
+        // MEM-12: a second catch-up would hold the same entries again.
         if !self.is_staging && (resumed || host.replica.is_limited) {
             return Err(CloseCode::CANCELLED.into());
         }

@@ -160,12 +160,6 @@ impl Collection {
     }
 
     fn on_memory(&mut self, room: Option<MemberRoom>) {
-        // A change of the content is announced too, with the room of the last measurement.
-        if room.map(|it| it.room) != self.memory.map(|it| it.room)
-            && let Some(staged) = &mut self.replica.staged
-        {
-            staged.on_measured();
-        }
         // The memory of a catch-up is in use before its writes are part of the content.
         let staged = self.replica.staged.as_ref();
         let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
@@ -261,7 +255,6 @@ impl Collection {
     pub(super) fn end_step(&mut self, cx: &mut Cx<'_>) -> bool {
         self.commit(false, cx);
         self.replica.drop_obsolete_catch_up();
-        self.make_room(cx);
         if self.phase == Phase::Running {
             // A review can end channels that the join waits for, and the join can ask for others.
             self.advance_join(cx);

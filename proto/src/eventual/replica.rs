@@ -171,25 +171,6 @@ impl Replica {
         true
     }
 
-    /// MEM-12: removes entries that the staged catch-up replaces, if it exceeds `room` bytes. Returns
-    /// true if there were any.
-    ///
-    /// This has to be a write. An entry that died without a dot would be missing from the effects of
-    /// the write that removed it, and so stay on the replicas that get that from this tail.
-    pub(super) fn make_room(&mut self, room: u64, cx: &mut Cx<'_>) -> bool {
-        let Some(staged) = &mut self.staged else { return false };
-        let displaced = staged.displaced(&self.state, room);
-        if displaced.is_empty() {
-            return false;
-        }
-        let writer = self.writer(cx);
-        let touched = self.feed.as_mut().map(|feed| &mut feed.touched);
-        let recorder = &mut Recorder { effects: Some(&mut self.effects), touched };
-        let is_written = self.state.remove_entries(writer, displaced, recorder).is_ok();
-        self.end_delta();
-        is_written
-    }
-
     /// MEM-09: drops an unfinished delta, and keeps the leaves that it has copied for the next one.
     pub(super) fn discard(&mut self, transfer: Transfer) {
         if self.is_limited {

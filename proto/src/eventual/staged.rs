@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{
     delta::{Checkpoint, Encoder, Fact},
     events::CatchUp,
-    state::{Displacement, Parts, State},
+    state::Parts,
     transfer::Transfer,
     vector::{Dot, Vector},
 };
@@ -25,7 +25,6 @@ pub(super) struct Staged {
     /// All that the senders of the parts had seen. Only a member that has it too can send the rest.
     needed: Vector,
     source: Source,
-    displacement: Displacement,
     /// How often a source has stalled and was replaced.
     stalls: u32,
     saved: Option<Saved>,
@@ -56,7 +55,6 @@ impl Staged {
             transfer,
             needed: Vector::default(),
             source: Source::PausedSince(now),
-            displacement: Displacement::default(),
             stalls: 0,
             saved: None,
             saving: None,
@@ -117,17 +115,6 @@ impl Staged {
     pub(super) fn begin(&mut self, has: &Vector) {
         has.iter().for_each(|dot| self.needed.raise(dot));
         self.transfer.redundant = 0;
-        self.displacement.rewind();
-    }
-
-    /// Records that the memory was measured, with the parts so far in it.
-    pub(super) const fn on_measured(&mut self) {
-        self.displacement.on_measured(self.transfer.added);
-    }
-
-    /// MEM-12: returns the entries of `shown` that have to make room for the parts since then.
-    pub(super) fn displaced(&mut self, shown: &State, room: u64) -> Vec<Dot> {
-        self.displacement.select(shown, &self.transfer.state, self.transfer.added, room)
     }
 
     pub(super) fn pause(&mut self, peer: PeerId, now: Instant) {

@@ -1,7 +1,6 @@
 //! The state of one replica, and how deltas are merged into it.
 
 mod catch_up;
-mod displacement;
 mod invariants;
 mod loader;
 pub(crate) mod moving_snapshot;
@@ -14,12 +13,12 @@ use core::{
     ops::Bound::{Excluded, Included},
 };
 
+pub(super) use self::write::Author;
 pub use self::{
     catch_up::Parts,
     loader::Loader,
     write::{Write, WriteError, Written},
 };
-pub(super) use self::{displacement::Displacement, write::Author};
 use super::{
     content::{Content, Entry},
     delta::{Delta, DeltaError, Fact, Part},

@@ -16,7 +16,7 @@ pub(super) struct Transfer {
     pub(super) state: State,
     /// `None` if they are too large to keep beside the state, or were made by an earlier process.
     pub(super) effects: Option<Effects>,
-    /// The keys alone, because their previous values may have to be freed (MEM-12).
+    /// The keys alone, because their previous values may be removed meanwhile.
     pub(super) touched: Touched,
     /// The replica's epoch when the clone was taken. It misses changes of a later one.
     pub(super) epoch: u64,

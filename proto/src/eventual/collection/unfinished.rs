@@ -1,16 +1,10 @@
-//! Limits the memory of the long deltas that are being merged (EVT-18, MEM-12, MEM-13).
-
-use alloc::vec::Vec;
+//! Limits the memory of the long deltas that are being merged (EVT-18, MEM-13).
 
 use super::Collection;
 use crate::{
-    eventual::{
-        channel::{Channel, CloneRoom},
-        context::Cx,
-    },
+    eventual::channel::{Channel, CloneRoom},
     ids::PeerId,
     limits,
-    wire::CloseCode,
 };
 
 impl Collection {
@@ -40,23 +34,6 @@ impl Collection {
         };
         let is_taken = self.channels.values().any(|channel| has_clone(channel));
         if is_taken { CloneRoom::Taken } else { CloneRoom::Last }
-    }
-
-    /// MEM-12: displaces the entries that the staged catch-up needs the memory of.
-    pub(super) fn make_room(&mut self, cx: &mut Cx<'_>) {
-        let Some(memory) = self.memory else { return };
-        if !self.replica.make_room(memory.room.rewrites, cx) {
-            return;
-        }
-        self.commit(true, cx);
-        // The catch-ups that this replica sends would keep their values. They resume later.
-        let source = self.replica.staged.as_ref().and_then(|staged| staged.source());
-        let seen = self.content().seen();
-        let others = self.channels.values().filter(|channel| source != Some(channel.peer));
-        let readers = others.filter(|channel| channel.sender.keeps_state_before(seen));
-        for peer in readers.map(|channel| channel.peer).collect::<Vec<_>>() {
-            self.end_channel(&peer, Some(CloseCode::CANCELLED), cx);
-        }
     }
 
     /// Returns true if another delta like the unfinished ones, with its copy of the tree, may not fit.

@@ -37,7 +37,7 @@ impl State {
     }
 
     /// Like [`parts_since`](Self::parts_since), but begins with all removals of the dots in `known`,
-    /// so that the peer can free their memory before it needs it (MEM-12).
+    /// so that the peer never has both in the tree that it stages (MEM-12).
     pub(in crate::eventual) fn removals_and_additions_since(&self, known: Vector) -> Parts {
         Parts { pass: Pass::Removals, ..self.parts_since(known) }
     }

@@ -205,26 +205,6 @@ impl State {
         Ok(written)
     }
 
-    /// Removes these entries as a write of `replica`. Concurrent values of their keys stay.
-    pub(in crate::eventual) fn remove_entries(
-        &mut self,
-        replica: ReplicaId,
-        mut dead: Vec<Dot>,
-        recorder: &mut Recorder<'_>,
-    ) -> Result<(), WriteError> {
-        let own = self.next_dot(replica)?;
-        dead.push(own);
-        dead.sort_unstable();
-        for dot in dead {
-            let key = self.live_mut(dot).remove(&dot);
-            self.discard(key.map(|key| (dot, key)), recorder);
-            recorder.fact(Fact::dead(dot));
-        }
-        self.content.seen.raise(own);
-        recorder.raised(own);
-        Ok(())
-    }
-
     fn next_dot(&self, replica: ReplicaId) -> Result<Dot, WriteError> {
         let seen = &self.content.seen;
         let next = replica.dot(seen.get(replica) + 1);

@@ -14,7 +14,7 @@ use mosaik_proto::{
 use mosaik_testkit::seeds;
 
 use super::{
-    cluster::{Cluster, Disk, ID, config},
+    cluster::{Cluster, ID, config},
     large,
 };
 use crate::SECOND;
@@ -244,45 +244,17 @@ fn old_values(cluster: &Cluster) -> u64 {
 }
 
 #[test]
-fn mem_12_a_catch_up_displaces_only_what_does_not_fit_beside_it() {
-    // The order of the two writers' rows depends on the seed.
-    for seed in seeds::selected(3) {
-        for (room, values) in [(MIB, 105..=113), (20 * MIB, 195..=200)] {
-            let mut cluster = away_during_replacement(seed, room);
-            let before = cluster.status(1).counters.bytes_received;
-            let mut peak = 0;
-            while cluster.status(1).catch_up.is_some() || old_values(&cluster) == 100 {
-                step(&mut cluster, |_| true);
-                let new = (cluster.status(1).counters.bytes_received - before) / 100_000;
-                peak = peak.max(old_values(&cluster) + new);
-            }
-            assert!(values.contains(&peak), "seed {seed}: {peak} values in {room} bytes of room");
-            cluster.link(1, 2);
-            cluster.settle();
-            assert_eq!((cluster.content(1).len(), old_values(&cluster)), (100, 0));
-        }
-    }
-}
-
-#[test]
-fn mem_12_replicas_converge_after_a_displacing_catch_up_is_interrupted() {
-    for seed in seeds::selected(4) {
-        let mut cluster = away_during_replacement(seed, 0);
-        while old_values(&cluster) > 50 {
+fn mem_12_an_interrupted_catch_up_removes_no_value() {
+    for room in [0, 20 * MIB] {
+        let mut cluster = away_during_replacement(1, room);
+        for _ in 0..100 {
             step(&mut cluster, |_| true);
         }
         cluster.cut(0, 1);
-        cluster.link(1, 2);
-        cluster.run(SECOND);
-        assert_eq!(cluster.content(2), cluster.content(1), "the removals are a write");
-
+        assert_eq!(old_values(&cluster), 100);
         let disk = cluster.hosts[1].disk.clone();
         cluster.restart(1, disk);
-        assert!(old_values(&cluster) <= 50, "seed {seed}: a start loads the displaced values");
-        cluster.link(0, 1);
-        cluster.link(1, 2);
-        cluster.settle();
-        assert_eq!((cluster.content(2).len(), old_values(&cluster)), (100, 0));
+        assert_eq!(cluster.content(1), cluster.content(2));
     }
 }
 
@@ -297,24 +269,6 @@ fn mem_13_a_full_replica_merges_one_long_delta_at_a_time() {
         assert_eq!(cluster.hosts[2].closed.contains(&CloseCode::CANCELLED), cancels);
         cluster.settle();
     }
-}
-
-#[test]
-fn mem_12_displacing_cancels_a_catch_up_that_would_keep_the_values() {
-    let mut cluster = away_during_replacement(1, 0);
-    cluster.cut(0, 1);
-    cluster.restart(2, Disk::default());
-    cluster.link(1, 2);
-    while cluster.status(1).counters.catch_ups == 0 {
-        step(&mut cluster, |_| true);
-    }
-    // Replica 2 reads nothing more, so its catch-up does not end.
-    cluster.link(0, 1);
-    while old_values(&cluster) == 100 {
-        step(&mut cluster, |to| to != 2);
-    }
-    assert_eq!(cluster.hosts[1].closed.last(), Some(&CloseCode::CANCELLED));
-    cluster.settle();
 }
 
 #[test]

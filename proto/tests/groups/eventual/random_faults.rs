@@ -19,8 +19,6 @@ mosaik_testkit::seeded_tests! {
     /// EVT-01 to EVT-04, EVT-10 to EVT-13, EVT-20: after every step, a replica holds what the
     /// oracle says. In the end all are equal, have every write that any had, and fall silent.
     maps_converge_in_causal_order: maps;
-    /// MEM-12: maps without room for any catch-up become equal too, and report all their changes.
-    displacing_maps_converge: displacing_maps;
     /// EVT-09: all replicas of a list agree on its order, which keeps the order of each writer's view.
     lists_converge_and_keep_their_order: lists;
     /// The sum of a counter is that of all additions which survived.
@@ -114,15 +112,6 @@ fn maps(seed: u64) {
     run(seed, &mut Oracle::default(), write, |oracle, cluster, at| {
         oracle.check(cluster.content(at))
     });
-}
-
-fn displacing_maps(seed: u64) {
-    let write = |(): &mut (), cluster: &mut Cluster, at| {
-        (0..cluster.hosts.len()).for_each(|at| set_room(cluster, at, 0));
-        let key = cluster.rng.below(8);
-        cluster.write(at, super::large(key, 400_000));
-    };
-    run(seed, &mut (), write, |(), _, _| ());
 }
 
 fn lists(seed: u64) {
