@@ -20,6 +20,7 @@
 //!
 //! The numbered rules are in `docs/spec/eventual.md`.
 
+pub(crate) mod behind;
 mod channel;
 pub(crate) mod collection;
 mod content;

@@ -11,7 +11,8 @@ pub use crate::{
     },
     discovery::{entry::PeerEntryExt, validate::Verifier},
     eventual::{
-        collection::EventualCollectionExt,
+        behind::BEHIND_FOR_MEMORY,
+        collection::memory::EventualCollectionExt,
         state::{moving_snapshot::MovingSnapshot, recycle::EventualStateExt},
     },
     groups::{
@@ -44,6 +45,8 @@ pub mod abilities {
     pub const DELETED_LOCKS: Abilities = Abilities::DELETED_LOCKS;
     /// The node authorizes a delegate as its principal.
     pub const DELEGATES: Abilities = Abilities::DELEGATES;
+    /// The node tells a replica with a memory limit the size of the writes that it lacks.
+    pub const EVENTUAL_BACKLOG: Abilities = Abilities::EVENTUAL_BACKLOG;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The node reads the details of a member's announcement, and proofs of death.

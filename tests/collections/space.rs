@@ -1,6 +1,7 @@
 //! Disk space comes back, and a full disk can be read and emptied. Runs in virtual time.
 
 mod copy_on_write;
+mod eventual_memory;
 mod memory_limit;
 mod net_effect;
 mod shared_budget;

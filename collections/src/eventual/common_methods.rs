@@ -47,11 +47,11 @@ macro_rules! eventual {
             type Writer = $writer;
 
             fn open_reader(network: &Network, id: StoreId, config: CollectionConfig) -> $reader {
-                $name(Handle::open(network, id, config, $types), PhantomData)
+                $name(Handle::open(network, id, config, $types, false), PhantomData)
             }
 
             fn open_writer(network: &Network, id: StoreId, config: CollectionConfig) -> $writer {
-                $name(Handle::open(network, id, config, $types), PhantomData)
+                $name(Handle::open(network, id, config, $types, true), PhantomData)
             }
         }
 

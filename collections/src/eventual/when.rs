@@ -49,8 +49,9 @@ impl When {
     /// member is unreachable after 5 s without a connection, or after 60 s if it has announced writes
     /// that are missing here. Both drop to 1 s once this replica has the content of a synced member.
     ///
-    /// It stays pending while this node is offline or the only member, so add a timeout if the program
-    /// must run then. It is not a read barrier: a write that was made a moment ago, or in a partition,
+    /// It stays pending while this node is offline, the only member, or without memory for those writes,
+    /// so add a timeout if the program must run then.
+    /// It is not a read barrier: a write that was made a moment ago, or in a partition,
     /// may still be missing.
     ///
     /// # Examples
@@ -73,7 +74,9 @@ impl When {
             if goal.is_empty() {
                 goal.clone_from(neighbors);
             }
-            view.status.joined && goal.iter().all(|it| view.content.seen().covers(&it.has))
+            view.status.joined
+                && !view.is_behind
+                && goal.iter().all(|it| view.content.seen().covers(&it.has))
         }))
     }
 

@@ -67,6 +67,8 @@ struct Running {
     written: Vec<(Vec<Result<Written, WriteError>>, u64)>,
     /// The number of members with storage that the core was asked for.
     durable_wanted: usize,
+    /// What the core was told of the handles.
+    is_read_only: bool,
     fault: Option<String>,
     unavailable: Option<Blocked>,
     metrics: Metrics,
@@ -113,6 +115,8 @@ impl LoopHandler {
         let Some(running) = self.running.get_mut(&id) else { return inputs };
         let member = Arc::clone(&running.member);
         member.writes.queued.clear();
+        // Before the room, which a reader must not announce.
+        inputs.extend(running.next_role());
         let mut changed = false;
         for event in member.take_events() {
             match event {
@@ -319,10 +323,18 @@ impl Running {
             shown: None,
             written: Vec::new(),
             durable_wanted: 0,
+            is_read_only: false,
             fault: None,
             unavailable: None,
             largest_conflict: 0,
         }
+    }
+
+    /// Returns the input that says whether the application only reads, if that has changed.
+    fn next_role(&mut self) -> Option<Input> {
+        let is_read_only = !self.member.has_writer.load(Ordering::SeqCst);
+        (replace(&mut self.is_read_only, is_read_only) != is_read_only)
+            .then_some(Input::ReadOnly(is_read_only))
     }
 
     /// Logs a warning if a key keeps gaining concurrent values (EVT-41).
@@ -346,8 +358,9 @@ impl Running {
         space.set_live(content.encoded_bytes());
         space.set_content(content.bytes());
         let spare = collection.state().spare_bytes();
-        space.set_footprint_with_spare(content.encoded_bytes(), content.len() as u64, spare);
-        space.change(|account| account.set_others_memory(collection.neighbours_memory()));
+        let held = collection.footprint();
+        space.set_footprint_with_spare(held.bytes, held.entries, spare);
+        space.change(|account| account.set_others_memory(collection.fullest_neighbour()));
         let fault = self.fault.clone().filter(|_| !status.loaded);
         let unloadable = fault.map(|why| Blocked::StoreFailed(StoreFault::Failed(why)));
         let unavailable = status.fenced.clone().map(Blocked::Fenced).or(unloadable);
@@ -366,6 +379,7 @@ impl Running {
         let _previous = member.change(|view| {
             self.changes.drain(..).for_each(|changes| view.record(changes, space));
             view.unavailable = unavailable;
+            view.is_behind = collection.is_behind();
             view.fault.clone_from(&self.fault);
             for old in &view.status.neighbours {
                 if status.neighbours.iter().all(|new| new.peer != old.peer) {

@@ -14,6 +14,7 @@ use mosaik_proto::{
     groups::{Blocked, Index, OperatorError},
     ids::GroupId,
     internal::{
+        BEHIND_FOR_MEMORY,
         admission::{Account, NodeRoom},
         journal::{ChangeSize, JournalExt},
     },
@@ -23,6 +24,7 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Background, Replaced, Reserved, Space, StateMark};
 
 use super::{
+    conflicts,
     store::{Event, Store},
     write_queue::{Failure, WriteQueue},
 };
@@ -55,6 +57,8 @@ pub(super) struct Member {
     events: Arc<Mutex<Vec<Event>>>,
     /// The highest number of members with storage that a handle has waited for.
     pub(super) durable_wanted: AtomicUsize,
+    /// True once a handle that can write was opened.
+    pub(super) has_writer: AtomicBool,
     leases: Mutex<Leases>,
     /// EVT-46: true if the core may keep the replica without a lease.
     may_stay: bool,
@@ -79,6 +83,8 @@ pub struct View {
     pub content: Content,
     /// The neighbors and counters.
     pub status: Status,
+    /// True while the replica lacks writes that did not fit in memory.
+    pub is_behind: bool,
     /// The reason why this node has no usable replica.
     pub unavailable: Option<Blocked>,
     /// True once the collection is closed or the node has shut down.
@@ -133,6 +139,7 @@ impl Member {
             store: OnceLock::new(),
             events: Arc::default(),
             durable_wanted: AtomicUsize::new(0),
+            has_writer: AtomicBool::new(false),
             leases: Mutex::new(Leases { count: 1, usage: ReplicaUse::Open }),
             has_warned: AtomicBool::new(false),
         }
@@ -326,6 +333,13 @@ impl Member {
         }
     }
 
+    /// Records a new handle. From the first that can write, this node's memory limits other writers.
+    pub(super) fn on_handle(&self, is_writer: bool) {
+        if is_writer && !self.has_writer.swap(true, Ordering::SeqCst) {
+            self.writes.notify();
+        }
+    }
+
     /// Has this many neighbors confirm the writes that are on their disks.
     pub(super) fn track_persisted(&self, members: usize) {
         if self.durable_wanted.fetch_max(members, Ordering::SeqCst) < members {
@@ -351,6 +365,15 @@ impl View {
         let Some(changes) = changes else { return self.replaced = Replaced::default() };
         let size = |it: &Change| it.before.as_ref().map_or(0, |value| it.key.len() + value.len());
         self.replaced.add(changes.len(), changes.iter().map(size).sum::<usize>() as u64);
+    }
+
+    /// Describes a problem that does not keep the replica from being used.
+    pub(super) fn warning(&self) -> Option<String> {
+        if self.is_behind {
+            Some(BEHIND_FOR_MEMORY.into())
+        } else {
+            conflicts::warning(&self.content)
+        }
     }
 
     /// Records changes for the watches. `None` makes them read the whole content.

@@ -19,7 +19,6 @@ use mosaik_proto::{
 };
 
 use super::{
-    conflicts,
     member::{Lease, Member, Settings, View},
     replica::Replica,
     store_dir::StoreDir,
@@ -60,6 +59,8 @@ pub struct Options {
     pub zone: Option<Zone>,
     /// The size of the content above which local inserts are refused, if it is not the default.
     pub max_bytes: Option<u64>,
+    /// True if the handle can write. This also counts if the collection is already open.
+    pub is_writer: bool,
 }
 
 impl std::fmt::Debug for Options {
@@ -92,6 +93,7 @@ impl Registry {
     /// Opens a collection, or returns another handle of it if it is open.
     pub fn open(&self, options: Options) -> Replica {
         let has_predicate = options.require.is_some();
+        let is_writer = options.is_writer;
         let (settings, log) = self.configure(options);
         let (id, shared) = (settings.id, &self.shared);
         let mut open = lock(&self.open);
@@ -108,6 +110,7 @@ impl Registry {
             if mismatch.is_none() {
                 // Validators are code of the application, so they run without the lock.
                 drop(open);
+                lease.0.on_handle(is_writer);
                 lease.0.warn_of_ignored(has_predicate, &settings.config.validators);
                 return Replica::new(Arc::new(lease));
             }
@@ -122,6 +125,7 @@ impl Registry {
         } else if !has_room || self.advertise(&member.settings).is_err() {
             member.refuse(Blocked::TooManyGroups, Failure::Refused(Rejection::TooManyGroups));
         } else {
+            member.on_handle(is_writer);
             member.writes.notify();
             let slot = open.entry(id).or_default();
             slot.members.push_back(member);
@@ -254,9 +258,9 @@ impl Registry {
         self.first(id)?.read(|view| view.fault.clone())
     }
 
-    /// Describes a key of a collection that has too many concurrent values.
+    /// Describes a replica that is behind, or has a key with too many concurrent values.
     pub(crate) fn warning(&self, id: &GroupId) -> Option<String> {
-        self.first(id)?.read(|view| conflicts::warning(&view.content))
+        self.first(id)?.read(View::warning)
     }
 
     /// Returns a report entry for each collection that is not in a zone.
@@ -272,7 +276,7 @@ impl Registry {
                 membership.unsynced = config.durable.then_some(view.status.unsynced_bytes);
                 let fenced = view.status.fenced.clone().map(|why| (Cause::Blocked, why));
                 membership.blocked = view.fault.clone().map(|why| (Cause::Disk, why)).or(fenced);
-                membership.warning = conflicts::warning(&view.content);
+                membership.warning = view.warning();
             });
             topic.membership = Some(membership);
             topic

@@ -125,6 +125,8 @@ abilities! {
     pub(crate) COMMAND_DEADLINES = 55,
     /// Authorizes the connections and calls of a delegate as those of its principal (LINK-45).
     pub(crate) DELEGATES = 57,
+    /// Tells a replica with a memory limit the size of the writes that it lacks (MEM-15).
+    pub(crate) EVENTUAL_BACKLOG = 58,
     /// Limits a group's writes by its voters only, and reports when it stops applying the log (MEM-19 to MEM-24).
     pub(crate) GROUP_INTAKE = 60,
 }

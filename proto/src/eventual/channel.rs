@@ -10,14 +10,16 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
+    behind::{Estimate, Method},
     context::Cx,
     delta::{DeltaError, PartReader},
     events::{Config, Counters},
     frames::{self, Flags, Have, Hello},
     replica::Replica,
     sender::Sender,
+    state::Size,
     store::Store,
-    transfer::Transfer,
+    transfer::{MergeError, Transfer},
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{
@@ -51,6 +53,9 @@ pub(super) struct Channel {
     pub(super) flags: Option<Flags>,
     /// The memory that the peer has left, if it has a limit (MEM-04).
     pub(super) memory: Option<MemberRoom>,
+    /// True if the peer sends `BACKLOG` on request, and what follows from the latest since the last pull.
+    pub(super) reports_backlog: bool,
+    pub(super) estimate: Option<Estimate>,
     pub(super) transfer: Option<Transfer>,
     /// The unanswered pull: a write that the answer must contain, and when it counts as stalled.
     pub(super) pull: Option<(Dot, Instant)>,
@@ -91,6 +96,8 @@ pub(super) struct Fault {
     pub(super) text: Option<String>,
     /// True if this replica has to withdraw (EVT-32).
     pub(super) fences: bool,
+    /// True if a delta did not fit in memory (MEM-14).
+    pub(super) lacks_memory: bool,
 }
 
 /// What a channel needs of its collection to handle frames.
@@ -101,6 +108,8 @@ pub(super) struct Host<'a> {
     pub(super) counters: &'a mut Counters,
     /// The memory that an unfinished delta of this channel may take.
     pub(super) room: u64,
+    /// What the unfinished deltas of the other channels hold.
+    pub(super) others: Size,
     pub(super) clone_room: CloneRoom,
 }
 
@@ -127,7 +136,10 @@ impl Channel {
             ours,
             since: cx.now(),
             recheck,
-            sender: Sender::new(id, cx.is_upgraded(&peer)),
+            sender: Sender::new(id, cx.both_have(&peer, Abilities::EVENTUAL_RESUME)),
+            reports_backlog: cx
+                .both_have(&peer, Abilities::EVENTUAL_RESUME.and(Abilities::EVENTUAL_BACKLOG)),
+            estimate: None,
             has: Vector::default(),
             persisted: Vector::default(),
             flags: None,
@@ -176,6 +188,10 @@ impl Channel {
         self.flags.is_some_and(|flags| flags.has(flag))
     }
 
+    pub(super) fn was_told(&self, flag: Flags) -> bool {
+        self.sent_flags.is_some_and(|flags| flags.has(flag))
+    }
+
     /// EVT-22: returns true if the peer is not closing, and will not rely on this replica when it does.
     pub(super) fn stays(&self) -> bool {
         self.flags.is_none() || self.says(Flags::SAW_LEAVING) && !self.says(Flags::LEAVING)
@@ -184,6 +200,7 @@ impl Channel {
     /// Sends this replica's flags if they have changed. They precede its first announcement.
     pub(super) fn send_flags(&mut self, flags: Flags, cx: &mut Cx<'_>) {
         let flags = flags.with(Flags::SAW_LEAVING, self.says(Flags::LEAVING));
+        let flags = if self.reports_backlog { flags } else { flags.for_older_version() };
         let can_send = self.sender.upgraded && self.is_open() && self.sender.has_room();
         if can_send && self.sent_flags.replace(flags) != Some(flags) {
             self.sender.send(frames::FLAGS, wire::encode(&flags), cx);
@@ -265,13 +282,15 @@ impl Channel {
                     }
                 }
                 (Phase::Vector | Phase::Ready, frames::FLAGS) => {
-                    self.flags = Some(wire::decode(payload).map_err(violation)?);
-                    self.sender.upgraded = true;
+                    let flags = wire::decode(payload).map_err(violation)?;
+                    self.flags = Some(flags);
+                    self.sender.on_flags(flags);
                 }
                 (Phase::Vector | Phase::Ready, frames::MEMORY) => {
                     self.memory = wire::decode(payload).map_err(violation)?;
                     self.sender.is_limited = self.memory.is_some();
                 }
+                (Phase::Ready, frames::BACKLOG) => self.on_backlog(payload, host)?,
                 (Phase::Ready, frames::RESUME) => self.on_resume(payload)?,
                 (Phase::Ready, frames::CATCH_UP) => self.on_catch_up(payload, host, cx)?,
                 (Phase::Vector | Phase::Ready, frames::SYNC) => {
@@ -316,7 +335,8 @@ impl Channel {
         if let Some(mismatch) = schemas.and_then(|(ours, theirs)| ours.mismatch(theirs)) {
             let text = Some(printable(&mismatch.explain(format!("on member {}", self.peer))));
             let fences = hello.has_data && seen.is_empty();
-            let fault = Fault { code: CloseCode::GROUP_OTHER_TYPE, text, fences };
+            let fault =
+                Fault { code: CloseCode::GROUP_OTHER_TYPE, text, fences, lacks_memory: false };
             if !self.ours || fences {
                 return Err(fault);
             }
@@ -347,6 +367,12 @@ impl Channel {
         self.check_rows()
     }
 
+    fn on_backlog(&mut self, payload: &[u8], host: &Host<'_>) -> Result<(), Fault> {
+        let backlog = wire::decode(payload).map_err(violation)?;
+        self.estimate = Some(Estimate::new(backlog, &self.has, &host.replica.state));
+        Ok(())
+    }
+
     fn on_resume(&mut self, payload: &[u8]) -> Result<(), Fault> {
         if self.sender.is_answering() {
             return Err(violation("it pulled twice without waiting for the answer"));
@@ -368,12 +394,16 @@ impl Channel {
         if self.pull.is_none() || in_delta {
             return Err(violation("it began a catch-up out of order"));
         }
+        let room = host.replica.room(Size::default());
+        if self.estimate.take().is_some_and(|it| !it.may_fit(Method::CatchUp, room)) {
+            return Err(MergeError::NoMemory.into());
+        }
         if !resumed && host.clone_room == CloneRoom::Taken {
             return Err(CloseCode::CANCELLED.into());
         }
         self.is_staging = host.replica.stage(self.peer, &self.has, resumed, cx.now());
         // MEM-12: a second catch-up would hold the same entries again.
-        if !self.is_staging && (resumed || host.replica.is_limited) {
+        if !self.is_staging && (resumed || host.replica.ceiling.is_some()) {
             return Err(CloseCode::CANCELLED.into());
         }
         Ok(())
@@ -385,34 +415,27 @@ impl Channel {
         if is_outdated || self.is_staging && !self.is_source(host.replica) {
             return Err(CloseCode::CANCELLED.into());
         }
-        let mut is_cancelled = false;
         self.parts.read(payload, |part| {
             if !part.last && !self.is_staging && self.transfer.is_none() {
                 match host.clone_room {
                     CloneRoom::Ample => {}
                     CloneRoom::Last => host.replica.discard_paused_catch_up(),
-                    CloneRoom::Taken => is_cancelled = true,
+                    CloneRoom::Taken => return Err(Fault::from(CloseCode::CANCELLED)),
                 }
-            }
-            if is_cancelled {
-                return Ok(());
             }
             let row = |dot| {
                 self.has.raise(dot);
                 self.sender.theirs.raise(dot);
             };
             if self.is_staging {
-                host.replica.merge_staged(part, row)?;
+                host.replica.merge_staged(part, host.others, row)?;
             } else {
-                host.replica.merge(part, &mut self.transfer, host.room, row)?;
+                host.replica.merge(part, &mut self.transfer, host.room, host.others, row)?;
             }
             self.is_staging &= !part.last;
             host.counters.merges += u64::from(part.last);
             Ok(())
         })?;
-        if is_cancelled {
-            return Err(CloseCode::CANCELLED.into());
-        }
         self.check_rows()
     }
 
@@ -445,7 +468,7 @@ impl Channel {
 
 impl From<CloseCode> for Fault {
     fn from(code: CloseCode) -> Self {
-        Self { code, text: None, fences: false }
+        Self { code, text: None, fences: false, lacks_memory: false }
     }
 }
 
@@ -456,6 +479,15 @@ impl From<DeltaError> for Fault {
                 Self { code: CloseCode::GROUP_TOO_LARGE, ..violation(error) }
             }
             _ => violation(error),
+        }
+    }
+}
+
+impl From<MergeError> for Fault {
+    fn from(error: MergeError) -> Self {
+        match error {
+            MergeError::Invalid(error) => error.into(),
+            MergeError::NoMemory => Self { lacks_memory: true, ..CloseCode::CANCELLED.into() },
         }
     }
 }

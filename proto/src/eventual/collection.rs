@@ -4,6 +4,7 @@ mod connect;
 mod diagnostics;
 mod hand_over;
 mod invariants;
+pub(crate) mod memory;
 mod pull;
 mod retention;
 mod unfinished;
@@ -13,6 +14,7 @@ use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 
 use super::{
+    behind::Behind,
     channel::{Channel, Channels, Host},
     content::Content,
     context::Cx,
@@ -42,6 +44,7 @@ use crate::{
 /// This node's replica of an eventual collection.
 #[derive(Debug)]
 pub struct Collection {
+    me: PeerId,
     config: Config,
     phase: Phase,
     replica: Replica,
@@ -68,6 +71,9 @@ pub struct Collection {
     /// The memory that this node has left, if it has a limit.
     memory: Option<MemberRoom>,
     neighbour_memory: NeighbourMemory,
+    behind: Behind,
+    /// True while the application has opened the replica only for reading.
+    is_read_only: bool,
     counters: Counters,
 }
 
@@ -82,6 +88,7 @@ enum Phase {
 impl Collection {
     pub(super) fn new(config: Config, cx: &mut Cx<'_>) -> Self {
         let mut collection = Self {
+            me: cx.shared.me,
             phase: Phase::Loading,
             replica: Replica::new(&config),
             config,
@@ -99,6 +106,8 @@ impl Collection {
             problem: None,
             memory: None,
             neighbour_memory: NeighbourMemory::default(),
+            behind: Behind::default(),
+            is_read_only: false,
             counters: Counters::default(),
         };
         if !collection.config.durable {
@@ -140,6 +149,7 @@ impl Collection {
                 let kept = kept_tail_bytes(self.content().bytes());
                 self.replica.tail.shrink(keep.saturating_add(kept));
             }
+            (Input::ReadOnly(is_read_only), _) => self.is_read_only = is_read_only,
             (Input::Recycle(old), _) => self.replica.state.recycle(old),
             (Input::Released, _) => self.on_released(cx),
             (Input::Reopened, _) => self.on_reopened(),
@@ -157,16 +167,6 @@ impl Collection {
             }
             _ => {}
         }
-    }
-
-    fn on_memory(&mut self, room: Option<MemberRoom>) {
-        // The memory of a catch-up is in use before its writes are part of the content.
-        let staged = self.replica.staged.as_ref();
-        let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
-        let staged = staged.saturating_sub(self.content().bytes());
-        self.memory =
-            room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
-        self.replica.is_limited = room.is_some();
     }
 
     fn on_write(&mut self, writes: Vec<Write>, cx: &mut Cx<'_>) {
@@ -189,12 +189,14 @@ impl Collection {
     pub(super) fn on_data(&mut self, peer: PeerId, chunk: Bytes, cx: &mut Cx<'_>) {
         let room = self.room_for(&peer);
         let clone_room = self.clone_room(&peer);
+        let others = self.memory.map(|_| self.transfers_size(Some(&peer))).unwrap_or_default();
         let Some(channel) = self.channels.get_mut(&peer) else { return };
         let host = &mut Host {
             config: &self.config,
             replica: &mut self.replica,
             counters: &mut self.counters,
             room,
+            others,
             clone_room,
         };
         let (was_ready, flags) = (channel.is_ready(), channel.flags);
@@ -255,6 +257,8 @@ impl Collection {
     pub(super) fn end_step(&mut self, cx: &mut Cx<'_>) -> bool {
         self.commit(false, cx);
         self.replica.drop_obsolete_catch_up();
+        self.release_memory(cx);
+        self.update_behind(cx);
         if self.phase == Phase::Running {
             // A review can end channels that the join waits for, and the join can ask for others.
             self.advance_join(cx);
@@ -293,7 +297,8 @@ impl Collection {
         let store = self.replica.store.as_ref().filter(|_| self.phase == Phase::Running);
         let own = earliest([self.review_at, store.and_then(|store| store.garbage.deadline())]);
         let neighbours = earliest([sending, self.neighbour_memory.deadline()]);
-        earliest([own, closing, neighbours, self.pull_deadline(), self.join.deadline()])
+        let memory = earliest([self.behind.deadline(), self.paused_catch_up_expiry()]);
+        earliest([own, memory, closing, neighbours, self.pull_deadline(), self.join.deadline()])
     }
 
     fn advance_join(&mut self, cx: &Cx<'_>) {
@@ -307,15 +312,21 @@ impl Collection {
     fn send(&mut self, cx: &mut Cx<'_>) {
         let flags = Flags::NONE
             .with(Flags::DURABLE, self.config.durable)
-            .with(Flags::JOINED, self.join.has_ended())
+            .with(Flags::JOINED, self.join.has_ended() && !self.behind.is_behind())
+            .with(Flags::LIMITED, self.memory.is_some())
+            .with(Flags::BEHIND, self.behind.is_behind())
             .with(Flags::LEAVING, self.close_by.is_some());
+        let memory = self.announced_memory();
         let Replica { state, tail, store, .. } = &mut self.replica;
         for channel in self.channels.values_mut() {
             channel.forget_seen(state.content().seen());
             channel.send_flags(flags, cx);
-            channel.send_memory(self.memory, cx);
+            channel.send_memory(memory, cx);
             channel.sync(store.as_ref(), self.durable_wanted > 0, cx);
             channel.sender.pump(state, tail, cx);
+            if channel.is_ready() {
+                channel.sender.report_backlog(state, tail, cx);
+            }
             if channel.sender.announcement().is_some_and(|at| at <= cx.now()) {
                 channel.sender.announce(state.content(), cx);
             }
@@ -325,26 +336,5 @@ impl Collection {
 
     fn neighbours(&self) -> impl Iterator<Item = &Channel> {
         self.channels.values().map(|channel| &**channel).filter(|channel| channel.is_ready())
-    }
-}
-
-/// The internal methods of [`Collection`].
-pub trait EventualCollectionExt {
-    /// MEM-28: returns the bytes of the tail that can be evicted.
-    #[must_use]
-    fn evictable_tail(&self) -> u64;
-
-    /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
-    #[must_use]
-    fn neighbours_memory(&self) -> Option<MemberRoom>;
-}
-
-impl EventualCollectionExt for Collection {
-    fn evictable_tail(&self) -> u64 {
-        self.replica.tail.memory().saturating_sub(kept_tail_bytes(self.content().bytes()))
-    }
-
-    fn neighbours_memory(&self) -> Option<MemberRoom> {
-        self.neighbour_memory.room(&self.channels)
     }
 }

@@ -88,10 +88,10 @@ impl Cx<'_> {
         }
     }
 
-    /// Returns true if both this node and the peer advertise [`Abilities::EVENTUAL_RESUME`].
-    pub(super) fn is_upgraded(&self, peer: &PeerId) -> bool {
+    /// Returns true if both this node and the peer advertise the ability.
+    pub(super) fn both_have(&self, peer: &PeerId, ability: Abilities) -> bool {
         let catalog = self.env.catalog;
-        let reads = |abilities: Abilities| abilities.has(Abilities::EVENTUAL_RESUME);
+        let reads = |abilities: Abilities| abilities.has(ability);
         catalog.get(peer).is_some_and(|entry| reads(entry.abilities()))
             && catalog.local().is_none_or(|ours| reads(ours.abilities()))
     }

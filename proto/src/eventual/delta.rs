@@ -329,11 +329,11 @@ pub(super) struct PartReader {
 
 impl PartReader {
     /// Calls `each` with every part that `chunk` completes. After an error the reader is unusable.
-    pub(super) fn read(
+    pub(super) fn read<E: From<DeltaError>>(
         &mut self,
         chunk: &[u8],
-        mut each: impl FnMut(Part<'_>) -> Result<(), DeltaError>,
-    ) -> Result<(), DeltaError> {
+        mut each: impl FnMut(Part<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut joined = core::mem::take(&mut self.partial);
         let mut rest = chunk;
         if !joined.is_empty() {
@@ -344,7 +344,7 @@ impl PartReader {
             match Part::split(&mut rest) {
                 Ok(part) => each(part)?,
                 Err(DeltaError::Truncated) => break,
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
         self.partial = if rest.len() == joined.len() { joined } else { rest.to_vec() };

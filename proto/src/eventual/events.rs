@@ -115,6 +115,9 @@ pub enum Input {
     Compact,
     /// The bytes of disk space that the storage can still use.
     Room(u64),
+    /// Whether the application only reads; false at first. The memory of a reader without storage
+    /// limits no other member's writes.
+    ReadOnly(bool),
     /// The memory that this node has left, or `None` without a limit.
     #[doc(hidden)]
     Memory(Option<MemberRoom>),
@@ -200,6 +203,11 @@ pub struct Status {
     pub fenced: Option<String>,
     /// The fence, or the latest unresolved problem with a member.
     pub problem: Option<String>,
+    /// The members, this one included, whose memory now makes this node refuse writes that add data:
+    /// they have less than 1 MiB left, and have used half of their capacity.
+    pub full_members: Vec<PeerId>,
+    /// The neighbours, and this member, that lack writes which did not fit in their memory.
+    pub behind_for_memory: Vec<PeerId>,
     /// Totals since the replica was opened.
     pub counters: Counters,
 }

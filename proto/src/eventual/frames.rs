@@ -14,14 +14,16 @@
 //! | 57 `SYNC` | both | nothing: asks for `SYNCED` |
 //! | 58 `SYNCED` | both | nothing: all that the sender had when `SYNC` arrived is on its disk |
 //! | 59 `MEMORY` | both | the memory that the sender has left, if it has a limit |
+//! | 60 `BACKLOG` | both | a [`Backlog`] |
 //!
-//! The kinds from 54 need the ability `EVENTUAL_RESUME`, and 59 needs `MEMORY_ROOM`.
+//! The kinds from 54 need the ability `EVENTUAL_RESUME`, and 59 needs `MEMORY_ROOM`. Kind 60 goes
+//! only to a peer whose flags ask for it.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::vector::Dot;
+use super::{state::Size, vector::Dot};
 use crate::{
     groups::{GroupKey, Schema},
     ids::{GroupId, PeerId},
@@ -40,6 +42,7 @@ pub(super) const CATCH_UP: u8 = 56;
 pub(super) const SYNC: u8 = 57;
 pub(super) const SYNCED: u8 = 58;
 pub(super) const MEMORY: u8 = 59;
+pub(super) const BACKLOG: u8 = 60;
 
 /// Returns the maximum payload size of a channel's first frame (WIRE-03).
 pub(crate) const fn first_limit(kind: u8) -> Option<u32> {
@@ -53,6 +56,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
         HAVE | RESUME => Some(limits::EVENTUAL_HAVE_ROWS as u32 * 26 + 32),
         DELTA => Some(limits::EVENTUAL_PART as u32),
         MEMORY => Some(31),
+        BACKLOG => Some(41),
         FLAGS | CATCH_UP => Some(1),
         PULL | DONE | SYNC | SYNCED => Some(0),
         _ => None,
@@ -77,6 +81,17 @@ pub(super) struct Have {
     pub(super) checksums: Option<(u64, u64)>,
 }
 
+/// The payload of `BACKLOG` (MEM-15).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Backlog {
+    /// The sender's entries that the receiver has not seen.
+    pub(super) missing: Size,
+    /// All its entries.
+    pub(super) content: Size,
+    /// True if its tail has all effects that the receiver lacks.
+    pub(super) is_in_tail: bool,
+}
+
 /// The payload of `FLAGS`. Unknown bits are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Flags(u8);
@@ -91,9 +106,20 @@ impl Flags {
     pub(super) const LEAVING: Self = Self(4);
     /// The sender knows that the receiver is closing, and so will not rely on it (EVT-22).
     pub(super) const SAW_LEAVING: Self = Self(8);
+    /// The sender has a memory limit, and wants a `BACKLOG` before each catch-up.
+    pub(super) const LIMITED: Self = Self(16);
+    /// The sender lacks writes that did not fit in its memory, and wants a `BACKLOG` after each change.
+    pub(super) const BEHIND: Self = Self(32);
 
     pub(super) const fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
+    }
+
+    /// MEM-17: returns the flags for a peer without the ability `EVENTUAL_BACKLOG`, which finds a
+    /// substitute only for a neighbour that is closing.
+    pub(super) const fn for_older_version(self) -> Self {
+        Self(self.0 & !(Self::LIMITED.0 | Self::BEHIND.0))
+            .with(Self::LEAVING, self.has(Self::BEHIND))
     }
 
     pub(super) const fn with(self, flag: Self, on: bool) -> Self {

@@ -50,7 +50,7 @@ pub(super) struct Member {
 pub(super) enum Contact {
     None,
     Open,
-    /// It is open, but the member is closing.
+    /// It is open, but the member is closing, or passes nothing on for lack of memory.
     Leaving,
 }
 

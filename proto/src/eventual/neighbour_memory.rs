@@ -1,12 +1,21 @@
 //! The memory that a replica's neighbours have left for its writes (MEM-04).
 
-use super::{Content, channel::Channels, members::Members, vector::Vector};
+use super::{
+    Content,
+    channel::{Channel, Channels},
+    frames::Flags,
+    members::Members,
+    vector::Vector,
+};
 use crate::{
     admission::{MemberRoom, MemoryRoom},
     ids::PeerId,
     limits,
     time::Instant,
 };
+
+/// The room of a neighbour that will have to take the content, but not each write.
+const ANY_WRITE: MemoryRoom = MemoryRoom { growth: u64::MAX, rewrites: u64::MAX };
 
 /// Remembers removals until the neighbours have merged them.
 ///
@@ -16,9 +25,11 @@ use crate::{
 pub(super) struct NeighbourMemory {
     /// The size of the content after the last step.
     content: u64,
+    /// The reserved copy of its tree (MEM-02).
+    tree: u64,
     /// The smallest size that a neighbour has yet to reach, and the writes that led to it.
     low: Option<(u64, Vector)>,
-    /// The neighbour with the least capacity when one with a limit was last connected.
+    /// The neighbour with storage that had the least capacity when one with a limit was last connected.
     fullest: Option<Fullest>,
 }
 
@@ -42,6 +53,7 @@ impl NeighbourMemory {
         let limited = || channels.values().filter(|channel| channel.memory.is_some());
         self.low.take_if(|(_, writes)| limited().all(|channel| channel.has.covers(writes)));
         let before = core::mem::replace(&mut self.content, content.bytes());
+        self.tree = content.len() as u64 * limits::EVENTUAL_ENTRY_COST;
         let lowest = self.low.as_ref().map_or(before, |(bytes, _)| *bytes);
         if self.content < lowest && limited().next().is_some() {
             self.low = Some((self.content, content.seen().clone()));
@@ -52,7 +64,8 @@ impl NeighbourMemory {
                 || !members.knows(peer)
                 || *expiry.get_or_insert(now + limits::EVENTUAL_REDIAL) <= now
         });
-        let capacities = limited().filter_map(|it| Some((it.peer, it.memory?.capacity)));
+        let durable = limited().filter(|channel| channel.says(Flags::DURABLE));
+        let capacities = durable.filter_map(|it| Some((it.peer, it.memory?.capacity)));
         if let Some((peer, capacity)) = capacities.min_by_key(|(_, capacity)| *capacity) {
             self.fullest = Some(Fullest { peer, capacity, expiry: None });
         }
@@ -62,18 +75,26 @@ impl NeighbourMemory {
         self.fullest?.expiry
     }
 
-    /// Returns the least room of a neighbour, if any has a limit.
-    pub(super) fn room(&self, channels: &Channels) -> Option<MemberRoom> {
-        let rooms = channels.values().filter_map(|channel| {
-            let mut theirs = channel.memory?;
-            if let Some((bytes, _)) = self.low.as_ref().filter(|low| !channel.has.covers(&low.1)) {
-                theirs.capacity = theirs.capacity.min(bytes.saturating_add(theirs.room.growth));
-            }
-            Some(theirs)
-        });
-        // A neighbour that is not connected will have to take the content, but not each write.
-        let room = MemoryRoom { growth: u64::MAX, rewrites: u64::MAX };
-        let lost = self.fullest.map(|fullest| MemberRoom { room, capacity: fullest.capacity });
-        rooms.reduce(MemberRoom::least).or(lost)
+    /// Returns the room of each member that limits this replica's writes.
+    pub(super) fn rooms(&self, channels: &Channels) -> impl Iterator<Item = (PeerId, MemberRoom)> {
+        let lost = self.fullest.filter(|_| channels.values().all(|it| it.memory.is_none()));
+        let lost = lost.map(|it| (it.peer, MemberRoom { room: ANY_WRITE, capacity: it.capacity }));
+        channels.values().filter_map(|it| Some((it.peer, self.room_of(it)?))).chain(lost)
+    }
+
+    fn room_of(&self, channel: &Channel) -> Option<MemberRoom> {
+        let mut theirs = channel.memory?;
+        // MEM-17: its room may be taken by entries that were removed here. It counts again once the
+        // content is so small that a catch-up fits, so that new writes do not spoil that.
+        if channel.says(Flags::BEHIND) && self.content > theirs.room.rewrites / 4 {
+            return Some(MemberRoom { room: ANY_WRITE, ..theirs });
+        }
+        if let Some((bytes, _)) = self.low.as_ref().filter(|low| !channel.has.covers(&low.1)) {
+            theirs.capacity = theirs.capacity.min(bytes.saturating_add(theirs.room.growth));
+        }
+        // The entries that it has yet to get also enlarge its reserved copy, or it would refuse them.
+        let lead = self.content.saturating_sub(theirs.capacity.saturating_sub(theirs.room.growth));
+        let reserved = u128::from(lead) * u128::from(self.tree) / u128::from(self.content.max(1));
+        Some(MemberRoom { capacity: theirs.capacity.saturating_sub(reserved as u64), ..theirs })
     }
 }

@@ -10,10 +10,10 @@ use super::{
     effects::{Effects, Feed, Recorder},
     events::{Config, Report},
     staged::Staged,
-    state::{Author, State, Unfinished, Write, WriteError, Written},
+    state::{Author, Size, State, Unfinished, Write, WriteError, Written},
     store::Store,
     tail::{Batch, Tail},
-    transfer::Transfer,
+    transfer::{MergeError, Transfer},
     vector::{Dot, ReplicaId, Vector},
 };
 use crate::{ids::PeerId, limits, support::fmt::Short, time::Instant};
@@ -29,8 +29,8 @@ pub(super) struct Replica {
     pub(super) staged: Option<Staged>,
     /// How often the state has changed without effects.
     pub(super) epoch: u64,
-    /// True if this node has a memory limit.
-    pub(super) is_limited: bool,
+    /// MEM-14: the memory that the state and the unfinished deltas may take, if the node has a limit.
+    pub(super) ceiling: Option<u64>,
     /// The record that cancels the checkpoints of a discarded catch-up, until it is appended.
     cancellation: Option<Bytes>,
     /// The id for local writes, and how far the wall clock was ahead of the monotonic one at the
@@ -50,7 +50,7 @@ impl Replica {
             feed: None,
             staged: None,
             epoch: 0,
-            is_limited: false,
+            ceiling: None,
             cancellation: None,
             writer: None,
             effects: Effects::default(),
@@ -60,9 +60,11 @@ impl Replica {
 
     pub(super) fn load(&mut self, mut state: State, log_bytes: u64) {
         self.staged = state.unfinished.take().map(|unfinished| {
-            let Unfinished { state, needed } = Arc::unwrap_or_clone(unfinished);
+            let Unfinished { state: staged, needed } = Arc::unwrap_or_clone(unfinished);
+            let new_bytes = staged.size_above(state.content().seen()).bytes;
+            let transfer = Transfer { new_bytes, ..Transfer::new(staged, None, self.epoch) };
             let generation = self.store.as_ref().and_then(|it| it.generation_with_room(usize::MAX));
-            Staged::loaded(Transfer::new(state, None, self.epoch), needed, generation.unwrap_or(0))
+            Staged::loaded(transfer, needed, generation.unwrap_or(0))
         });
         self.tail = Tail::new(state.content().seen().clone());
         self.state = state;
@@ -110,24 +112,38 @@ impl Replica {
         id
     }
 
+    /// Returns the memory that a delta may take beside the state and these unfinished deltas.
+    pub(super) fn room(&self, unfinished: Size) -> u64 {
+        let left =
+            |ceiling: u64| ceiling.saturating_sub(self.state.size().plus(unfinished).memory());
+        self.ceiling.map_or(u64::MAX, left)
+    }
+
+    pub(super) fn staged_size(&self) -> Size {
+        self.staged.as_ref().map(|it| it.transfer.size_beside(&self.state)).unwrap_or_default()
+    }
+
     /// Merges the next part of a channel, whose unfinished delta is `transfer` and may cost `room`.
-    /// Calls `row` with the last dot of each replica in the part.
+    /// Those of other channels hold `others`. Calls `row` with the last dot of each replica in the part.
     pub(super) fn merge(
         &mut self,
         part: Part<'_>,
         transfer: &mut Option<Transfer>,
         room: u64,
-        row: impl FnMut(Dot),
-    ) -> Result<(), DeltaError> {
-        if part.last && transfer.is_none() {
-            self.state.check(part, row)?;
+        others: Size,
+        mut row: impl FnMut(Dot),
+    ) -> Result<(), MergeError> {
+        let memory = self.ceiling.map_or(u64::MAX, |_| self.room(others.plus(self.staged_size())));
+        let is_whole = part.last && transfer.is_none();
+        // A delta that fits only if it also removes entries is tried on a clone.
+        if is_whole && self.state.check(part, &mut row)?.1.memory() <= memory {
             let touched = self.feed.as_mut().map(|feed| &mut feed.touched);
             self.state.apply(part, &mut Recorder { effects: Some(&mut self.effects), touched });
             self.end_delta();
             return Ok(());
         }
         let unfinished = transfer.get_or_insert_with(|| self.new_transfer());
-        unfinished.merge(part, self.state.content(), room, row)?;
+        unfinished.merge(part, &self.state, room, memory, row)?;
         if let Some(complete) = transfer.take_if(|_| part.last) {
             self.adopt(complete);
         }
@@ -138,10 +154,12 @@ impl Replica {
     pub(super) fn merge_staged(
         &mut self,
         part: Part<'_>,
+        others: Size,
         row: impl FnMut(Dot),
-    ) -> Result<(), DeltaError> {
+    ) -> Result<(), MergeError> {
+        let memory = self.room(others);
         let staged = self.staged.as_mut().ok_or(DeltaError::Malformed)?;
-        staged.transfer.merge(part, self.state.content(), u64::MAX, row)?;
+        staged.transfer.merge(part, &self.state, u64::MAX, memory, row)?;
         if let Some(complete) = self.staged.take_if(|_| part.last) {
             self.adopt(complete.transfer);
         }
@@ -157,10 +175,8 @@ impl Replica {
         resumed: bool,
         now: Instant,
     ) -> bool {
-        if !resumed && self.staged.as_ref().is_none_or(|staged| staged.source().is_none()) {
-            self.discard_paused_catch_up();
-            let transfer = self.new_transfer();
-            self.staged.insert(Staged::new(transfer, now)).assign(peer);
+        if !resumed && let Some(staged) = self.restage(now) {
+            staged.assign(peer);
         }
         let Some(staged) = self.staged.as_mut().filter(|it| it.source() == Some(peer)) else {
             return false;
@@ -171,9 +187,19 @@ impl Replica {
         true
     }
 
+    /// Stages an empty catch-up, unless one is arriving.
+    pub(super) fn restage(&mut self, now: Instant) -> Option<&mut Staged> {
+        self.discard_paused_catch_up();
+        if self.staged.is_some() {
+            return None;
+        }
+        let transfer = self.new_transfer();
+        Some(self.staged.insert(Staged::new(transfer, now)))
+    }
+
     /// MEM-09: drops an unfinished delta, and keeps the leaves that it has copied for the next one.
     pub(super) fn discard(&mut self, transfer: Transfer) {
-        if self.is_limited {
+        if self.ceiling.is_some() {
             self.state.recycle(transfer.state);
         }
     }
@@ -181,7 +207,7 @@ impl Replica {
     pub(super) fn discard_paused_catch_up(&mut self) {
         if let Some(paused) = self.staged.take_if(|staged| staged.source().is_none()) {
             // MEM-07: a start would load it again, although its memory has been given to others.
-            if self.is_limited
+            if self.ceiling.is_some()
                 && !self.state.content().seen().covers(paused.seen())
                 && let Some(record) = paused.cancellation()
             {
@@ -195,8 +221,11 @@ impl Replica {
         Transfer::new(self.state.successor(), Some(Effects::default()), self.epoch)
     }
 
-    fn adopt(&mut self, Transfer { state, effects, mut touched, .. }: Transfer) {
-        let Some(effects) = effects else { return self.replace_state(state) };
+    fn adopt(&mut self, Transfer { state, effects, mut touched, new_bytes, .. }: Transfer) {
+        let Some(effects) = effects else {
+            self.tail.turnover += new_bytes;
+            return self.replace_state(state);
+        };
         if let Some(feed) = &mut self.feed {
             touched.rebase(self.state.content());
             feed.touched = touched;

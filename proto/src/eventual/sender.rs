@@ -9,8 +9,8 @@ use super::{
     content::Content,
     context::Cx,
     events::{Action, Counters},
-    frames::{self, Have},
-    state::{Parts, State},
+    frames::{self, Backlog, Flags, Have},
+    state::{Parts, Size, State},
     tail::Tail,
     vector::{Dot, ReplicaId, Vector},
 };
@@ -48,10 +48,19 @@ pub(super) struct Sender {
     answering: Option<u64>,
     /// The catch-up in progress, and the end of the tail when it started.
     catch_up: Option<(Parts, u64)>,
+    /// The turnover of the tail at that start.
+    turnover: u64,
     /// True if the peer reads `FLAGS`, and resumes catch-ups.
     pub(super) upgraded: bool,
-    /// True if the peer has a memory limit.
+    /// True if the peer has announced its room.
     pub(super) is_limited: bool,
+    /// The peer's flags.
+    flags: Flags,
+    /// The hashes of both vectors at the last `BACKLOG` for a peer that is behind.
+    reported: Option<[u64; 2]>,
+    report_from: Instant,
+    /// When the next one is sent, if it is due but has to wait.
+    report_at: Option<Instant>,
     /// The rows of the peer's staged catch-up, for its next pull.
     pub(super) staged: Option<Vector>,
     /// Set while the catch-up has yet to be introduced; true if it continues a staged one.
@@ -77,8 +86,13 @@ impl Sender {
             until: 0,
             answering: None,
             catch_up: None,
+            turnover: 0,
             upgraded,
             is_limited: false,
+            flags: Flags::NONE,
+            reported: None,
+            report_from: Instant::ZERO,
+            report_at: None,
             staged: None,
             introduction: None,
             has_answered: false,
@@ -98,6 +112,11 @@ impl Sender {
 
     pub(super) const fn on_drained(&mut self, bytes: u32) {
         self.debt = self.debt.saturating_sub(bytes as u64);
+    }
+
+    pub(super) const fn on_flags(&mut self, flags: Flags) {
+        self.upgraded = true;
+        self.flags = flags;
     }
 
     pub(super) fn count_into(&mut self, total: &mut Counters) {
@@ -126,8 +145,17 @@ impl Sender {
         self.catch_up.as_ref().is_some_and(|(parts, _)| is_older(parts))
     }
 
+    /// MEM-18: estimates the memory that only the catch-up's older state still holds.
+    pub(super) fn pinned(&self, state: &State, tail: &Tail) -> u64 {
+        let Some((parts, _)) = &self.catch_up else { return 0 };
+        let old = parts.state().size();
+        let entries = state.content().seen().ahead_of(parts.seen());
+        let written = Size { bytes: tail.turnover - self.turnover, entries };
+        old.plus(written).memory().saturating_sub(state.size().memory()).min(old.memory())
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.announcement(), self.resume_at])
+        earliest([self.announcement(), self.resume_at, self.report_at])
     }
 
     /// Returns when the next announcement is due.
@@ -148,6 +176,34 @@ impl Sender {
             self.announce_from = cx.now() + limits::EVENTUAL_ANNOUNCE;
         }
         self.untold.is_none()
+    }
+
+    /// MEM-15: tells a peer that is behind what it lacks, if that has changed.
+    pub(super) fn report_backlog(&mut self, state: &State, tail: &Tail, cx: &mut Cx<'_>) {
+        self.report_at = None;
+        if !self.flags.has(Flags::BEHIND) || self.is_answering() || !self.has_room() {
+            return;
+        }
+        let vectors = Some([state.content().seen().fingerprint(), self.theirs.fingerprint()]);
+        if self.reported == vectors {
+            return;
+        }
+        if self.report_from > cx.now() {
+            self.report_at = Some(self.report_from);
+        } else if self.announce(state.content(), cx) {
+            self.reported = vectors;
+            self.report_from = cx.now() + limits::EVENTUAL_BACKLOG;
+            self.send_backlog(state, tail, cx);
+        }
+    }
+
+    fn send_backlog(&mut self, state: &State, tail: &Tail, cx: &mut Cx<'_>) {
+        let backlog = Backlog {
+            missing: state.size_above(&self.theirs),
+            content: state.size(),
+            is_in_tail: tail.first_missing(self.cursor, &self.theirs).is_some(),
+        };
+        self.send(frames::BACKLOG, wire::encode(&backlog), cx);
     }
 
     /// EVT-19: sends the rows that the answer to the next pull can leave out.
@@ -173,13 +229,15 @@ impl Sender {
     /// Starts to answer a pull. Returns false if the previous one is unanswered.
     pub(super) fn on_pull(&mut self, state: &State, tail: &Tail) -> bool {
         self.until = tail.end();
+        self.reported = None;
         // A new replica needs no history that is much longer than the content.
         let history = (tail.bytes() as u64).saturating_sub(limits::CHANNEL_DEBT);
         let is_new = self.theirs.is_empty() && history > state.content().encoded_bytes();
         // Only a catch-up can be resumed, and a long batch may have outlasted the previous channel.
         let is_first = !core::mem::replace(&mut self.has_answered, true);
         let is_long = || is_first && self.upgraded && tail.has_long_batch(&self.theirs);
-        if is_new || self.staged.is_some() || is_long() {
+        // MEM-16: a peer that is behind asks for a catch-up if it has the room for one.
+        if is_new || self.staged.is_some() || !self.flags.has(Flags::BEHIND) && is_long() {
             self.start_catch_up(state, tail);
         }
         self.answering.replace(tail.end()).is_none()
@@ -196,6 +254,9 @@ impl Sender {
                 // The peer must know all that the catch-up reflects before it stages a part.
                 if !self.announce(state.content(), cx) {
                     return;
+                }
+                if self.flags.has(Flags::LIMITED) {
+                    self.send_backlog(state, tail, cx);
                 }
                 self.send(frames::CATCH_UP, wire::encode(&resumed), cx);
                 self.introduction = None;
@@ -279,12 +340,13 @@ impl Sender {
             self.counters.catch_ups += 1;
             let (mut known, staged) = (self.theirs.clone(), self.staged.take());
             staged.iter().flat_map(Vector::iter).for_each(|dot| known.raise(dot));
-            let parts = if self.is_limited {
+            let parts = if self.is_limited || self.flags.has(Flags::LIMITED) {
                 state.removals_and_additions_since(known)
             } else {
                 state.parts_since(known)
             };
             self.catch_up = Some((parts, tail.end()));
+            self.turnover = tail.turnover;
             self.introduction = self.upgraded.then_some(staged.is_some());
         }
     }

@@ -82,6 +82,10 @@ impl Staged {
         if let Source::Peer(peer) = self.source { Some(peer) } else { None }
     }
 
+    pub(super) const fn paused_since(&self) -> Option<Instant> {
+        if let Source::PausedSince(since) = self.source { Some(since) } else { None }
+    }
+
     /// Returns true if a member that `has` these writes can send the rest.
     pub(super) fn can_resume(&self, has: &Vector, shown: &Vector) -> bool {
         self.needed.iter().all(|dot| has.contains(dot) || shown.contains(dot))

@@ -5,6 +5,7 @@ mod invariants;
 mod loader;
 pub(crate) mod moving_snapshot;
 pub(crate) mod recycle;
+mod size;
 mod write;
 
 use alloc::{sync::Arc, vec::Vec};
@@ -13,12 +14,12 @@ use core::{
     ops::Bound::{Excluded, Included},
 };
 
-pub(super) use self::write::Author;
 pub use self::{
     catch_up::Parts,
     loader::Loader,
     write::{Write, WriteError, Written},
 };
+pub(super) use self::{size::Size, write::Author};
 use super::{
     content::{Content, Entry},
     delta::{Delta, DeltaError, Fact, Part},
@@ -125,16 +126,18 @@ impl State {
     }
 
     /// EVT-08: checks that a part is well formed and leaves no gap in the vector. Calls `row` with
-    /// the last dot of each replica, and returns the number of entries and rows.
+    /// the last dot of each replica, and returns the number of entries and rows, and the size of the
+    /// new entries.
     pub(super) fn check(
         &self,
         part: Part<'_>,
         mut row: impl FnMut(Dot),
-    ) -> Result<u64, DeltaError> {
+    ) -> Result<(u64, Size), DeltaError> {
         if part.checkpoint.is_some() {
             return Err(DeltaError::Malformed);
         }
         let (mut previous, mut seen, mut count) = (None::<Dot>, 0, 0);
+        let mut new = Size::default();
         part.facts(|fact| {
             let (first, last) = fact.span();
             if previous.is_none_or(|dot| dot.replica != first.replica) {
@@ -144,12 +147,18 @@ impl State {
             if first.counter > seen + 1 {
                 return Err(DeltaError::Gap(first.replica.dot(seen + 1)));
             }
+            if let Fact::Live { key, value, .. } = fact {
+                count += 1;
+                if first.counter > seen {
+                    new.bytes += (key.len() + value.len()) as u64;
+                    new.entries += 1;
+                }
+            }
             (previous, seen) = (Some(last), seen.max(last.counter));
-            count += u64::from(matches!(fact, Fact::Live { .. }));
             Ok(())
         })?;
         previous.into_iter().for_each(row);
-        Ok(count)
+        Ok((count, new))
     }
 
     /// Merges a part that has passed [`check`](Self::check).

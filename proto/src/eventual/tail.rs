@@ -20,6 +20,8 @@ pub(super) struct Tail {
     /// The number of the first batch.
     start: u64,
     bytes: usize,
+    /// The bytes of all changes so far, also of those that were evicted or skipped.
+    pub(super) turnover: u64,
     /// The replica's version vector before the first batch.
     floor: Vector,
 }
@@ -40,12 +42,13 @@ impl Tail {
 
     pub(super) fn push(&mut self, batch: Batch) {
         self.bytes += batch.cost();
+        self.turnover += batch.bytes.len() as u64;
         self.batches.push_back(batch);
     }
 
     /// Evicts all batches, because the state has changed to the vector `floor` without one.
     pub(super) fn skip_to(&mut self, floor: Vector) {
-        *self = Self { start: self.end() + 1, ..Self::new(floor) };
+        *self = Self { start: self.end() + 1, turnover: self.turnover, ..Self::new(floor) };
     }
 
     /// Evicts the oldest batches until the tail is within its limit, and within what the memory allows.

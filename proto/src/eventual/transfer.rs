@@ -1,10 +1,9 @@
 //! A delta of several parts that is being received (EVT-03).
 
 use super::{
-    content::Content,
     delta::{DeltaError, Fact, Part},
     effects::{Effects, Recorder, Touched},
-    state::State,
+    state::{Size, State},
     vector::Dot,
 };
 use crate::limits;
@@ -26,23 +25,79 @@ pub(super) struct Transfer {
     pub(super) redundant: u64,
     /// The cost of the other parts.
     pub(super) added: u64,
+    /// The bytes of the keys and values that only the clone has, or more if it has dropped some again.
+    pub(super) new_bytes: u64,
+}
+
+/// The reason why a part was not merged. Its delta has to be dropped.
+#[derive(Debug)]
+pub(super) enum MergeError {
+    Invalid(DeltaError),
+    /// The delta does not fit in memory (MEM-14).
+    NoMemory,
+}
+
+impl From<DeltaError> for MergeError {
+    fn from(error: DeltaError) -> Self {
+        Self::Invalid(error)
+    }
 }
 
 impl Transfer {
     pub(super) fn new(state: State, effects: Option<Effects>, epoch: u64) -> Self {
-        Self { state, effects, touched: Touched::default(), epoch, cost: 0, redundant: 0, added: 0 }
+        Self {
+            state,
+            effects,
+            touched: Touched::default(),
+            epoch,
+            cost: 0,
+            redundant: 0,
+            added: 0,
+            new_bytes: 0,
+        }
     }
 
-    /// Merges the next part, unless the delta would cost more than `room` or only repeats itself.
-    /// Calls `row` with the last dot of each replica in the part.
+    /// Returns what the clone holds beyond `shown`, and beyond the reserved copy of its tree (MEM-02).
+    pub(super) fn size_beside(&self, shown: &State) -> Size {
+        let Size { bytes, entries } = self.state.size();
+        Size {
+            bytes: bytes.min(self.new_bytes),
+            entries: entries.saturating_sub(shown.size().entries),
+        }
+    }
+
+    /// Merges the next part, unless the delta would cost more than `room`, take more than `memory`,
+    /// or only repeats itself. Calls `row` with the last dot of each replica in the part.
     pub(super) fn merge(
         &mut self,
         part: Part<'_>,
-        shown: &Content,
+        shown: &State,
         room: u64,
+        memory: u64,
         row: impl FnMut(Dot),
+    ) -> Result<(), MergeError> {
+        let (count, new) = self.state.check(part, row)?;
+        let peak = memory.max(limits::EVENTUAL_RECEIVE_LEAST);
+        if new.entries > 0 && self.size_beside(shown).memory() + new.bytes > peak {
+            return Err(MergeError::NoMemory);
+        }
+        self.new_bytes += new.bytes;
+        // The effects are a further copy of the entries, which a snapshot can replace (EVT-12).
+        let left = peak.saturating_sub(self.new_bytes).max(limits::EVENTUAL_RECEIVE_LEAST);
+        self.effects.take_if(|effects| effects.encoder.len() as u64 / 2 > left);
+        self.apply(part, count, shown, room)?;
+        let growth = self.state.size().memory().saturating_sub(shown.size().memory());
+        if part.last && growth > memory { Err(MergeError::NoMemory) } else { Ok(()) }
+    }
+
+    /// Applies a checked part with `count` entries and rows, within the limits of EVT-18.
+    fn apply(
+        &mut self,
+        part: Part<'_>,
+        count: u64,
+        shown: &State,
+        room: u64,
     ) -> Result<(), DeltaError> {
-        let count = self.state.check(part, row)?;
         let cost = part.ops.len() as u64 + count * limits::EVENTUAL_ENTRY_COST;
         self.cost += cost;
         if self.cost > room {
@@ -62,7 +117,7 @@ impl Transfer {
         }
         // A correct delta lists the gaps between all entries, and may repeat what is shown.
         let gaps = (content.len() + content.seen().len()) as u64 * limits::EVENTUAL_ENTRY_COST;
-        let limit = limits::EVENTUAL_UNFINISHED_MIN + gaps + shown.bytes();
+        let limit = limits::EVENTUAL_UNFINISHED_MIN + gaps + shown.content().bytes();
         self.redundant += cost;
         if self.redundant > limit {
             return Err(DeltaError::TooLarge { size: self.redundant, limit });
@@ -109,7 +164,7 @@ mod tests {
         let removal = write(&mut state, Write::Remove("key".into()));
         assert!(value.is_shared());
         let part = Part::split(&mut &removal[..]).unwrap();
-        transfer.merge(part, state.content(), u64::MAX, |_| ()).unwrap();
+        transfer.merge(part, &state, u64::MAX, u64::MAX, |_| ()).unwrap();
         assert!(!value.is_shared());
     }
 }

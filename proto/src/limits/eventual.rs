@@ -72,3 +72,9 @@ pub const EVENTUAL_LINGER: Duration = Duration::from_secs(2);
 pub const EVENTUAL_SNAPSHOT_AFTER: u64 = 1024 * 1024;
 /// The maximum size in bytes of the position of a list element.
 pub const EVENTUAL_POSITION: usize = 8 * 1024;
+/// The memory that an unfinished delta may always take, because the margin has it (MEM-14).
+pub(crate) const EVENTUAL_RECEIVE_LEAST: u64 = 1024 * 1024;
+/// The least time between two `BACKLOG` frames for a neighbour that is behind, and before its retry.
+pub(crate) const EVENTUAL_BACKLOG: Duration = Duration::from_millis(100);
+/// The entries that are examined for one `BACKLOG` frame.
+pub(crate) const EVENTUAL_SIZE_SAMPLES: usize = 512;

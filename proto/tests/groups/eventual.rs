@@ -1,6 +1,7 @@
 //! Tests eventual collections: the CRDT alone, its replication, and both inside a node.
 
 mod access;
+mod behind;
 mod catch_up;
 mod cluster;
 mod crdt;

@@ -116,7 +116,13 @@ impl Collection {
 
     /// Records a fault of a peer, and closes its channel if it has one.
     pub(super) fn refuse(&mut self, peer: PeerId, fault: Fault, cx: &mut Cx<'_>) {
-        let Fault { code, text, fences } = fault;
+        let Fault { code, text, fences, lacks_memory } = fault;
+        if lacks_memory && let Some(channel) = self.channels.get(&peer) {
+            self.behind.on_refused(channel, cx.now());
+            // The sender takes all that it has sent for merged, so only a new channel can continue.
+            self.end_channel(&peer, Some(code), cx);
+            return self.replica.discard_paused_catch_up();
+        }
         // A peer that has left the catalog, or whose delta is no longer needed, is not at fault.
         let at_fault = !matches!(code, CloseCode::UNKNOWN_PEER | CloseCode::CANCELLED);
         self.counters.refusals += u64::from(at_fault);
@@ -152,8 +158,15 @@ impl Collection {
                 self.refuse(peer, fault, cx);
             }
         }
+        // MEM-17: members that are all behind would otherwise form a full mesh.
+        let is_bypassed = |channel: &Channel| {
+            let outranks = self.config.durable && !channel.says(Flags::DURABLE);
+            channel.says(Flags::BEHIND) && (outranks || !self.behind.is_behind())
+        };
         let contact = |peer: &PeerId| match self.channels.get(peer).filter(|it| it.is_open()) {
-            Some(channel) if channel.says(Flags::LEAVING) => Contact::Leaving,
+            Some(channel) if channel.says(Flags::LEAVING) || is_bypassed(channel) => {
+                Contact::Leaving
+            }
             Some(_) => Contact::Open,
             None => Contact::None,
         };

@@ -34,12 +34,15 @@ impl Collection {
             joined: self.join.is_joined(),
             catch_up: self.replica.staged.as_ref().map(|staged| staged.progress(seen)),
             synced: self.join.is_joined()
+                && !self.behind.is_behind()
                 && self.neighbours().all(|it| it.missing(seen).is_none() && it.transfer.is_none()),
             neighbours: self.neighbours().map(neighbour).collect(),
             members: self.members.len(),
             unsynced_bytes: self.replica.store.as_ref().map_or(0, Store::unsynced) as u64,
             problem: fenced.clone().or_else(|| Some(self.problem.as_ref()?.1.clone())),
             fenced,
+            full_members: self.full_members(),
+            behind_for_memory: self.behind_for_memory(),
             counters: self.counters,
         }
     }

@@ -6,7 +6,14 @@ use bytes::Bytes;
 
 use super::Collection;
 use crate::{
-    eventual::{channel::Channel, context::Cx, frames, vector::Dot},
+    eventual::{
+        behind::{Method, Retry},
+        channel::Channel,
+        context::Cx,
+        frames,
+        state::Size,
+        vector::Dot,
+    },
     ids::PeerId,
     time::Instant,
     wire::CloseCode,
@@ -18,23 +25,32 @@ struct Pull {
     peer: PeerId,
     /// An announced write that the answer must contain.
     missing: Dot,
+    /// Set if an earlier delta of the peer did not fit in memory.
+    retry: Option<Retry>,
 }
 
 impl Collection {
     /// Asks one neighbour for what is missing, unless another is delivering it.
     pub(super) fn pull(&mut self, cx: &mut Cx<'_>) {
-        let Some(Pull { peer, missing, .. }) = self.next_pull().filter(|it| it.at <= cx.now())
+        let Some(Pull { peer, missing, retry, .. }) =
+            self.next_pull().filter(|it| it.at <= cx.now())
         else {
             return;
         };
-        let resumes = self.channels.get(&peer).is_some_and(|channel| self.can_resume(channel));
-        let (Some(channel), content) = (self.channels.get_mut(&peer), self.replica.state.content())
-        else {
-            return;
-        };
-        if !channel.sender.announce(content, cx) {
+        let mut resumes = self.channels.get(&peer).is_some_and(|channel| self.can_resume(channel));
+        let Some(channel) = self.channels.get_mut(&peer) else { return };
+        if !channel.sender.announce(self.replica.state.content(), cx) {
             return;
         }
+        channel.estimate = None;
+        if let Some(retry) = retry {
+            self.behind.on_retry(&peer, retry);
+            // MEM-16: resuming an empty catch-up keeps the peer from sending its tail.
+            resumes = retry.method == Method::CatchUp
+                && channel.flags.is_some()
+                && (resumes || self.replica.restage(cx.now()).is_some());
+        }
+        let content = self.replica.state.content();
         let mut stalled = None;
         if let Some(staged) = self.replica.staged.as_mut().filter(|_| resumes) {
             channel.sender.send_resume(staged.seen().above(content.seen()), cx);
@@ -44,6 +60,8 @@ impl Collection {
         (channel.pull, self.pulled) = (Some((missing, channel.stalls_at(&self.replica, cx))), peer);
         if let Some(stalled) = stalled {
             self.end_channel(&stalled, Some(CloseCode::CANCELLED), cx);
+            // The review of this step is over, and the deadline must not stay in the past.
+            self.review(cx);
         }
     }
 
@@ -63,7 +81,11 @@ impl Collection {
                 let reserved = self.replica.staged.as_ref().filter(|_| !self.can_resume(channel));
                 let at =
                     reserved.map_or(Instant::ZERO, |staged| staged.reserved_until(channel.since));
-                Some(Pull { at, peer, missing })
+                if !self.behind.has_refused(&peer) {
+                    return Some(Pull { at, peer, missing, retry: None });
+                }
+                let retry = self.behind.retry(channel, self.replica.room(Size::default()))?;
+                Some(Pull { at: at.max(retry.at), peer, missing, retry: Some(retry) })
             });
         let pull = pulls.min_by_key(|pull| pull.at)?;
         // MEM-13: the answer would probably repeat the delta that is arriving, and be cancelled.

@@ -71,6 +71,10 @@ impl Parts {
         self.state.content.seen()
     }
 
+    pub(in crate::eventual) const fn state(&self) -> &State {
+        &self.state
+    }
+
     /// Takes the remaining entries from a later state, but still ends at the dots of the first.
     pub(super) fn read_from(&mut self, mut later: State) {
         later.content.seen = self.seen().clone();

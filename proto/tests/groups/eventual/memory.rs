@@ -233,7 +233,7 @@ fn away_during_replacement(seed: u64, room: u64) -> Cluster {
 }
 
 /// Delivers one message, or lets a moment pass.
-fn step(cluster: &mut Cluster, to: impl Fn(usize) -> bool) {
+pub(super) fn step(cluster: &mut Cluster, to: impl Fn(usize) -> bool) {
     if cluster.deliver(to).is_none() {
         cluster.wait(SECOND / 1_000);
     }

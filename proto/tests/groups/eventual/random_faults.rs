@@ -72,8 +72,6 @@ fn run<T>(
         }
         assert_eq!(cluster.status(at).problem, None);
     }
-    // A replica without room could make further writes.
-    (0..count).for_each(|at| cluster.input(at, Input::Memory(None)));
     let all: Vector = (0..count).flat_map(|at| cluster.content(at).seen().iter()).collect();
     (1..count).for_each(|at| cluster.link(at - 1, at));
     cluster.settle();

@@ -1,0 +1,200 @@
+//! The neighbours whose writes did not fit in memory, and when to pull them again (MEM-15, MEM-16).
+
+use core::time::Duration;
+
+use super::{
+    channel::{Channel, Channels},
+    context::Cx,
+    frames::Backlog,
+    state::{Size, State},
+    vector::Vector,
+};
+use crate::{
+    ids::PeerId,
+    limits,
+    support::{fmt::Short, sorted::SortedMap},
+    time::{Backoff, Instant, earliest},
+};
+
+/// What the log and the status reports say of a replica that is behind.
+pub const BEHIND_FOR_MEMORY: &str = "this replica is behind, because the writes of other members do \
+    not fit in its memory; remove entries, or raise this node's memory limit";
+
+/// How long a replica is behind before it logs that. The first retry often succeeds.
+const WARN_AFTER: Duration = Duration::from_secs(1);
+/// The delay of a retry when the neighbour has further writes, which may be removals.
+const RETRY_CHANGED: Backoff =
+    Backoff { min: Duration::from_secs(1), max: Duration::from_secs(30) };
+/// The first delay of a retry when nothing has changed, in seconds, and the factor to the next. The
+/// program may have needed the memory only during the last attempt.
+const RETRY_UNCHANGED: u32 = 8;
+
+/// The refusals of a replica. It is *behind* while there is one.
+#[derive(Debug, Default)]
+pub(super) struct Behind {
+    /// At most one for each peer that has had a channel within `EVENTUAL_ABSENT`.
+    refusals: SortedMap<PeerId, Refusal>,
+    warn_at: Option<Instant>,
+}
+
+/// The latest refusal of one neighbour's delta.
+#[derive(Debug, Default)]
+struct Refusal {
+    /// The writes that the neighbour had.
+    goal: Vector,
+    at: Instant,
+    /// When it is forgotten, while the neighbour has no channel.
+    expiry: Option<Instant>,
+    pending: Option<Retry>,
+    failed_retries: u32,
+    /// For each method, the highest slack with which it has failed.
+    failed_slack: [Option<i128>; 2],
+}
+
+/// A pull from a neighbour whose delta was refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retry {
+    pub(super) at: Instant,
+    pub(super) method: Method,
+    /// Rises with this replica's room, and with the neighbour's removals.
+    slack: i128,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    /// One delta, which leaves out what was removed, but has to fit beside what it replaces.
+    CatchUp,
+    /// The neighbour's tail, in which each delta frees what it replaces.
+    Replay,
+}
+
+/// The memory that a neighbour's writes would take here. It errs low, since the merge has the last word.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Estimate {
+    /// What a catch-up takes until it is complete, and afterwards.
+    peak: u64,
+    growth: u64,
+    backlog: Backlog,
+}
+
+impl Behind {
+    pub(super) const fn is_behind(&self) -> bool {
+        !self.refusals.is_empty()
+    }
+
+    pub(super) fn has_refused(&self, peer: &PeerId) -> bool {
+        self.refusals.contains_key(peer)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if !self.is_behind() {
+            return None;
+        }
+        earliest([self.warn_at, self.refusals.values().filter_map(|it| it.expiry).min()])
+    }
+
+    /// Records that a delta on this channel did not fit.
+    pub(super) fn on_refused(&mut self, channel: &Channel, now: Instant) {
+        if !self.is_behind() {
+            self.warn_at = Some(now + WARN_AFTER);
+        }
+        let refusal = self.refusals.entry(channel.peer).or_default();
+        refusal.goal = channel.has.clone();
+        refusal.at = now;
+        if let Some(retry) = refusal.pending.take() {
+            refusal.failed_retries = refusal.failed_retries.saturating_add(1);
+            let failed = &mut refusal.failed_slack[retry.method as usize];
+            *failed = Some(retry.slack).max(*failed);
+        }
+    }
+
+    pub(super) fn on_retry(&mut self, peer: &PeerId, retry: Retry) {
+        if let Some(refusal) = self.refusals.get_mut(peer) {
+            refusal.pending = Some(retry);
+        }
+    }
+
+    /// Returns the next pull from a refused neighbour, unless its writes are known to exceed `room`.
+    pub(super) fn retry(&self, channel: &Channel, room: u64) -> Option<Retry> {
+        let refusal = self.refusals.get(&channel.peer)?;
+        if !channel.reports_backlog {
+            return Some(refusal.retry(Method::CatchUp, room, None, &channel.has));
+        }
+        let estimate = channel.estimate?;
+        let methods = [Method::CatchUp, Method::Replay].into_iter();
+        methods
+            .filter(|method| estimate.may_fit(*method, room))
+            .map(|method| refusal.retry(method, room, Some(estimate), &channel.has))
+            .min_by_key(|retry| retry.at)
+    }
+
+    /// Forgets the refusals whose writes have arrived, or are no longer on offer.
+    pub(super) fn update(&mut self, seen: &Vector, channels: &Channels, cx: &Cx<'_>) {
+        let now = cx.now();
+        self.refusals.retain(|peer, refusal| {
+            let is_offered = if let Some(channel) = channels.get(peer).filter(|it| it.is_ready()) {
+                refusal.expiry = None;
+                channel.missing(seen).is_some()
+            } else {
+                *refusal.expiry.get_or_insert(now + limits::EVENTUAL_ABSENT) > now
+            };
+            is_offered && !seen.covers(&refusal.goal)
+        });
+        if self.is_behind() && self.warn_at.take_if(|at| *at <= now).is_some() {
+            tracing::warn!(collection = %Short(cx.id), "{BEHIND_FOR_MEMORY}");
+        }
+    }
+}
+
+impl Refusal {
+    fn retry(&self, method: Method, room: u64, estimate: Option<Estimate>, has: &Vector) -> Retry {
+        let theirs = estimate.map_or(0, |it| it.peak.saturating_add(it.backlog.content.memory()));
+        let slack = i128::from(room) - i128::from(theirs);
+        let step = i128::from(estimate.map_or(room, |it| it.peak) / 8);
+        let has_improved = self.failed_slack[method as usize].is_none_or(|it| slack > it + step);
+        // A large transfer is not repeated for writes that are known to change little.
+        let has_changed = has.fingerprint() != self.goal.fingerprint()
+            && estimate.is_none_or(|it| it.peak <= limits::EVENTUAL_RECEIVE_LEAST);
+        let only_removes = estimate.is_some_and(|it| it.backlog.missing.entries == 0);
+        let delay = if has_improved || only_removes {
+            limits::EVENTUAL_BACKLOG
+        } else if has_changed {
+            RETRY_CHANGED.delay(self.failed_retries)
+        } else {
+            Duration::from_secs(RETRY_UNCHANGED.saturating_pow(self.failed_retries).into())
+        };
+        Retry { at: self.at + delay, method, slack }
+    }
+}
+
+impl Estimate {
+    /// Applies the backlog of a neighbour that `has` these writes to the local state.
+    pub(super) fn new(backlog: Backlog, has: &Vector, state: &State) -> Self {
+        // If each lacks writes of the other, they may together have removed all common entries.
+        let result = if has.covers(state.content().seen()) {
+            backlog.content
+        } else {
+            backlog.missing.plus(state.size_above(has))
+        };
+        let own = state.size();
+        // Short keys and values take no memory outside the tree.
+        let least = |size: Size| Size { entries: size.entries - size.entries / 4, ..size }.memory();
+        let entries = result.entries.saturating_sub(own.entries);
+        let growth = result.memory().saturating_sub(own.memory());
+        Self {
+            peak: least(Size { entries, ..backlog.missing }),
+            growth: growth.min(least(result).saturating_sub(least(own))),
+            backlog,
+        }
+    }
+
+    /// Returns false if a transfer is not worth trying. The room is known only to an eighth (MEM-04).
+    pub(super) fn may_fit(self, method: Method, room: u64) -> bool {
+        let room = room.saturating_add(room / 8);
+        self.growth <= room
+            && match method {
+                Method::CatchUp => self.peak <= room.max(limits::EVENTUAL_RECEIVE_LEAST),
+                Method::Replay => self.backlog.is_in_tail,
+            }
+    }
+}

@@ -1,0 +1,165 @@
+//! What a replica does about its own memory, and tells others of it (MEM-04, MEM-14 to MEM-18).
+
+use alloc::vec::Vec;
+
+use super::Collection;
+use crate::{
+    admission::{Footprint, MemberRoom, kept_tail_bytes},
+    eventual::{channel::Channel, context::Cx, frames::Flags, state::Size},
+    ids::PeerId,
+    limits,
+    time::Instant,
+    wire::CloseCode,
+};
+
+/// The room for growth below which a member is reported as full.
+const FULL_BYTES: u64 = 1024 * 1024;
+
+impl Collection {
+    pub(super) fn on_memory(&mut self, room: Option<MemberRoom>) {
+        // The memory of a catch-up is in use before its writes are part of the content.
+        let staged = self.replica.staged.as_ref();
+        let staged = staged.map_or(0, |it| it.transfer.state.content().bytes());
+        let staged = staged.saturating_sub(self.content().bytes());
+        self.memory =
+            room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
+        self.replica.ceiling = room.map(|MemberRoom { room, .. }| {
+            let state = self.replica.state.size();
+            let held = state.plus(self.unfinished_size()).memory();
+            if room.rewrites == 0 {
+                // The unfinished deltas may have exceeded the room, which must not make them fit.
+                return self.replica.ceiling.unwrap_or(0).clamp(state.memory(), held);
+            }
+            // The margin of a small content grows with it (MEM-01), at the expense of the room.
+            let margin = room.rewrites.saturating_sub(room.growth).saturating_sub(held) / 2;
+            held.saturating_add(room.rewrites - margin)
+        });
+    }
+
+    /// MEM-04: returns the room that limits the neighbours' writes. Without storage, only a writer
+    /// that has the content needs room for them.
+    pub(super) fn announced_memory(&self) -> Option<MemberRoom> {
+        self.memory.filter(|_| self.config.durable || !self.is_read_only && !self.is_behind())
+    }
+
+    /// Returns what the long deltas of channels other than that to `except` hold, unless staged.
+    pub(super) fn transfers_size(&self, except: Option<&PeerId>) -> Size {
+        let channels = self.channels.values().filter(|channel| Some(&channel.peer) != except);
+        let transfers = channels.filter_map(|channel| channel.transfer.as_ref());
+        transfers.map(|it| it.size_beside(&self.replica.state)).fold(Size::default(), Size::plus)
+    }
+
+    fn unfinished_size(&self) -> Size {
+        self.transfers_size(None).plus(self.replica.staged_size())
+    }
+
+    /// MEM-18: gives up the older states of outgoing catch-ups, and a paused one, if the room ends.
+    pub(super) fn release_memory(&mut self, cx: &mut Cx<'_>) {
+        if self.memory.is_none() {
+            return;
+        }
+        if self.paused_catch_up_expiry().is_some_and(|at| at <= cx.now()) {
+            self.replica.discard_paused_catch_up();
+        }
+        if self.replica.room(self.replica.staged_size()) < limits::EVENTUAL_RECEIVE_LEAST {
+            let pins = |channel: &Channel| {
+                let pinned = channel.sender.pinned(&self.replica.state, &self.replica.tail);
+                channel.sender.upgraded && pinned > limits::EVENTUAL_RECEIVE_LEAST
+            };
+            let peers = self.neighbours().filter(|it| pins(it)).map(|it| it.peer).collect();
+            self.cancel(peers, cx);
+        }
+    }
+
+    /// Returns when a paused catch-up is dropped, if writes may be refused because of it.
+    pub(super) fn paused_catch_up_expiry(&self) -> Option<Instant> {
+        let staged = self.replica.staged.as_ref()?;
+        let wanted = staged.transfer.state.content().bytes().min(limits::COMMAND_BYTES as u64);
+        let since = staged.paused_since()?;
+        (self.memory?.room.growth < wanted).then(|| since + limits::EVENTUAL_ABSENT)
+    }
+
+    pub(super) fn update_behind(&mut self, cx: &mut Cx<'_>) {
+        if !self.is_behind() {
+            return;
+        }
+        self.behind.update(self.replica.state.content().seen(), &self.channels, cx);
+        if !self.is_behind() && self.close_by.is_none() {
+            // MEM-17: confirmations are not numbered, so a handover could rely on an outdated one.
+            let told = self.channels.values().filter(|channel| channel.was_told(Flags::LEAVING));
+            self.cancel(told.map(|channel| channel.peer).collect(), cx);
+            self.review_soon(cx);
+        }
+    }
+
+    fn cancel(&mut self, peers: Vec<PeerId>, cx: &mut Cx<'_>) {
+        for peer in peers {
+            self.end_channel(&peer, Some(CloseCode::CANCELLED), cx);
+        }
+    }
+
+    pub(super) fn full_members(&self) -> Vec<PeerId> {
+        let content = self.content().bytes();
+        let own = self.memory.map(|room| (self.me, room));
+        let rooms = own.into_iter().chain(self.neighbour_memory.rooms(&self.channels));
+        rooms.filter(|(_, room)| is_full(*room, content)).map(|(peer, _)| peer).collect()
+    }
+
+    pub(super) fn behind_for_memory(&self) -> Vec<PeerId> {
+        let others = self.neighbours().filter(|it| it.says(Flags::BEHIND)).map(|it| it.peer);
+        self.is_behind().then_some(self.me).into_iter().chain(others).collect()
+    }
+}
+
+fn is_full(member: MemberRoom, content: u64) -> bool {
+    let left = member.room.growth.min(member.capacity.saturating_sub(content));
+    left < FULL_BYTES && left <= member.capacity / 2
+}
+
+/// The internal methods of [`Collection`].
+pub trait EventualCollectionExt {
+    /// MEM-28: returns the bytes of the tail that can be evicted.
+    #[must_use]
+    fn evictable_tail(&self) -> u64;
+
+    /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
+    #[must_use]
+    fn neighbours_memory(&self) -> Option<MemberRoom> {
+        self.fullest_neighbour().map(|(_, room)| room)
+    }
+
+    /// Like [`neighbours_memory`](Self::neighbours_memory), with the member that has the least.
+    #[must_use]
+    fn fullest_neighbour(&self) -> Option<(PeerId, MemberRoom)>;
+
+    /// MEM-14: returns what the content and the unfinished deltas hold.
+    #[must_use]
+    fn footprint(&self) -> Footprint;
+
+    /// MEM-14: returns true while this replica lacks writes that did not fit in its memory.
+    #[must_use]
+    fn is_behind(&self) -> bool;
+}
+
+impl EventualCollectionExt for Collection {
+    fn evictable_tail(&self) -> u64 {
+        self.replica.tail.memory().saturating_sub(kept_tail_bytes(self.content().bytes()))
+    }
+
+    fn fullest_neighbour(&self) -> Option<(PeerId, MemberRoom)> {
+        MemberRoom::least_of(self.neighbour_memory.rooms(&self.channels))
+    }
+
+    fn footprint(&self) -> Footprint {
+        let unfinished = self.memory.map(|_| self.unfinished_size()).unwrap_or_default();
+        Footprint {
+            bytes: self.content().encoded_bytes() + unfinished.bytes,
+            entries: self.content().len() as u64 + unfinished.entries,
+            snapshot: 0,
+        }
+    }
+
+    fn is_behind(&self) -> bool {
+        self.behind.is_behind()
+    }
+}
