@@ -131,8 +131,12 @@ impl Member {
         self.process.kill();
     }
 
-    fn restart(&mut self) {
+    fn spawn_again(&mut self) {
         self.process = Self::spawn(&self.cgroup, &self.role, &self.dir);
+    }
+
+    fn restart(&mut self) {
+        self.spawn_again();
         answer::<()>(&self.process, "ready");
     }
 
@@ -254,7 +258,7 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
         runtime.block_on(writer.drain());
     }
     if kind != "diskless" {
-        // MEM-06, MEM-12: a member with a full state catches up with an entirely different one.
+        // MEM-06: a member with a full state catches up with an entirely different one.
         fill(&mut writer, LARGE, LARGE.0);
         members[0].await_content(&writer.keys);
         members[0].kill();
@@ -262,7 +266,17 @@ fn none_is_killed_and_nothing_is_lost(kind: &str, least: usize) {
             runtime.block_on(writer.drain());
             fill(&mut writer, LARGE, LARGE.0);
         }
-        members[0].restart();
+        if kind == "eventual" {
+            // MEM-14: the new values do not fit beside the old ones, so it waits for removals.
+            members[0].spawn_again();
+            let Data::Eventual(map) = &writer.data else { unreachable!() };
+            blocking::eventually(|| !map.status().behind_for_memory.is_empty());
+            runtime.block_on(writer.drain());
+            members[0].await_content(&writer.keys);
+            fill(&mut writer, LARGE, LARGE.0);
+        } else {
+            members[0].restart();
+        }
     }
     members.iter_mut().for_each(|member| member.await_content(&writer.keys));
     members.iter_mut().for_each(Member::kill);

@@ -57,7 +57,7 @@ fn mem_04_removals_make_room_once_the_neighbour_has_merged_them() {
 
 #[test]
 fn mem_04_a_lost_neighbour_limits_the_content_until_it_returns_expires_or_leaves() {
-    let mut cluster = Cluster::connected(vec![config(false); 2]);
+    let mut cluster = Cluster::connected(vec![config(true); 2]);
     let capacity =
         |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
     let lose_limited_neighbour = |cluster: &mut Cluster| {
@@ -260,13 +260,15 @@ fn mem_12_an_interrupted_catch_up_removes_no_value() {
 
 #[test]
 fn mem_13_a_full_replica_merges_one_long_delta_at_a_time() {
-    for (room, cancels) in [(0, true), (64 * MIB, false)] {
+    for (room, cancels) in [(MIB, true), (64 * MIB, false)] {
         let mut cluster = full_replicas(3);
         set_room(&mut cluster, 2, room);
         overwrite(&mut cluster, 0);
         overwrite(&mut cluster, 1);
         while cluster.deliver(|to| to == 2).is_some() {}
         assert_eq!(cluster.hosts[2].closed.contains(&CloseCode::CANCELLED), cancels);
+        // The two writes are concurrent, so each key ends up with both values.
+        set_room(&mut cluster, 2, 64 * MIB);
         cluster.settle();
     }
 }

@@ -111,7 +111,8 @@ impl Suite<'_> {
     /// Adds the tests that pass only at the second attempt to `retried`.
     fn check(&self, exceptions: &mut Exceptions, retried: &mut Vec<String>) -> Checked {
         let mut found = Vec::new();
-        for test in self.run(&[])? {
+        let failed = self.run(&exceptions.skips(&self.name))?;
+        for test in failed {
             let name = format!("{} {test}", self.name);
             // Released tests cannot be repaired, and some race for ports or against real time.
             if self.run(&["--exact", &test])?.is_empty() {
