@@ -166,7 +166,11 @@ groups:
           description: "What `df` shows as free is kept for a snapshot. `mosaik groups DIR` there names the groups. Remove entries, or enlarge the volumes."
 
       - alert: MosaikMemoryFull
-        expr: mosaik_memory_room_bytes < 1024 * 1024
+        expr: >-
+          mosaik_memory_room_bytes < 1024 * 1024 or (
+            mosaik_memory_room_bytes and on (cluster, namespace, job, instance)
+            (mosaik_groups_behind_for_memory == 1 or mosaik_eventual_behind_for_memory == 1)
+          )
         for: 2m
         labels:
           severity: critical

@@ -352,7 +352,7 @@ impl Running {
     fn show(&mut self, collection: Option<&Collection>, registry: &Registry) {
         let Some(collection) = collection else { return self.changes.clear() };
         let (content, status) = (collection.content().clone(), collection.status());
-        self.metrics.update(&content, &status);
+        self.metrics.update(&content, &status, collection.is_behind());
         let space = &self.member.writes.space;
         space.set_evictable_tail(collection.evictable_tail());
         space.set_live(content.encoded_bytes());

@@ -16,7 +16,7 @@ use crate::telemetry::metrics::NodeMetrics;
 pub(super) struct Metrics {
     /// Each counter, with the total that it has reached.
     counters: [(Counter, u64); 6],
-    gauges: [Gauge; 7],
+    gauges: [Gauge; 8],
     _disk: Exported,
 }
 
@@ -40,6 +40,7 @@ impl Metrics {
             gauge!("mosaik.eventual.replica_ids", &labels()),
             gauge!("mosaik.eventual.neighbors", &labels()),
             gauge!("mosaik.eventual.unsynced.bytes", &labels()),
+            gauge!("mosaik.eventual.behind_for_memory", &labels()),
         ];
         let disk = gauge!("mosaik.eventual.disk.bytes", &labels());
         let disk_room = gauge!("mosaik.eventual.disk.room.bytes", &labels());
@@ -47,7 +48,7 @@ impl Metrics {
         Self { counters: counters.map(|counter| (counter, 0)), gauges, _disk: disk }
     }
 
-    pub(super) fn update(&mut self, content: &Content, status: &Status) {
+    pub(super) fn update(&mut self, content: &Content, status: &Status, is_behind: bool) {
         let now = status.counters;
         let totals = [
             now.writes,
@@ -68,6 +69,7 @@ impl Metrics {
             content.seen().len() as u64,
             status.neighbours.len() as u64,
             status.unsynced_bytes,
+            u64::from(is_behind),
         ];
         self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.set(value as f64));
     }

@@ -94,6 +94,10 @@ const GAUGES: &[(&str, &str)] = &[
     ("mosaik.discovery.catalog.size", "Peers in the catalog."),
     ("mosaik.discovery.gossip.neighbors", "Peers that are connected and admitted."),
     (
+        "mosaik.eventual.behind_for_memory",
+        "1 if this member has no memory for writes of others, else 0.",
+    ),
+    (
         "mosaik.eventual.conflicts.keys",
         "Keys of an eventual collection that have concurrent values.",
     ),
@@ -111,6 +115,10 @@ const GAUGES: &[(&str, &str)] = &[
     ("mosaik.functions.calls.active", "RPC calls waiting for a response."),
     ("mosaik.functions.handler.active", "RPC calls being handled by this node."),
     ("mosaik.groups.active", "Groups that this node is a member of."),
+    (
+        "mosaik.groups.behind_for_memory",
+        "1 if this member has no memory for writes of others, else 0.",
+    ),
     ("mosaik.groups.blocked", "1 if this member is offline or in a split brain, else 0."),
     ("mosaik.groups.bonds.active", "Other group members that are connected."),
     ("mosaik.groups.content.bytes", "Encoded size of the state; 0 unless it has `live_bytes`."),
