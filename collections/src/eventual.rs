@@ -106,7 +106,7 @@ mod item_id;
 mod map;
 mod set;
 mod vec;
-mod when;
+pub(crate) mod when;
 
 pub use mosaik_proto::eventual::{CatchUp, Dot, Neighbour, ReplicaId, Status};
 

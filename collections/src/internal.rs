@@ -5,6 +5,7 @@ pub use crate::{
     batch::Batch,
     cell::CellExt,
     common_methods::{InStore, MarkState, Reopenable},
+    eventual::when::last_full_member,
     feed::{Feed, FeedEvent, FeedKeys, FeedSince, FeedValues},
     key::encoded_size,
     lock::client::{ClientClaim, ClientClaims, LockExt},

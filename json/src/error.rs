@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
+use mosaik_proto::ids::PeerId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -32,6 +33,9 @@ struct Details {
     key: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     value: Option<Box<RawValue>>,
+    /// True if a collection has refused the write for lack of memory.
+    #[serde(skip)]
+    is_memory_full: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -73,7 +77,14 @@ impl Error {
     /// Creates an error. Control characters in the message are escaped.
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
         let message = printable(&message.to_string(), MESSAGE_CHARS);
-        Self(Box::new(Details { kind, message, field: None, key: None, value: None }))
+        Self(Box::new(Details {
+            kind,
+            message,
+            field: None,
+            key: None,
+            value: None,
+            is_memory_full: false,
+        }))
     }
 
     pub(crate) fn invalid(field: &str, why: impl fmt::Display) -> Self {
@@ -86,6 +97,20 @@ impl Error {
 
     pub(crate) fn unavailable(why: impl fmt::Display) -> Self {
         Self::new(ErrorKind::Unavailable, why)
+    }
+
+    pub(crate) fn memory_full(why: impl fmt::Display) -> Self {
+        let mut error = Self::unavailable(why);
+        error.0.is_memory_full = true;
+        error
+    }
+
+    /// MEM-34: adds the member to an error of [`memory_full`](Self::memory_full).
+    pub(crate) fn with_full_member(mut self, member: impl FnOnce() -> Option<PeerId>) -> Self {
+        if let Some(member) = self.0.is_memory_full.then(member).flatten() {
+            self.0.message = format!("member {member} is full: {}", self.0.message);
+        }
+        self
     }
 
     pub(crate) fn not_found(why: impl fmt::Display) -> Self {

@@ -35,7 +35,11 @@ use mosaik_collections::{
     internal::{MarkState, Ticks, WhenExt},
 };
 use mosaik_driver::{Datum, LocalNode, groups::Groups};
-use mosaik_proto::{discovery::PeerEntry, ids::StreamId};
+use mosaik_proto::{
+    discovery::PeerEntry,
+    groups::Rejection,
+    ids::{PeerId, StreamId},
+};
 
 pub(crate) use self::transaction::{Directory, not_open};
 use self::{
@@ -305,6 +309,14 @@ impl Replica {
         }
     }
 
+    pub(crate) fn last_full_member(&self) -> Option<PeerId> {
+        match self {
+            Self::Raft(admin, _) => admin.last_full_member(),
+            Self::Eventual(when) => collections::internal::last_full_member(when),
+            Self::None => None,
+        }
+    }
+
     fn is_deleted(&self) -> bool {
         matches!(self, Self::Raft(_, when) if when.is_deleted())
     }
@@ -381,6 +393,7 @@ fn read_error<K: Datum + Json>(error: ReadError) -> Error {
 fn write_error<T>(error: collections::Error<T>) -> Error {
     use collections::Error as Write;
     let kind = match &error {
+        Write::Refused(_, Rejection::MemoryFull) => return Error::memory_full(error),
         Write::Offline(_) | Write::Refused(..) | Write::Unavailable(..) => ErrorKind::Unavailable,
         Write::Encoding(..) | Write::OutOfRange(_) => ErrorKind::Invalid,
         Write::TooLarge(..) => ErrorKind::TooLarge,

@@ -110,7 +110,13 @@ impl Server {
             },
             Err(error) => Err(error),
         };
+        let result = result.map_err(|error| error.with_full_member(|| self.last_full_member()));
         result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
+    }
+
+    fn last_full_member(&self) -> Option<PeerId> {
+        let successor = self.resource.successor().ok()?;
+        successor.as_deref().unwrap_or(&self.resource).replica.last_full_member()
     }
 
     /// MEM-31: returns a write, and the memory for its execution.

@@ -19,7 +19,11 @@ use std::{
 
 use metrics::Gauge;
 use mosaik_host::internal::{allocator, watch::lock};
-use mosaik_proto::internal::admission::{self, ChargeId, Footprint, NodeRoom, Usage};
+use mosaik_proto::{
+    ids::PeerId,
+    internal::admission::{self, ChargeId, Footprint, NodeRoom, Usage},
+    time::Instant,
+};
 
 pub use self::{
     charge::{Charge, Evict},
@@ -33,6 +37,8 @@ use crate::blocking::Background;
 pub const NEARLY_FULL_BYTES: u64 = 1024 * 1024;
 /// The room from which the log warns again of its end.
 const RECOVERED_BYTES: u64 = 16 * 1024 * 1024;
+/// The least time between two warnings of refused writes.
+const REFUSAL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Owns the [`admission::Memory`] of a node.
 pub struct Memory {
@@ -57,6 +63,7 @@ struct State {
     holders: BTreeMap<u64, (Footprint, Weak<dyn Holder>)>,
     evictable: BTreeMap<ChargeId, Weak<dyn Evict>>,
     has_warned: bool,
+    next_refusal_warning: Instant,
 }
 
 /// A group or collection, whose writes the memory limits.
@@ -145,6 +152,22 @@ impl Memory {
         for holder in holders {
             holder.on_memory(room);
         }
+    }
+
+    /// MEM-34: logs the member that lacks the memory for a write.
+    pub(crate) fn warn_of_refusal(&self, member: PeerId) {
+        let now = self.clock.now();
+        {
+            let next = &mut lock(&self.state).next_refusal_warning;
+            if now < *next {
+                return;
+            }
+            *next = now + REFUSAL_WARNING_INTERVAL;
+        }
+        tracing::warn!(
+            "a write was refused, because member {member} has no memory left for it; remove entries \
+             or raise that member's limit"
+        );
     }
 
     /// Counts data that was written or removed, and measures if that is due.

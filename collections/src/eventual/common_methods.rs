@@ -18,6 +18,13 @@ macro_rules! eventual {
                 self.0.replica.status()
             }
 
+            /// Returns the member that lacked the memory for this node's latest write that failed with
+            /// `Rejection::MemoryFull`. It may be this node.
+            #[must_use]
+            pub fn last_full_member(&self) -> Option<mosaik_proto::ids::PeerId> {
+                $crate::eventual::when::last_full_member(self.when())
+            }
+
             /// Gives back the disk space of overwritten and removed entries now, on this node only.
             ///
             /// Resolves when a snapshot with all writes that were awaited before the call has replaced

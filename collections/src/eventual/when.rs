@@ -7,7 +7,10 @@ use mosaik_driver::{
         memory::StateMark,
     },
 };
-use mosaik_proto::eventual::{Dot, Neighbour};
+use mosaik_proto::{
+    eventual::{Dot, Neighbour},
+    ids::PeerId,
+};
 
 use crate::common_methods::MarkState;
 
@@ -144,4 +147,10 @@ impl MarkState for When {
     fn mark_state(&self) -> StateMark {
         self.0.read(View::mark_state)
     }
+}
+
+/// MEM-34: returns the member that lacked the memory for the last refused write.
+#[must_use]
+pub fn last_full_member(when: &When) -> Option<PeerId> {
+    when.0.last_full_member()
 }

@@ -122,7 +122,7 @@ impl Drop for Lease {
 impl Member {
     pub(super) fn new(settings: Settings, log: Option<Box<dyn LogStore>>, shared: &Shared) -> Self {
         let space = log.as_ref().and_then(|log| log.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics.refused_writes, Reserved::Tree);
+        space.join_node(shared.me, &shared.memory, &shared.metrics.refused_writes, Reserved::Tree);
         Self {
             writes: Arc::new(WriteQueue::new(
                 settings.id,

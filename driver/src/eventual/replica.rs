@@ -6,7 +6,7 @@ use mosaik_proto::{
     collections::Growth,
     eventual::{Change, Content, Write},
     groups::OperatorError,
-    ids::GroupId,
+    ids::{GroupId, PeerId},
     internal::journal::Bookmark,
 };
 
@@ -131,6 +131,12 @@ impl Observer {
     /// Calls `read` with the current view.
     pub fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
         self.0.read(read)
+    }
+
+    /// MEM-34: returns the member that lacked the memory for the last refused write.
+    #[must_use]
+    pub fn last_full_member(&self) -> Option<PeerId> {
+        self.0.writes.space.last_full_member()
     }
 
     /// Makes the replica find this many members with storage, and track what they have synced.

@@ -76,6 +76,13 @@ impl Admin {
         full
     }
 
+    /// Returns the member that lacked the memory for this node's latest write that failed with
+    /// `Rejection::MemoryFull`. It may be this node.
+    #[must_use]
+    pub fn last_full_member(&self) -> Option<PeerId> {
+        self.member.space().last_full_member()
+    }
+
     /// The connected members, including this one, that have stopped applying writes for lack of memory.
     /// Each keeps its replica, and catches up by itself once the data fits.
     #[must_use]

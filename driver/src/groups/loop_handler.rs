@@ -306,12 +306,8 @@ impl LoopHandler {
                 self.registry.set_outside_zone(group, has_data);
             }
             Report::EvictableTail { group, bytes } => member(group)?.on_evictable_tail(bytes),
-            Report::QuorumRoom { group, bytes } => {
-                member(group)?.store.space.change(|account| account.set_quorum_room(bytes));
-            }
-            Report::MembersMemory { group, room } => {
-                member(group)?.store.space.change(|account| account.set_others_memory(room));
-            }
+            Report::QuorumRoom { group, bytes } => member(group)?.on_quorum_room(bytes),
+            Report::MembersMemory { group, room } => member(group)?.on_voters_memory(room),
             Report::MemoryStatus { group, full_members, behind_for_memory } => {
                 member(group)?.published.show_memory(full_members, behind_for_memory);
             }

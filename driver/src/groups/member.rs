@@ -28,13 +28,14 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    groups::{Fact, GroupConfig, Input, Notice, Output, Status, StoreFault},
+    groups::{Fact, GroupConfig, Input, Notice, Outcome, Output, Rejection, Status, StoreFault},
     ids::GroupId,
+    internal::admission::MemberRoom,
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
     time::Instant,
 };
-use mosaik_storage::internal::{Background, Reserved};
+use mosaik_storage::internal::{Background, Reserved, Space};
 
 use self::{
     handle_counts::{Access, HandleCounts},
@@ -139,7 +140,7 @@ impl LocalMember {
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));
         let slow_syncs = health_metrics::slow_syncs(&shared.metrics, &settings);
         let space = store.as_ref().and_then(|store| store.space()).unwrap_or_default();
-        space.join_node(&shared.memory, &shared.metrics.refused_writes, reserved_memory(&config));
+        join_memory(&space, &config, shared);
         let registration =
             store.as_deref().and_then(|store| Registration::new(&shared.repairs, config.id, store));
         let log = Arc::new(Store::new(shared.background.clone(), slow_syncs, space, registration));
@@ -251,6 +252,25 @@ impl LocalMember {
         self.published.view.read(|view| view.deleted)
     }
 
+    pub(super) fn on_quorum_room(&self, bytes: Option<u64>) {
+        self.space().change(|account| account.set_quorum_room(bytes));
+    }
+
+    pub(super) fn on_voters_memory(&self, room: Option<(PeerId, MemberRoom)>) {
+        self.space().change(|account| account.set_others_memory(room));
+    }
+
+    /// MEM-34: records the full member before the writer learns of the refusal.
+    fn on_memory_refusal(&self) {
+        let (is_behind, is_voter) = self.published.view.read(|view| {
+            (
+                view.behind_for_memory.contains(&self.me),
+                view.status.voters.iter().any(|it| it.seat.peer == self.me),
+            )
+        });
+        self.space().on_refused_by_group(is_behind, is_voter);
+    }
+
     /// Returns the next change to the member's options or voting status. Options come first, so
     /// that writes continue.
     pub(super) fn next_role(&self) -> Option<Message> {
@@ -281,6 +301,9 @@ impl LocalMember {
             }
             Output::Apply(run) => self.work(Work::Apply(run)),
             Output::Outcome { first, count, outcome } => {
+                if outcome == Outcome::Rejected(Rejection::MemoryFull) {
+                    self.on_memory_refusal();
+                }
                 self.jobs.push(Job::Outcome { first, count, outcome });
             }
             Output::ReadReady(read) => self.jobs.push(Job::ReadReady(read)),
@@ -437,8 +460,10 @@ impl LocalMember {
     }
 }
 
-const fn reserved_memory(config: &GroupConfig) -> Reserved {
-    if config.snapshots && !config.durable { Reserved::Snapshot } else { Reserved::Nothing }
+fn join_memory(space: &Arc<Space>, config: &GroupConfig, shared: &Shared) {
+    let reserved =
+        if config.snapshots && !config.durable { Reserved::Snapshot } else { Reserved::Nothing };
+    space.join_node(shared.me, &shared.memory, &shared.metrics.refused_writes, reserved);
 }
 
 impl fmt::Debug for LocalMember {

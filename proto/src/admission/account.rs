@@ -35,6 +35,14 @@ pub struct Account {
     others_memory: Option<(PeerId, MemberRoom)>,
     /// The least memory that the content takes on any member.
     content: u64,
+    last_full: Option<FullMember>,
+}
+
+/// The member whose lack of memory has caused a refusal.
+#[derive(Clone, Copy, Debug)]
+enum FullMember {
+    This,
+    Other(PeerId),
 }
 
 /// How far a full disk has used the reserve (STORE-52).
@@ -80,6 +88,9 @@ impl Account {
         effect: Option<Effect>,
     ) -> Result<(), Rejection> {
         if !self.fits_memory(demand, effect) {
+            let other = self.others_memory.filter(|_| self.fits_own_memory(demand, effect));
+            self.last_full =
+                Some(other.map_or(FullMember::This, |(peer, _)| FullMember::Other(peer)));
             return Err(Rejection::MemoryFull);
         }
         let budget = self.budget(volume);
@@ -103,9 +114,35 @@ impl Account {
     }
 
     fn fits_memory(&self, demand: &Demand, effect: Option<Effect>) -> bool {
+        self.fits_own_memory(demand, effect)
+            && self.others_room().is_none_or(|room| demand.fits(room, 0, effect))
+    }
+
+    fn fits_own_memory(&self, demand: &Demand, effect: Option<Effect>) -> bool {
         let resident = |own: NodeRoom| if own.is_measured { demand.pending_bytes } else { 0 };
         self.own_memory.is_none_or(|own| demand.fits(own.room, resident(own), effect))
-            && self.others_room().is_none_or(|room| demand.fits(room, 0, effect))
+    }
+
+    /// Records that the group has refused a write for lack of memory after this account admitted it:
+    /// this member if it `is_behind`, and otherwise the leader on behalf of the fullest voter.
+    pub fn on_refused_by_group(&mut self, is_behind: bool, is_voter: bool) {
+        let own = self.own_memory.filter(|_| is_voter).map(|own| own.room.rewrites);
+        self.last_full = match self.others_memory {
+            _ if is_behind => Some(FullMember::This),
+            Some((peer, theirs)) if own.is_none_or(|own| theirs.room.rewrites < own) => {
+                Some(FullMember::Other(peer))
+            }
+            _ => own.map(|_| FullMember::This),
+        };
+    }
+
+    /// MEM-34: returns the member that lacked the memory for the last write that was refused for that.
+    #[must_use]
+    pub fn last_full_member(&self, me: PeerId) -> Option<PeerId> {
+        self.last_full.map(|member| match member {
+            FullMember::This => me,
+            FullMember::Other(peer) => peer,
+        })
     }
 
     fn others_room(&self) -> Option<MemoryRoom> {

@@ -76,7 +76,7 @@ pub enum Rejection {
     )]
     DiskFull,
     /// The write adds data, and this node or another member is too close to its memory limit for it and
-    /// the writes before it. Removals are still accepted.
+    /// the writes before it. Removals are still accepted. The log and `last_full_member()` name the member.
     #[error(
         "no memory left for more data on this node or on another member; remove entries or raise the memory limit"
     )]

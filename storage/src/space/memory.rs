@@ -6,6 +6,7 @@ use metrics::Counter;
 use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
     groups::Rejection,
+    ids::PeerId,
     internal::admission::{Account, Footprint, NodeRoom},
 };
 
@@ -14,6 +15,7 @@ use crate::memory_limit::{Holder, Memory, Share, StagedSnapshot};
 
 /// What an account has once it belongs to a node.
 pub(super) struct OnNode {
+    me: PeerId,
     reserved: Reserved,
     refused: RefusedWrites,
     share: OnceLock<Share>,
@@ -44,12 +46,14 @@ impl Space {
     /// Makes the memory of a node limit writes.
     pub fn join_node(
         self: &Arc<Self>,
+        me: PeerId,
         memory: &Arc<Memory>,
         refused: &RefusedWrites,
         reserved: Reserved,
     ) {
         let refused = refused.clone();
-        let node = OnNode { reserved, refused, share: OnceLock::new(), on_memory: OnceLock::new() };
+        let node =
+            OnNode { me, reserved, refused, share: OnceLock::new(), on_memory: OnceLock::new() };
         self.node.get_or_init(|| node).share.get_or_init(|| memory.share(self));
     }
 
@@ -120,10 +124,27 @@ impl Space {
         self.read(Account::own_memory).and_then(|_| self.share()?.measure())
     }
 
+    /// See [`Account::last_full_member`].
+    pub fn last_full_member(&self) -> Option<PeerId> {
+        let me = self.node.get()?.me;
+        self.read(|account| account.last_full_member(me))
+    }
+
+    /// See [`Account::on_refused_by_group`].
+    pub fn on_refused_by_group(&self, is_behind: bool, is_voter: bool) {
+        self.change(|account| account.on_refused_by_group(is_behind, is_voter));
+        self.count_refusal(Rejection::MemoryFull);
+    }
+
     pub(super) fn count_refusal(&self, why: Rejection) {
         let Some(OnNode { refused, .. }) = self.node.get() else { return };
         let counter = if why == Rejection::MemoryFull { &refused.memory } else { &refused.disk };
         counter.increment(1);
+        if why == Rejection::MemoryFull
+            && let Some((memory, member)) = self.memory().zip(self.last_full_member())
+        {
+            memory.warn_of_refusal(member);
+        }
     }
 
     pub(super) fn leave_node(&self) {

@@ -3,6 +3,7 @@
 use std::{cell::RefCell, collections::BTreeSet, ops::Range, rc::Rc, time::Duration};
 
 use futures_util::future::join_all;
+use mosaik_proto::ids::PeerId;
 
 use super::{
     SECOND,
@@ -30,6 +31,8 @@ pub(super) struct Fleet {
 struct Member {
     host: HostId,
     profile: Profile,
+    /// The id of the latest process.
+    id: Option<PeerId>,
     replica: Option<Replica>,
     /// The keys of the replica at the last check.
     keys: BTreeSet<u64>,
@@ -47,7 +50,7 @@ impl Fleet {
                 let builder = builder.with_bootstrap(seeds.borrow().clone());
                 builder.with_autopilot().with_founders(2).with_memory_limit(limit)
             });
-            Member { host, profile, replica: None, keys: BTreeSet::new() }
+            Member { host, profile, id: None, replica: None, keys: BTreeSet::new() }
         }));
         for server in &members[..SERVERS] {
             seeds.borrow_mut().push(cluster.world().host(server.host).addr().to_string());
@@ -68,14 +71,15 @@ impl Fleet {
 
     /// Starts a member unless it runs.
     pub(super) fn start_member(&mut self, member: usize) {
-        let Member { host, profile, replica, .. } = &mut self.members[member];
+        let Member { host, profile, id, replica, .. } = &mut self.members[member];
         let network = self.cluster.start(*host);
+        *id = Some(network.local().id());
         replica.get_or_insert_with(|| Replica::open(&network, self.kind, profile.writes));
     }
 
     /// Cuts the power of a member. Only a durable one returns by itself.
     pub(super) fn crash(&mut self, member: usize) -> Flow {
-        let Member { host, profile, replica, keys } = &mut self.members[member];
+        let Member { host, profile, replica, keys, .. } = &mut self.members[member];
         if replica.is_none() {
             return Ok(());
         }
@@ -211,7 +215,7 @@ impl Fleet {
         }
     }
 
-    /// Only the writer, or a member that stores the data, may cause a refusal.
+    /// MEM-34: a refusal must name the writer or a member that stores the data, and that has a limit.
     fn check_refusal(&self, writer: usize) -> Flow {
         let may_refuse = |at: usize| {
             let Profile { is_durable, writes, limit } = self.members[at].profile;
@@ -221,11 +225,13 @@ impl Fleet {
             };
             limit.is_some() && (stores || at == writer)
         };
-        if (0..self.members.len()).any(may_refuse) {
+        let named = self.members[writer].replica.as_ref().and_then(Replica::last_full_member);
+        let named = named.and_then(|id| self.members.iter().position(|it| it.id == Some(id)));
+        if named.is_some_and(may_refuse) {
             return Ok(());
         }
         Err(Failure::Liveness(format!(
-            "memory: a member that does not store the data stops the writes of member {writer}"
+            "memory: a write of member {writer} is refused because of member {named:?}"
         )))
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range};
 use bytes::Bytes;
 use mosaik_collections::{Error, Map, MapReader, eventual};
 use mosaik_driver::Network;
-use mosaik_proto::groups::Rejection;
+use mosaik_proto::{groups::Rejection, ids::PeerId};
 
 use super::plan::{Kind, VALUE_BYTES};
 
@@ -44,6 +44,14 @@ impl Replica {
             Self::RaftReader(map) => map.keys().collect(),
             Self::Eventual(map) => map.keys().collect(),
             Self::EventualReader(map) => map.keys().collect(),
+        }
+    }
+
+    pub(super) fn last_full_member(&self) -> Option<PeerId> {
+        match self {
+            Self::Raft(map) => map.admin().last_full_member(),
+            Self::Eventual(map) => map.last_full_member(),
+            _ => unreachable!("a reader does not write"),
         }
     }
 
