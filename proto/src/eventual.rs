@@ -27,6 +27,7 @@ mod content;
 mod context;
 mod delta;
 mod effects;
+mod estimate;
 mod events;
 mod frames;
 mod growth;

@@ -10,9 +10,9 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
-    behind::{Estimate, Method},
     context::Cx,
     delta::{DeltaError, PartReader},
+    estimate::{Estimate, Method},
     events::{Config, Counters},
     frames::{self, Flags, Have, Hello},
     replica::Replica,

@@ -7,11 +7,7 @@ use bytes::Bytes;
 use super::Collection;
 use crate::{
     eventual::{
-        behind::{Method, Retry},
-        channel::Channel,
-        context::Cx,
-        frames,
-        state::Size,
+        behind::Retry, channel::Channel, context::Cx, estimate::Method, frames, state::Size,
         vector::Dot,
     },
     ids::PeerId,

@@ -33,7 +33,7 @@ fn held(cluster: &Cluster, at: usize) -> u64 {
 
 fn set_limit(cluster: &mut Cluster, at: usize, limit: u64) {
     // A replica counts a loaded catch-up only once it has a limit.
-    set_room(cluster, at, limit);
+    set_room(cluster, at, 0);
     set_room(cluster, at, limit.saturating_sub(held(cluster, at)));
 }
 
