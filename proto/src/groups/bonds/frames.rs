@@ -217,10 +217,12 @@ pub(in crate::groups) enum Signal {
     Transferring,
     /// The memory that the sender has left, or `None` without a limit. Needs `MEMORY_ROOM` (MEM-04).
     Memory(Option<MemberRoom>),
-    /// Why the sender applies no entries, if it has stopped. Needs `GROUP_INTAKE`, like the next (MEM-20).
+    /// Why the sender applies no entries, if it has stopped. Needs `GROUP_INTAKE`, like those below (MEM-20).
     Halted(Option<Halt>),
     /// From the leader: what it takes to catch up (MEM-21).
     CatchUp(CatchUp),
+    /// Whether the sender is a needed voter that can store only removals (MEM-20).
+    Saturated(bool),
 }
 
 /// The reason why a member applies no entries.

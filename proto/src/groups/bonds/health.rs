@@ -41,11 +41,17 @@ pub(in crate::groups) struct MemorySignals {
     pub(in crate::groups) room: Option<MemberRoom>,
     pub(in crate::groups) halt: Option<Halt>,
     pub(in crate::groups) catch_up: CatchUp,
+    pub(in crate::groups) is_saturated: bool,
 }
 
 impl MemorySignals {
-    const fn list(self) -> [Signal; 3] {
-        [Signal::Halted(self.halt), Signal::Memory(self.room), Signal::CatchUp(self.catch_up)]
+    const fn list(self) -> [Signal; 4] {
+        [
+            Signal::Halted(self.halt),
+            Signal::Memory(self.room),
+            Signal::CatchUp(self.catch_up),
+            Signal::Saturated(self.is_saturated),
+        ]
     }
 }
 
@@ -118,6 +124,11 @@ impl Bonds {
         Some(self.bond(peer)?.health.memory.catch_up)
     }
 
+    /// Returns true if a connected member has announced that it can store only removals.
+    pub(in crate::groups) fn is_saturated(&self, peer: &PeerId) -> bool {
+        self.bond(peer).is_some_and(|bond| bond.health.memory.is_saturated)
+    }
+
     /// Records one of the [`MemorySignals`].
     pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, signal: Signal) {
         let Some(bond) = self.bond_mut(peer) else { return };
@@ -126,6 +137,7 @@ impl Bonds {
             Signal::Memory(room) => known.room = room,
             Signal::Halted(halt) => known.halt = halt,
             Signal::CatchUp(catch_up) => known.catch_up = catch_up,
+            Signal::Saturated(is_saturated) => known.is_saturated = is_saturated,
             _ => {}
         }
     }

@@ -19,9 +19,9 @@ impl Group {
 
     pub(super) fn needs_throttle(&self, raft: &RaftCore) -> bool {
         self.reclaim.needs_throttle(&self.member, raft.unwritten_bytes())
-            || self.is_apply_backlog_full(raft)
             || self.halting.needs_throttle(&self.member)
-            || self.is_backlog_beyond_memory(raft)
+            || !self.halting.holds_log()
+                && (self.is_apply_backlog_full(raft) || self.is_backlog_beyond_memory(raft))
     }
 
     /// MEM-19: returns true if the entries that wait in a log in memory take the room for applying them.

@@ -1,12 +1,14 @@
 //! Halts a member that cannot apply the log, and lets it catch up when it can (MEM-20, MEM-21, GRP-161).
 //!
-//! A halted member keeps its replica and its vote. It takes no entries, unless the quorum needs it: it
-//! then stores them without applying them, so that the removal that frees it can commit.
+//! A halted member keeps its replica and its vote. A voter stores a bounded amount of entries without
+//! applying them, so that the removal that frees it can commit.
 
 use core::time::Duration;
 
 use super::{
-    eligibility::Eligibility, memory_credit::MemoryCredit, memory_rooms::lacks_quorum,
+    eligibility::Eligibility,
+    memory_credit::MemoryCredit,
+    memory_rooms::{is_voter, lacks_quorum},
     recovery::Recovery,
 };
 use crate::{
@@ -32,6 +34,9 @@ const HANDOVER_REVIEWS: u32 = 20;
 const REQUESTS: Backoff = Backoff { min: Duration::from_secs(2), max: Duration::from_secs(64) };
 /// How long a snapshot whose restore ran out of memory is not fetched again with the same room.
 const RESTORES: Backoff = Backoff { min: Duration::from_secs(20), max: Duration::from_secs(1_280) };
+/// The memory for further entries on a halted voter without room, if the quorum needs it. A quarter of
+/// it is for any entries, and the rest for removals.
+const STORED_LEAST_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Why this member is halted, and its attempts to catch up.
 #[derive(Debug, Default)]
@@ -42,6 +47,8 @@ pub(super) struct Halting {
     failed_at: Option<LogIndex>,
     /// True if this member is halted, and the usable voters are no quorum without it.
     is_needed: bool,
+    /// True if it is needed, and has room only for removals in its log.
+    is_saturated: bool,
     /// The term in which this member has led while behind, and no other voter has taken over.
     forced_term: Option<Term>,
     /// The number of recent requests to the leader, and the earliest time for the next.
@@ -55,6 +62,8 @@ struct Halted {
     cause: Cause,
     /// The last dispatched entry. A shortage ends when the member gets past it.
     at: LogIndex,
+    /// The memory that the stored entries took then.
+    stored: u64,
     review_at: Instant,
     reviews_as_leader: u32,
 }
@@ -78,6 +87,30 @@ struct AbortedRestore {
     until: Option<Instant>,
 }
 
+impl Halted {
+    fn stored_since(&self, member: &LocalMember) -> u64 {
+        stored_memory(member).saturating_sub(self.stored)
+    }
+
+    /// Returns true if the rest of the room for entries has to be kept for removals.
+    fn has_long_backlog(&self, member: &LocalMember) -> bool {
+        let waiting = member.cluster.raft().map_or(0, |raft| raft.log().weight_after(self.at));
+        self.stored_since(member) > storable(member) / 4 || waiting > member.snapshots.log_limit()
+    }
+}
+
+/// Returns the memory of the log that grows while no entry is applied.
+fn stored_memory(member: &LocalMember) -> u64 {
+    let Some(log) = member.cluster.raft().map(RaftCore::log) else { return 0 };
+    let payloads =
+        if member.config.durable { 0 } else { log.weight_after(member.commands.dispatched()) };
+    log.header_bytes() + payloads
+}
+
+fn storable(member: &LocalMember) -> u64 {
+    member.memory.room.map_or(u64::MAX, |own| own.room.rewrites.max(STORED_LEAST_BYTES))
+}
+
 impl Halting {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.halted.map(|halted| halted.review_at)
@@ -92,9 +125,18 @@ impl Halting {
         self.is_needed
     }
 
+    pub(super) const fn is_saturated(&self) -> bool {
+        self.is_saturated
+    }
+
     /// Returns true if this member must take no entries.
     pub(super) fn needs_throttle(&self, member: &LocalMember) -> bool {
-        self.holds_log() && (!self.is_needed || Self::needs_shorter_log(member))
+        self.halted.as_ref().is_some_and(|halted| match halted.cause {
+            Cause::Snapshot => false,
+            Cause::Failure => !self.is_needed || Self::needs_shorter_log(member),
+            Cause::Commands(_) if self.is_needed => halted.stored_since(member) > storable(member),
+            Cause::Commands(_) => !is_voter(member) || halted.has_long_backlog(member),
+        })
     }
 
     /// Returns true if this member applies its log whatever that costs, because no other can lead.
@@ -113,7 +155,7 @@ impl Halting {
         bytes: u64,
         cx: &Cx<'_>,
     ) {
-        if !member.faults.is_fenced() && !Self::must_apply(member, recovery, cx) {
+        if !member.faults.is_fenced() && !recovery.is_pending() {
             self.halt(member, Cause::Commands(bytes), cx.now());
         }
     }
@@ -162,8 +204,7 @@ impl Halting {
             _ if has_moved || must_lead || member.faults.is_fenced() => true,
             Cause::Snapshot => false,
             Cause::Commands(bytes) => {
-                Self::must_apply(member, recovery, cx)
-                    || is_due && Self::can_replay(member, credit, bytes)
+                recovery.is_pending() || is_due && Self::can_replay(member, credit, bytes)
             }
         };
         if is_over {
@@ -199,7 +240,12 @@ impl Halting {
             Cause::Failure => Halt::Failure,
         });
         let is_needed = halt.is_some() && Self::quorum_needs(member, cx);
-        member.changes |= Changes::STATUS.when(self.is_needed != is_needed);
+        let is_saturated = is_needed
+            && halt == Some(Halt::Memory)
+            && self.halted.is_some_and(|halted| halted.has_long_backlog(member));
+        member.changes |=
+            Changes::STATUS.when(self.is_needed != is_needed || self.is_saturated != is_saturated);
+        self.is_saturated = is_saturated;
         self.is_needed = is_needed;
         if !member.faults.set_halt(halt) {
             return;
@@ -216,16 +262,13 @@ impl Halting {
 
     fn halt(&mut self, member: &LocalMember, cause: Cause, now: Instant) {
         let at = member.commands.dispatched();
-        self.halted = Some(Halted { cause, at, review_at: now + REVIEW, reviews_as_leader: 0 });
-    }
-
-    /// Returns true if halting would stop the group, or would save no memory.
-    fn must_apply(member: &LocalMember, recovery: &Recovery, cx: &Cx<'_>) -> bool {
-        let Some(raft) = member.cluster.raft() else { return false };
-        // Without a disk, entries that are only stored take memory too, and can never be compacted.
-        let is_needed = || raft.holds() && lacks_quorum(member, raft, false);
-        recovery.is_pending()
-            || !member.config.durable && (is_needed() || Self::quorum_needs(member, cx))
+        self.halted = Some(Halted {
+            cause,
+            at,
+            stored: stored_memory(member),
+            review_at: now + REVIEW,
+            reviews_as_leader: 0,
+        });
     }
 
     /// Returns true if this member leads, and no other voter takes over.

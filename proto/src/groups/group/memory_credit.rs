@@ -27,6 +27,8 @@ pub(super) struct MemoryCredit {
     role: (u64, bool),
     /// On a leader, the least room for rewrites of a voter, if one has a limit.
     voters_room: Option<u64>,
+    /// On a leader, true if the quorum needs a voter that can store only removals.
+    takes_only_removals: bool,
     charged: u64,
     settlement: Option<Settlement>,
     /// True if the next committed entries wait for the settlement.
@@ -86,6 +88,8 @@ impl MemoryCredit {
                 Some(memory.room_of(room, member.bonds.get(&peer)?.is_durable()))
             });
             self.voters_room = others.chain(memory.room.map(|own| own.room.rewrites)).min();
+            self.takes_only_removals =
+                memory_rooms::of_voters(member).any(|(peer, _)| member.bonds.is_saturated(&peer));
         }
         if self.full_at.is_some() && !self.is_full(member) {
             self.full_at = None;
@@ -99,7 +103,14 @@ impl MemoryCredit {
         batch: &[u8],
         is_checked: bool,
     ) -> Verdict {
-        let allowance = self.allowance_of(member, self.limit(member));
+        if self.takes_only_removals
+            && let Some(counter) = member.options.entry_counter
+            && let Some(size) = counter.each(batch).flatten().next()
+        {
+            return Verdict::Lacks(size.bytes);
+        }
+        let limit = self.limit(member);
+        let allowance = self.allowance_of(member, limit);
         let Some(size) = self.weigh(member, batch, allowance) else { return Verdict::Fits };
         let (least, most) = (Self::least_cost(member, size), member.memory.cost(size));
         let verdict = if most == 0 || is_checked && size.bytes <= SMALL_PROPOSAL_BYTES {

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::mem::{replace, take};
 
+use super::halting::Halting;
 use crate::{
     admission::{ContentSize, MemberRoom, MemoryRoom, NodeRoom},
     discovery::Abilities,
@@ -71,13 +72,12 @@ impl MemoryRooms {
         self.is_outdated = true;
     }
 
-    /// Announces this member's memory, and reports that of the others. `is_needed` if this member is
-    /// halted and the quorum needs it.
+    /// Announces this member's memory, and reports that of the others.
     pub(super) fn share(
         &mut self,
         member: &mut LocalMember,
         is_usable: bool,
-        is_needed: bool,
+        halting: &Halting,
         cx: &mut Cx<'_>,
     ) {
         let now = Circumstances {
@@ -91,7 +91,7 @@ impl MemoryRooms {
             self.snapshot = now.snapshot.zip(self.latest_snapshot);
         }
         if take(&mut self.is_outdated) || before != now {
-            self.announce(member, Self::own_room(member, is_needed), cx);
+            self.announce(member, halting, cx);
             self.report_least_room(member, cx);
             self.report_status(member, cx);
         }
@@ -100,21 +100,24 @@ impl MemoryRooms {
     fn own_room(member: &LocalMember, is_needed: bool) -> Option<MemberRoom> {
         let own = member.memory.room.filter(|_| member.config.can_vote)?.announcement();
         match member.faults.halt() {
-            _ if !is_voter(member) => Some(own),
-            // Like a voter that is down, a halted one limits no write that commits without it.
-            Some(_) if !is_needed => None,
             Some(Halt::Memory) => {
                 Some(MemberRoom { room: MemoryRoom { growth: 0, ..own.room }, ..own })
             }
+            _ if !is_voter(member) => Some(own),
+            // A failed state machine takes no more memory, and no snapshot unless it is needed.
+            Some(Halt::Failure) if !is_needed => None,
             // A voter that fetches a snapshot has used the memory for a content that it cannot report yet.
             _ => (!member.snapshots.is_fetching()).then_some(own),
         }
     }
 
-    fn announce(&self, member: &mut LocalMember, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
+    fn announce(&self, member: &mut LocalMember, halting: &Halting, cx: &mut Cx<'_>) {
+        let room = Self::own_room(member, halting.is_needed());
+        let is_saturated = halting.is_saturated();
         let halt = member.faults.halt();
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
-            let mut signals = MemorySignals { room, halt, catch_up: self.catch_up(member, &peer) };
+            let mut signals =
+                MemorySignals { room, halt, is_saturated, catch_up: self.catch_up(member, &peer) };
             if signals != MemorySignals::default()
                 && !cx.has_ability(&peer, Abilities::GROUP_INTAKE)
             {
@@ -231,9 +234,12 @@ pub(super) fn intake_of(member: &LocalMember, peer: &PeerId, is_voter: bool) -> 
 /// Returns true if the usable voters are no quorum. `counts_self` if this member is one of them.
 pub(super) fn lacks_quorum(member: &LocalMember, raft: &RaftCore, counts_self: bool) -> bool {
     let seats = member.cluster.seats(&member.bonds);
-    let is_usable = |seat: &Seat| match *seat == raft.seat() {
-        true => counts_self,
-        false => seats.is_linked(seat) && member.bonds.is_usable(&seat.peer),
+    let is_usable = |seat: &Seat| {
+        if *seat == raft.seat() {
+            counts_self
+        } else {
+            seats.is_linked(seat) && member.bonds.is_usable(&seat.peer)
+        }
     };
     !raft.membership().has_majority(is_usable, |_| false)
 }

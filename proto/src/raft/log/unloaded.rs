@@ -165,6 +165,11 @@ impl Log {
         self.pages.drain(..self.pages.len().saturating_sub(limits::LOG_PAGES));
     }
 
+    /// Returns the memory of the runs without their payloads, which unloading does not free.
+    pub(crate) fn header_bytes(&self) -> u64 {
+        (self.runs.len() * size_of::<Run>()) as u64
+    }
+
     fn page_of(&self, index: LogIndex) -> Option<&Self> {
         self.pages.iter().find(|page| page.has(index))
     }
