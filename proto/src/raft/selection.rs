@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::{FailureDomain, Profile, Seat, Voters, voters::agreed};
+use super::{FailureDomain, Intake, Profile, Seat, Voters, voters::agreed};
 
 /// The voter count at or below which an absent voter is only replaced, never just removed.
 pub(crate) const MIN_VOTERS_KEPT: usize = 3;
@@ -184,7 +184,8 @@ fn rank(mut pool: Vec<Candidate>, size: usize, policy: &VoterPolicy) -> Vec<Cand
             let neighbours =
                 chosen.iter().filter(|other| other.profile.domain == it.profile.domain);
             let tie = Reverse((it.is_founder, it.profile.preference, it.seat));
-            (it.health, is_optional, class, neighbours.count(), it.standing, tie)
+            let is_halted = it.profile.intake == Intake::Halted;
+            (it.health, is_optional, class, is_halted, neighbours.count(), it.standing, tie)
         };
         let Some(best) = (0..pool.len()).min_by_key(|at| key(&pool[*at])) else { break };
         chosen.push(pool.swap_remove(best));
