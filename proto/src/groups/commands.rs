@@ -32,7 +32,7 @@ use self::{
 use super::{
     bonds::{
         BondEvent,
-        frames::{Class, Frame, LeaderTime, RefusalReason},
+        frames::{Class, Frame, Halt, LeaderTime, RefusalReason, Signal},
     },
     config::ConsensusConfig,
     events::{Applying, Output},
@@ -146,10 +146,27 @@ impl Commands {
         self.flush(step);
     }
 
-    /// Ends all pending commands and reads, but keeps the session for when this member resumes.
-    pub(super) fn suspend(&mut self, rejection: Rejection) {
-        self.calls.client.give_up_all(rejection, &mut self.calls.out);
-        self.calls.reads.fail_all(&mut self.calls.out);
+    /// MEM-20: ends the commands and reads that a halted member does not serve.
+    pub(super) fn on_halt(&mut self, halt: Option<Halt>) {
+        self.calls.client.on_halt(halt, &mut self.calls.out);
+        if halt.is_some() {
+            self.calls.reads.fail_all(&mut self.calls.out);
+        }
+    }
+
+    /// MEM-20: tells a halted member the id of its session, once the entry that opens it is committed.
+    pub(super) fn tell_session(&self, peer: PeerId, nonce: u64, step: &mut Step<'_, '_>) {
+        if step.leads()
+            && step.bonds.halt(&peer) == Some(Halt::Memory)
+            && let Some(id) = self.calls.sessions.opened_by(&peer, nonce)
+        {
+            step.bonds.signal(&peer, Signal::Opened { nonce, id }, step.cx);
+        }
+    }
+
+    /// Handles the leader's [`tell_session`](Self::tell_session).
+    pub(super) fn on_session_told(&mut self, me: PeerId, nonce: u64, id: u64) {
+        self.calls.client.on_opened(id, &me, nonce);
     }
 
     pub(super) const fn set_entry_counter(&mut self, counter: Option<EntryCounter>) {
@@ -294,6 +311,7 @@ impl Commands {
                 return None;
             }
             Frame::OpenSession { lineage, nonce, attempt } if lineage == mine => {
+                self.tell_session(peer, nonce, step);
                 Proposal::Open { peer, nonce, attempt }
             }
             Frame::Taken { lineage, number, attempt, index } if lineage == mine && led => {

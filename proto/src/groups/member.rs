@@ -380,11 +380,7 @@ impl LocalMember {
             Some(Rejection::StoreFailed)
         } else if !self.config.can_vote && !self.options.writes_without_vote {
             Some(Rejection::ReadOnly)
-        } else if self.faults.halt() == Some(Halt::Failure) {
-            Some(Rejection::Closed)
-        } else {
-            self.faults.is_behind_for_memory().then_some(Rejection::MemoryFull)
-        };
+} else { (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed) };
         self.commands.refuse(rejection);
     }
 

@@ -223,6 +223,8 @@ pub(in crate::groups) enum Signal {
     CatchUp(CatchUp),
     /// Whether the sender is a needed voter that can store only removals (MEM-20).
     Saturated(bool),
+    /// From the leader: the client session that a halted member has asked for is committed (MEM-20).
+    Opened { nonce: u64, id: u64 },
 }
 
 /// The reason why a member applies no entries.

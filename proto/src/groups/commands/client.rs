@@ -12,6 +12,7 @@
 //! number is never reused. A batch costs as much as one command, because its bytes are shared until
 //! it is resolved.
 
+mod memory;
 mod outcomes;
 
 use alloc::collections::VecDeque;
@@ -110,6 +111,8 @@ pub(super) struct Client {
     timeout_rejection: Rejection,
     /// The reason for rejecting new commands, if they are currently rejected.
     refusing: Option<Rejection>,
+    /// True while this member is halted for memory, and so sends only removals (MEM-20).
+    is_behind: bool,
     /// The total commands and bytes whose outcome has been reported.
     reported: (u64, u64),
     announced: (u64, u64),
@@ -141,6 +144,7 @@ impl Client {
             progress: SendProgress { attempt: 0, sent: 0, taken: 0, waiting: None, retry_at: None },
             timeout_rejection: Rejection::Offline,
             refusing: None,
+is_behind: false,
             reported: (0, 0),
             announced: (0, 0),
             meter: (Meter::default(), 0),
@@ -186,10 +190,12 @@ impl Client {
         if let Some(rejection) = self.refusing {
             return self.report(&mut batch, Outcome::Rejected(rejection), out);
         }
+let at = self.batches.len();
         while let Some(rest) = batch.split_large() {
             self.batches.push_back(core::mem::replace(&mut batch, rest));
         }
         self.batches.push_back(batch);
+if self.is_behind { self.give_up_additions(at, out); }
     }
 
     /// Rejects new commands from now on, or accepts them again; a closed client stays closed.
@@ -257,7 +263,8 @@ impl Client {
                     None => {
                         let in_flight = *next - *unresolved;
                         let most = limits::SESSION_WINDOW.max(u64::from(batch.count));
-                        if in_flight + u64::from(batch.count) > most {
+                        // A member that is behind resolves nothing until a removal has freed it.
+if in_flight + u64::from(batch.count) > most && !self.is_behind {
                             return None;
                         }
                         *next += u64::from(batch.count);
@@ -400,6 +407,7 @@ impl Client {
                 if let Session::Open { id, .. } = self.session {
                     self.resend_all();
                     self.session = Session::Ending(id);
+self.leave_ended_session(out);
                 }
             }
             RefusalReason::Founders => self.timeout_rejection = Rejection::Founders,
@@ -412,29 +420,6 @@ impl Client {
             RefusalReason::ReadOnly => self.reject_from(at, Rejection::ReadOnly, out),
             RefusalReason::Conflict => self.reject_from(at, Rejection::Conflict, out),
             RefusalReason::MemoryFull => self.give_up_additions(at, out),
-        }
-    }
-
-    /// MEM-22: gives up the commands from the batch `at` onwards that store a value. Removals are resent.
-    fn give_up_additions(&mut self, mut at: usize, out: &mut Outbox<Output>) {
-        let counter = self.entry_counter.unwrap_or(EntryCounter(|_| Some(1)));
-        while let Some(batch) = self.batches.get(at) {
-            let mut kinds = counter.each(&batch.data).map(|size| size.is_some());
-            let Some(adds) = kinds.next() else {
-                at += 1;
-                continue;
-            };
-            let alike = 1 + kinds.take_while(|next| *next == adds).count();
-            self.split(at, alike as u32);
-            at = if adds { self.expire(at, Rejection::MemoryFull, out) } else { at + 1 };
-        }
-    }
-
-    /// Ends all pending commands as their deadline would.
-    pub(super) fn give_up_all(&mut self, rejection: Rejection, out: &mut Outbox<Output>) {
-        let mut at = 0;
-        while at < self.batches.len() {
-            at = self.expire(at, rejection, out);
         }
     }
 

@@ -134,7 +134,11 @@ impl Group {
                 snapshots.compares_at(index.0);
                 snapshots.take_digest(run.first, tenure, &mut step);
             }
-            Control::OpenSession { .. } | Control::Skip { .. } => {}
+            Control::OpenSession { peer, nonce } => {
+let (commands, _, mut step) = member.parts(cx);
+commands.tell_session(peer, nonce, &mut step);
+}
+Control::Skip { .. } => {}
         }
     }
 }

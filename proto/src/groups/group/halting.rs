@@ -14,7 +14,6 @@ use super::{
 use crate::{
     discovery::Abilities,
     groups::{
-        Rejection,
         bonds::frames::{CatchUp, Halt, Signal},
         context::Cx,
         dirty_flags::Changes,
@@ -252,11 +251,7 @@ impl Halting {
         }
         member.changes |= Changes::STATUS;
         member.update_rejection();
-        match halt {
-            Some(Halt::Memory) => member.commands.suspend(Rejection::MemoryFull),
-            Some(Halt::Failure) => member.commands.suspend(Rejection::Closed),
-            None => {}
-        }
+member.commands.on_halt(halt);
         Eligibility::place_members(member, cx);
     }
 

@@ -87,7 +87,8 @@ impl Client {
 
     /// Ends the session if the session table at index `at` no longer contains it.
     pub(in crate::groups::commands) fn check_session(&mut self, sessions: &Sessions, at: LogIndex) {
-        if self.session().is_some_and(|id| sessions.next(id, at).is_none()) {
+        // The leader may have told the id of a session that begins after `at` (MEM-20).
+        if self.session().is_some_and(|id| id <= at.0 && sessions.next(id, at).is_none()) {
             self.on_session_over();
         }
     }
@@ -114,6 +115,7 @@ impl Client {
             }
             Session::Open { id, .. } | Session::Ending(id) => match sessions.next(id, at) {
                 Some((_, next)) => self.resolve_below(sessions, id, next, out),
+                None if id > at.0 => {}
                 None => self.drop_session(Outcome::Unknown, out),
             },
         }
@@ -137,7 +139,7 @@ impl Client {
 
     /// Abandons the session. Commands sent in it get the outcome `sent`, and the others continue in
     /// a new session.
-    fn drop_session(&mut self, sent: Outcome, out: &mut Outbox<Output>) {
+    pub(super) fn drop_session(&mut self, sent: Outcome, out: &mut Outbox<Output>) {
         self.resend_all();
         self.session = Session::None;
         let batches = core::mem::take(&mut self.batches);
