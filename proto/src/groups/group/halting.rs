@@ -27,6 +27,8 @@ use crate::{
 
 /// How often a halted member checks whether it can catch up. That takes no message.
 const REVIEW: Duration = Duration::from_millis(500);
+/// The reviews for which a measured shortage only delays entries, because it may be a short peak.
+const QUIET_REVIEWS: u32 = 3;
 /// The reviews for which a leader that is behind tries to hand over.
 const HANDOVER_REVIEWS: u32 = 20;
 /// The pauses between requests that cost the leader a snapshot, or make it keep its log.
@@ -65,6 +67,8 @@ struct Halted {
     stored: u64,
     review_at: Instant,
     reviews_as_leader: u32,
+    /// The reviews until the halt is published.
+    quiet_reviews: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,6 +195,7 @@ impl Halting {
         let is_due = halted.review_at <= cx.now();
         if is_due {
             halted.review_at = cx.now() + REVIEW;
+            halted.quiet_reviews = halted.quiet_reviews.saturating_sub(1);
             halted.reviews_as_leader += u32::from(member.cluster.leads());
         }
         let has_moved = halted.at != member.commands.dispatched();
@@ -210,7 +215,7 @@ impl Halting {
             self.halted = None;
             self.aborted = None;
             member.snapshots.forget_oversized();
-        } else if is_due {
+        } else if is_due && member.faults.halt().is_some() {
             member.changes |= Changes::STEP_DOWN.when(member.cluster.leads());
             if let Some(aborted) = &mut self.aborted {
                 aborted.until.take_if(|until| *until <= cx.now());
@@ -234,10 +239,11 @@ impl Halting {
                 self.halt(member, Cause::Failure, cx.now());
             }
         }
-        let halt = self.halted.map(|halted| match halted.cause {
-            Cause::Commands(_) | Cause::Snapshot => Halt::Memory,
-            Cause::Failure => Halt::Failure,
-        });
+        let halt =
+            self.halted.filter(|it| it.quiet_reviews == 0).map(|halted| match halted.cause {
+                Cause::Commands(_) | Cause::Snapshot => Halt::Memory,
+                Cause::Failure => Halt::Failure,
+            });
         let is_needed = halt.is_some() && Self::quorum_needs(member, cx);
         let is_saturated = is_needed
             && halt == Some(Halt::Memory)
@@ -251,18 +257,22 @@ impl Halting {
         }
         member.changes |= Changes::STATUS;
         member.update_rejection();
-member.commands.on_halt(halt);
+        member.commands.on_halt(halt);
         Eligibility::place_members(member, cx);
     }
 
     fn halt(&mut self, member: &LocalMember, cause: Cause, now: Instant) {
         let at = member.commands.dispatched();
+        let may_pass = matches!(cause, Cause::Commands(_))
+            && member.faults.halt().is_none()
+            && member.memory.room.is_some_and(|own| own.is_measured);
         self.halted = Some(Halted {
             cause,
             at,
             stored: stored_memory(member),
             review_at: now + REVIEW,
             reviews_as_leader: 0,
+            quiet_reviews: if may_pass { QUIET_REVIEWS } else { 0 },
         });
     }
 

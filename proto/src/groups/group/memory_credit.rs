@@ -19,6 +19,8 @@ const VOTER_SLACK_BYTES: u64 = 352 * 1024;
 const LEARNER_SLACK_BYTES: u64 = 16 * 1024;
 /// The bytes of values in a proposal that its writer's own check is trusted with, such as a lock's.
 const SMALL_PROPOSAL_BYTES: u64 = 512;
+/// The largest value that frees more than its encoding when it replaces another (MEM-03).
+const REPLACEMENT_BYTES: u64 = limits::COMMAND_BYTES as u64 / 2;
 
 /// The memory that admitted commands may have taken since it was last measured.
 #[derive(Debug, Default)]
@@ -33,7 +35,7 @@ pub(super) struct MemoryCredit {
     settlement: Option<Settlement>,
     /// True if the next committed entries wait for the settlement.
     is_waiting: bool,
-    /// The cost of the content when the room was first less than the slack.
+    /// The cost of the content when the room was first less than the slack, or than a batch.
     full_at: Option<u64>,
 }
 
@@ -91,7 +93,7 @@ impl MemoryCredit {
             self.takes_only_removals =
                 memory_rooms::of_voters(member).any(|(peer, _)| member.bonds.is_saturated(&peer));
         }
-        if self.full_at.is_some() && !self.is_full(member) {
+        if self.full_at.is_some() && self.settlement.is_none() && !self.is_full(member) {
             self.full_at = None;
         }
     }
@@ -112,10 +114,11 @@ impl MemoryCredit {
         let limit = self.limit(member);
         let allowance = self.allowance_of(member, limit);
         let Some(size) = self.weigh(member, batch, allowance) else { return Verdict::Fits };
-        let (least, most) = (Self::least_cost(member, size), member.memory.cost(size));
+        let least = Self::least_cost(member, size);
+        let most = member.memory.cost(size);
         let verdict = if most == 0 || is_checked && size.bytes <= SMALL_PROPOSAL_BYTES {
             Verdict::Fits
-        } else if least > allowance {
+        } else if least > allowance && !(is_checked && self.may_replace(member, size, limit)) {
             Verdict::Lacks(least)
         } else if self.charged > allowance / 8 && self.charged.saturating_add(most) > allowance / 2
         {
@@ -142,10 +145,12 @@ impl MemoryCredit {
             return Verdict::Wait;
         }
         // Writers have checked their commands against the room of a voter that was present.
-        let replica = member.cluster.replica();
-        let is_checked = replica.is_some_and(|it| it.raft().holds() && !it.is_catching_up());
+        let is_current = member.cluster.replica().is_some_and(|it| !it.is_catching_up());
+        let is_checked = is_current && memory_rooms::is_voter(member);
         let needed = if is_checked { Self::least_cost(member, size) } else { most };
-        if needed > allowance {
+        if needed > allowance
+            && !(is_current && self.may_replace(member, size, Self::own_limit(member)))
+        {
             return Verdict::Lacks(needed);
         }
         self.charge(member, most, allowance);
@@ -176,7 +181,9 @@ impl MemoryCredit {
         self.charged -= settled.charged;
         self.is_waiting = false;
         if self.is_full(member) {
-            self.full_at.get_or_insert_with(|| member.memory.cost(member.memory.content));
+            self.begin_slack(member);
+        } else if self.charged <= self.limit(member).room {
+            self.full_at = None;
         }
         if self.charged > self.allowance_of(member, self.limit(member)) / 8 {
             self.begin_settlement(member);
@@ -192,6 +199,22 @@ impl MemoryCredit {
         let content = member.memory.cost(member.memory.content);
         let grown = content.saturating_sub(self.full_at.unwrap_or(content));
         limit.room.max(limit.slack.saturating_sub(grown))
+    }
+
+    /// Returns true if a batch beyond the allowance may only replace values, and the margin has room for
+    /// it otherwise. If it does grow the content, it uses up the slack, so no second one follows.
+    fn may_replace(&self, member: &LocalMember, size: ContentSize, limit: Limit) -> bool {
+        let content = member.memory.content;
+        let single = |it: ContentSize| {
+            it.entries.saturating_mul(limits::ENTRY_MEMORY_BYTES).saturating_add(it.bytes)
+        };
+        let small = (single(content) + SMALL_PROPOSAL_BYTES).min(LEADER_SLACK_BYTES);
+        single(size) <= (content.bytes / 4).clamp(small, REPLACEMENT_BYTES)
+            && self.allowance_of(member, limit) >= limit.slack / 2
+    }
+
+    fn begin_slack(&mut self, member: &LocalMember) {
+        self.full_at.get_or_insert_with(|| member.memory.cost(member.memory.content));
     }
 
     fn is_full(&self, member: &LocalMember) -> bool {
@@ -235,6 +258,9 @@ impl MemoryCredit {
     fn charge(&mut self, member: &LocalMember, bytes: u64, allowance: u64) {
         // A removal counts too, so that what it frees is measured before anything is found not to fit.
         self.charged = self.charged.saturating_add(bytes.max(1));
+        if bytes > allowance {
+            self.begin_slack(member);
+        }
         if self.charged > allowance / 8 {
             self.begin_settlement(member);
         }
