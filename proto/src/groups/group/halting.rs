@@ -324,6 +324,8 @@ impl Halting {
         } else if let Some((last, size)) = catch_up.snapshot {
             let known = member.snapshots.oversized().filter(|(refused, _)| *refused == last);
             last >= next && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
+// The buffers of a fetch may take the room that has admitted it.
+&& (known.is_none() || self.may_request(cx.now()))
         } else {
             // An older leader tells the size of its snapshot only when asked.
             catch_up.content.is_none() && self.may_request(cx.now())
@@ -382,7 +384,10 @@ impl Halting {
     fn obsolete_log(member: &LocalMember) -> u64 {
         let counts =
             !member.config.durable && member.memory.room.is_some_and(|own| own.is_measured);
-        let log = member.cluster.raft().filter(|_| counts).map_or(0, |raft| raft.log().weight());
+        // The entries that its own snapshot covers count as room already (MEM-28).
+        let covered = member.snapshots.last().unwrap_or_default();
+        let raft = member.cluster.raft().filter(|_| counts);
+        let log = raft.map_or(0, |raft| raft.log().weight_after(covered));
         log.saturating_sub(member.memory.content.bytes)
     }
 

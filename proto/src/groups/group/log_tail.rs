@@ -34,7 +34,7 @@ impl LogTail {
         let bytes = member.cluster.raft().map(RaftCore::log).map_or(0, |log| {
             let weight = match disk.can_read() {
                 true => log.loaded_weight().saturating_sub(unapplied(member, log)),
-                false => covered(member, log) + reclaim.garbage().overdue_bytes(),
+                false => covered(member, log) + overdue(member, reclaim),
             };
             (weight * log.memory_per_weight()).saturating_sub(kept)
         });
@@ -66,6 +66,11 @@ impl LogTail {
             reclaim.hasten();
         }
     }
+}
+
+/// Returns the garbage that an eviction frees. A halted or failed member takes no snapshot.
+fn overdue(member: &LocalMember, reclaim: &Reclaim) -> u64 {
+    if member.serves() { reclaim.garbage().overdue_bytes() } else { 0 }
 }
 
 fn unapplied(member: &LocalMember, log: &Log) -> u64 {
