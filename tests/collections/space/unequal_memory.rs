@@ -165,7 +165,7 @@ fn mem_21_a_returning_voter_keeps_its_replica_until_its_limit_is_raised() {
     pass(&mut nodes, 5);
     assert!(small.is_behind() && small.map.len() == 10, "{}", small.map.len());
     assert_eq!(server.store.admin().status().tolerates, 0);
-    server.insert(&mut nodes, 110..111);
+    assert!(is_refused(nodes.wait(server.map.insert(110, value(VALUE)))));
     small.restart(&mut nodes, 10 * SMALL);
     small.await_content_of(&mut nodes, &server);
 }
