@@ -41,10 +41,27 @@ struct Member {
 
 impl Member {
     fn start(nodes: &mut Cluster, role: Role, limit: u64, config: CollectionConfig) -> Self {
+        Self::start_with(nodes, role, limit, config, false)
+    }
+
+    fn on_autopilot(nodes: &mut Cluster, role: Role, limit: u64) -> Self {
+        Self::start_with(nodes, role, limit, voting(), true)
+    }
+
+    fn start_with(
+        nodes: &mut Cluster,
+        role: Role,
+        limit: u64,
+        config: CollectionConfig,
+        autopilot: bool,
+    ) -> Self {
         let limit = Arc::new(AtomicU64::new(limit));
         let setting = Arc::clone(&limit);
         let copies = if role == Role::Server { 1 } else { 3 };
-        let host = nodes.add_node(role, move |it| it.with_memory_limit(setting.load(Relaxed)));
+        let host = nodes.add_node(role, move |builder| {
+            let builder = builder.with_memory_limit(setting.load(Relaxed));
+            if autopilot { builder.with_autopilot() } else { builder }
+        });
         let node = nodes.start(host);
         let store = <Store>::writer_with_config(&node, "shop", config.clone());
         Self { host, limit, copies, config, node, map: store.map("map"), store }
@@ -208,6 +225,112 @@ fn mem_20_voters_that_are_behind_commit_the_removal_that_frees_them() {
         }
         writer.insert(&mut nodes, 0..1);
     }
+}
+
+#[test]
+fn mem_20_a_member_that_is_behind_frees_itself() {
+    for config in [voting(), voting().non_voting()] {
+        let (mut nodes, [server, _other, _third]) = voters(7, [NO_LIMIT; 3]);
+        let mut small = Member::start(&mut nodes, Role::Server, NO_LIMIT, config);
+        small.insert(&mut nodes, KEYS);
+        pass(&mut nodes, 3);
+        small.restart(&mut nodes, SMALL);
+        nodes.wait_until(|| small.is_behind());
+        let removal = nodes.wait(small.map.remove(&0));
+        assert!(removal.is_err() && !server.map.contains_key(&0), "{removal:?}");
+        nodes.wait(small.map.clear()).expect("cleared");
+        assert!(server.map.is_empty() && small.map.is_empty());
+    }
+}
+
+#[test]
+fn mem_20_a_removal_of_a_member_that_replays_its_log_is_applied_once() {
+    let (mut nodes, [server, other, _third]) = voters(8, [NO_LIMIT; 3]);
+    let small = Member::start(&mut nodes, Role::Server, SMALL, voting().non_voting());
+    let own = Map::<u32, Bytes>::new(&small.node, "own");
+    for key in 0..15 {
+        nodes.wait(own.insert(key, value(VALUE))).expect("there is room");
+    }
+    server.insert(&mut nodes, 0..24);
+    nodes.wait_until(|| small.is_behind());
+    // This opens a client session before that of the removal.
+    other.insert(&mut nodes, 0..1);
+    let removal = small.map.remove(&0);
+    nodes.wait_until(|| !server.map.contains_key(&0));
+    server.insert(&mut nodes, 0..1);
+    nodes.wait(own.clear()).expect("cleared");
+    nodes.wait(removal).expect("removed");
+    small.await_content_of(&mut nodes, &server);
+    assert!(server.map.contains_key(&0));
+}
+
+/// Returns voters of which the last is behind.
+fn with_halted_voter(role: Role) -> (Cluster, [Member; 3]) {
+    let mut nodes = modelled(9);
+    let voters =
+        [NO_LIMIT, NO_LIMIT, SMALL].map(|limit| Member::on_autopilot(&mut nodes, role, limit));
+    let [server, _, small] = &voters;
+    server.insert(&mut nodes, 0..1);
+    nodes.wait(server.store.admin().redundant());
+    let heal = nodes.isolate(small.host);
+    pass(&mut nodes, 15);
+    server.insert(&mut nodes, 0..50);
+    nodes.world().inject(heal);
+    nodes.wait_until(|| small.is_behind());
+    pass(&mut nodes, 3);
+    (nodes, voters)
+}
+
+#[test]
+fn mem_20_a_voter_that_is_behind_stands_in_after_a_compaction() {
+    let (mut nodes, [server, other, small]) = with_halted_voter(Role::Server);
+    for _ in 0..2 {
+        server.insert(&mut nodes, 0..50);
+        nodes.wait(server.store.admin().compact()).expect("compacted");
+        pass(&mut nodes, 6);
+    }
+    nodes.crash(other.host);
+    pass(&mut nodes, 15);
+    nodes.wait(server.map.clear()).expect("cleared");
+    small.await_content_of(&mut nodes, &server);
+}
+
+#[test]
+fn mem_20_a_needed_voter_without_storage_keeps_room_for_a_removal() {
+    let (mut nodes, [server, other, small]) = with_halted_voter(Role::Client);
+    nodes.crash(other.host);
+    pass(&mut nodes, 15);
+    assert!(small.is_behind() && small.fits());
+    assert!((0..30).any(|key| is_refused(nodes.wait(server.map.insert(key, value(VALUE))))));
+    nodes.wait(server.map.clear()).expect("cleared");
+    small.await_content_of(&mut nodes, &server);
+}
+
+#[test]
+fn raft_40_a_learner_with_room_replaces_a_voter_that_is_behind() {
+    let (mut nodes, [server, _other, _small]) = with_halted_voter(Role::Server);
+    assert!(is_refused(nodes.wait(server.map.insert(50, value(VALUE)))));
+    let _large = Member::on_autopilot(&mut nodes, Role::Server, NO_LIMIT);
+    nodes.wait_until(|| server.store.admin().full_members().is_empty());
+    server.insert(&mut nodes, 50..51);
+}
+
+/// MEM-03, MEM-22
+#[test]
+fn mem_19_members_without_room_take_writes_that_replace_values() {
+    let (mut nodes, [server, _other, mut voter]) = voters(10, [NO_LIMIT; 3]);
+    let mut learner = Member::start(&mut nodes, Role::Server, NO_LIMIT, voting().non_voting());
+    nodes.wait(learner.map.insert(1, value(1_800 * KB))).expect("there is room");
+    for member in [&mut voter, &mut learner] {
+        nodes.wait(member.store.admin().compact()).expect("compacted");
+        member.restart(&mut nodes, SMALL);
+        pass(&mut nodes, 10);
+    }
+    for _ in 0..3 {
+        learner.insert(&mut nodes, 0..1);
+    }
+    nodes.wait(learner.map.insert(1, value(400 * KB))).expect("that frees memory");
+    assert!(server.store.admin().behind_for_memory().is_empty());
 }
 
 /// RAFT-42
