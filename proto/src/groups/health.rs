@@ -289,7 +289,7 @@ pub enum Blocked {
         lineage: Lineage,
     },
     /// The group's data does not fit in this member's memory. The member keeps its replica, and
-    /// catches up once the data fits. Its writes fail with
+    /// catches up once the data fits. Its writes that store a value fail with
     /// [`Rejection::MemoryFull`](super::Rejection::MemoryFull), and linearizable reads fail too.
     #[error(
         "this member is behind for lack of memory, so its local reads are stale; raise its memory \
