@@ -458,7 +458,7 @@ impl Group {
         if has_changed {
             self.rooms.on_members_changed();
         }
-        self.rooms.share(&mut self.member, self.readiness.was_usable(), &self.halting, cx);
+        self.rooms.share(&mut self.member, self.readiness.was_usable(), self.halting.need(), cx);
         self.sessions.publish(&mut self.member, self.readiness.is_online(), has_changed, cx);
         self.checks.advance_checks(&mut self.member, &self.readiness, cx);
     }

@@ -380,7 +380,9 @@ impl LocalMember {
             Some(Rejection::StoreFailed)
         } else if !self.config.can_vote && !self.options.writes_without_vote {
             Some(Rejection::ReadOnly)
-} else { (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed) };
+        } else {
+            (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed)
+        };
         self.commands.refuse(rejection);
     }
 

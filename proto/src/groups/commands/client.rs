@@ -144,7 +144,7 @@ impl Client {
             progress: SendProgress { attempt: 0, sent: 0, taken: 0, waiting: None, retry_at: None },
             timeout_rejection: Rejection::Offline,
             refusing: None,
-is_behind: false,
+            is_behind: false,
             reported: (0, 0),
             announced: (0, 0),
             meter: (Meter::default(), 0),
@@ -190,12 +190,14 @@ is_behind: false,
         if let Some(rejection) = self.refusing {
             return self.report(&mut batch, Outcome::Rejected(rejection), out);
         }
-let at = self.batches.len();
+        let at = self.batches.len();
         while let Some(rest) = batch.split_large() {
             self.batches.push_back(core::mem::replace(&mut batch, rest));
         }
         self.batches.push_back(batch);
-if self.is_behind { self.give_up_additions(at, out); }
+        if self.is_behind {
+            self.give_up_additions(at, out);
+        }
     }
 
     /// Rejects new commands from now on, or accepts them again; a closed client stays closed.
@@ -264,7 +266,7 @@ if self.is_behind { self.give_up_additions(at, out); }
                         let in_flight = *next - *unresolved;
                         let most = limits::SESSION_WINDOW.max(u64::from(batch.count));
                         // A member that is behind resolves nothing until a removal has freed it.
-if in_flight + u64::from(batch.count) > most && !self.is_behind {
+                        if in_flight + u64::from(batch.count) > most && !self.is_behind {
                             return None;
                         }
                         *next += u64::from(batch.count);
@@ -407,7 +409,7 @@ if in_flight + u64::from(batch.count) > most && !self.is_behind {
                 if let Session::Open { id, .. } = self.session {
                     self.resend_all();
                     self.session = Session::Ending(id);
-self.leave_ended_session(out);
+                    self.leave_ended_session(out);
                 }
             }
             RefusalReason::Founders => self.timeout_rejection = Rejection::Founders,

@@ -135,10 +135,10 @@ impl Group {
                 snapshots.take_digest(run.first, tenure, &mut step);
             }
             Control::OpenSession { peer, nonce } => {
-let (commands, _, mut step) = member.parts(cx);
-commands.tell_session(peer, nonce, &mut step);
-}
-Control::Skip { .. } => {}
+                let (commands, _, mut step) = member.parts(cx);
+                commands.tell_session(peer, nonce, &mut step);
+            }
+            Control::Skip { .. } => {}
         }
     }
 }

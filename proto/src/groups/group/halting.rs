@@ -8,7 +8,7 @@ use core::time::Duration;
 use super::{
     eligibility::Eligibility,
     memory_credit::MemoryCredit,
-    memory_rooms::{is_voter, lacks_quorum},
+    memory_rooms::{QuorumNeed, is_voter, lacks_quorum},
     recovery::Recovery,
 };
 use crate::{
@@ -46,10 +46,7 @@ pub(super) struct Halting {
     halted: Option<Halted>,
     /// The last dispatched entry when the state machine failed.
     failed_at: Option<LogIndex>,
-    /// True if this member is halted, and the usable voters are no quorum without it.
-    is_needed: bool,
-    /// True if it is needed, and has room only for removals in its log.
-    is_saturated: bool,
+    need: QuorumNeed,
     /// The term in which this member has led while behind, and no other voter has taken over.
     forced_term: Option<Term>,
     /// The number of recent requests to the leader, and the earliest time for the next.
@@ -124,20 +121,18 @@ impl Halting {
         matches!(self.halted, Some(Halted { cause: Cause::Commands(_) | Cause::Failure, .. }))
     }
 
-    pub(super) const fn is_needed(&self) -> bool {
-        self.is_needed
-    }
-
-    pub(super) const fn is_saturated(&self) -> bool {
-        self.is_saturated
+    pub(super) const fn need(&self) -> QuorumNeed {
+        self.need
     }
 
     /// Returns true if this member must take no entries.
     pub(super) fn needs_throttle(&self, member: &LocalMember) -> bool {
         self.halted.as_ref().is_some_and(|halted| match halted.cause {
             Cause::Snapshot => false,
-            Cause::Failure => !self.is_needed || Self::needs_shorter_log(member),
-            Cause::Commands(_) if self.is_needed => halted.stored_since(member) > storable(member),
+            Cause::Failure => !self.need.is_needed || Self::needs_shorter_log(member),
+            Cause::Commands(_) if self.need.is_needed => {
+                halted.stored_since(member) > storable(member)
+            }
             Cause::Commands(_) => !is_voter(member) || halted.has_long_backlog(member),
         })
     }
@@ -248,10 +243,9 @@ impl Halting {
         let is_saturated = is_needed
             && halt == Some(Halt::Memory)
             && self.halted.is_some_and(|halted| halted.has_long_backlog(member));
-        member.changes |=
-            Changes::STATUS.when(self.is_needed != is_needed || self.is_saturated != is_saturated);
-        self.is_saturated = is_saturated;
-        self.is_needed = is_needed;
+        let need = QuorumNeed { is_needed, is_saturated };
+        member.changes |= Changes::STATUS.when(self.need != need);
+        self.need = need;
         if !member.faults.set_halt(halt) {
             return;
         }
@@ -320,7 +314,7 @@ impl Halting {
         } else if member.faults.is_fenced() {
             let replica = member.cluster.replica();
             let lacks_entries = replica.is_some_and(|it| it.needs_snapshot());
-            self.is_needed && (lacks_entries || Self::needs_shorter_log(member))
+            self.need.is_needed && (lacks_entries || Self::needs_shorter_log(member))
         } else if let Some((last, size)) = catch_up.snapshot {
             let known = member.snapshots.oversized().filter(|(refused, _)| *refused == last);
             last >= next && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))

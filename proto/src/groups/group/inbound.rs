@@ -213,8 +213,10 @@ impl Group {
                 self.deletion.on_signal(member, peer, signal, cx)
             }
             Signal::Compact(operator) => self.reclaim.on_asked(operator),
-Signal::Opened { nonce, id } if member.cluster.leader() == Some(peer) => { member.commands.on_session_told(cx.me, nonce, id); }
-Signal::Released | Signal::Opened { .. } => {}
+            Signal::Opened { nonce, id } if member.cluster.leader() == Some(peer) => {
+                member.commands.on_session_told(cx.me, nonce, id);
+            }
+            Signal::Released | Signal::Opened { .. } => {}
         }
     }
 

@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 use core::mem::{replace, take};
 
-use super::halting::Halting;
 use crate::{
     admission::{ContentSize, MemberRoom, MemoryRoom, NodeRoom},
     discovery::Abilities,
@@ -47,6 +46,15 @@ struct Circumstances {
     is_usable: bool,
 }
 
+/// How the quorum depends on a halted member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct QuorumNeed {
+    /// True if the usable voters are no quorum without it.
+    pub(super) is_needed: bool,
+    /// True if it is needed, and has room only for removals in its log.
+    pub(super) is_saturated: bool,
+}
+
 impl MemoryRooms {
     pub(super) const fn on_room(&mut self, member: &mut LocalMember, own: Option<NodeRoom>) {
         member.memory.room = own;
@@ -77,7 +85,7 @@ impl MemoryRooms {
         &mut self,
         member: &mut LocalMember,
         is_usable: bool,
-        halting: &Halting,
+        need: QuorumNeed,
         cx: &mut Cx<'_>,
     ) {
         let now = Circumstances {
@@ -91,7 +99,7 @@ impl MemoryRooms {
             self.snapshot = now.snapshot.zip(self.latest_snapshot);
         }
         if take(&mut self.is_outdated) || before != now {
-            self.announce(member, halting, cx);
+            self.announce(member, need, cx);
             self.report_least_room(member, cx);
             self.report_status(member, cx);
         }
@@ -111,9 +119,9 @@ impl MemoryRooms {
         }
     }
 
-    fn announce(&self, member: &mut LocalMember, halting: &Halting, cx: &mut Cx<'_>) {
-        let room = Self::own_room(member, halting.is_needed());
-        let is_saturated = halting.is_saturated();
+    fn announce(&self, member: &mut LocalMember, need: QuorumNeed, cx: &mut Cx<'_>) {
+        let room = Self::own_room(member, need.is_needed);
+        let is_saturated = need.is_saturated;
         let halt = member.faults.halt();
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             let mut signals =

@@ -1,11 +1,19 @@
 //! Lets removals through while there is no memory for other commands (MEM-20, MEM-22).
 
 use super::Client;
-use crate::{admission::EntryCounter, core::Outbox, groups::{Outcome, Output, Rejection, bonds::frames::Halt}};
+use crate::{
+    admission::EntryCounter,
+    core::Outbox,
+    groups::{Outcome, Output, Rejection, bonds::frames::Halt},
+};
 
 impl Client {
     /// Ends the commands that a halted member does not send, as their deadline would.
-    pub(in crate::groups::commands) fn on_halt(&mut self, halt: Option<Halt>, out: &mut Outbox<Output>) {
+    pub(in crate::groups::commands) fn on_halt(
+        &mut self,
+        halt: Option<Halt>,
+        out: &mut Outbox<Output>,
+    ) {
         self.is_behind = halt == Some(Halt::Memory);
         match halt {
             Some(Halt::Memory) => {
@@ -43,5 +51,4 @@ impl Client {
             at = if adds { self.expire(at, Rejection::MemoryFull, out) } else { at + 1 };
         }
     }
-
 }
