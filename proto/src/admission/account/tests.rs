@@ -118,3 +118,26 @@ fn mem_04_what_a_member_has_yet_to_receive_takes_its_room() {
     writer.set_others_memory(member.own_memory().map(|own| (OTHER, own.announcement())));
     assert!(writer.admits_growth(&Volume::default(), &write(MB, 1, 0)));
 }
+
+#[test]
+fn mem_34_a_refusal_names_the_member_whose_room_did_not_suffice() {
+    let me = PeerId::from_bytes([2; 32]);
+    let room = |bytes| MemoryRoom { growth: bytes, rewrites: bytes };
+    for (own, other, full) in [(MB, 50 * MB, me), (50 * MB, MB, OTHER)] {
+        let mut account = Account::default();
+        let own = NodeRoom { room: room(own), is_tight: false, is_measured: true, content: 0 };
+        account.set_own_memory(Some(own));
+        account.set_others_memory(Some((OTHER, MemberRoom { room: room(other), capacity: other })));
+        assert_eq!(account.last_full_member(me), None);
+        let refusal = account.admit(&Volume::default(), &write(MB, 1, 0), None);
+        assert_eq!(refusal, Err(Rejection::MemoryFull));
+        assert_eq!(account.last_full_member(me), Some(full));
+
+        for (is_behind, is_voter, full) in
+            [(true, false, me), (false, false, OTHER), (false, true, full)]
+        {
+            account.on_refused_by_group(is_behind, is_voter);
+            assert_eq!(account.last_full_member(me), Some(full));
+        }
+    }
+}
