@@ -569,10 +569,11 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Sets the memory that this process may use, in bytes. Before that is reached, writes that add data
     /// to a collection fail with [`Rejection::MemoryFull`](crate::groups::Rejection::MemoryFull), here
-    /// and on the other members. Reads, removals, restarts and catch-up go on.
+    /// and, if this node votes or stores the data, on the other members. Reads, removals and restarts go on.
+    /// The node stops receiving what does not fit, and catches up once it does.
     ///
-    /// On Linux the limits of the process's cgroups apply too, so a container or a systemd service
-    /// needs no setting. `u64::MAX` turns off both.
+    /// On Linux the limits of the process's cgroups apply too, as far as it can see them. The node
+    /// logs its limit at the start. `u64::MAX` turns off both.
     ///
     /// On Linux, all memory of the process counts, except for mapped files. On other systems and in the
     /// simulator, only an estimate of this node's collections does.
