@@ -26,6 +26,7 @@ pub use self::admission::Reservation;
 use self::{admission::Lanes, loads::Loads, text::Pool};
 pub(crate) use self::{
     admission::Step,
+    loads::SLOW_AFTER,
     outgoing::{Item, Marker, Outgoing, Piece, Spawn},
     text::{LineKind, PART_BYTES, Text},
 };

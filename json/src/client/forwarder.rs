@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use futures::{StreamExt, future::BoxFuture, stream};
+use futures::{StreamExt, future::BoxFuture};
 use mosaik_driver::Network;
 use mosaik_proto::limits::FLOW_WINDOW;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     error::Result,
-    memory::{Buffers, Item, Outgoing, Piece, Reservation, Spawn, Step, Text},
+    memory::{Buffers, Item, LineKind, Outgoing, Piece, Reservation, Spawn, Step, Text},
     operations::{Class, Verb},
 };
 
@@ -92,7 +92,7 @@ impl Forwarder {
         let request = new_request(name, verb.name(), arguments)?;
         if verb.class() == Class::Read {
             let text = lines::read_text(client, name, &request, Some(&self.buffers)).await?;
-            return Ok(self.reply_with(text));
+            return Ok(self.reply_with(text, LineKind::Entry));
         }
         Ok(self.reply(client.send_request(name, verb, request).await?))
     }
@@ -100,16 +100,15 @@ impl Forwarder {
     /// Passes on the result of a write.
     #[must_use]
     pub fn reply(&self, line: String) -> Reply {
-        self.reply_with(Text::of_outcome(line, &self.buffers))
+        self.reply_with(Text::of_outcome(line, &self.buffers), LineKind::Outcome)
     }
 
-    fn reply_with(&self, text: Text) -> Reply {
+    fn reply_with(&self, text: Text, kind: LineKind) -> Reply {
         if !text.has_parts() {
             return Reply::Short(text.into_string());
         }
         let bytes = text.len() + 1;
-        let items = stream::iter([Item::Text(text, None)]).boxed();
-        let outgoing = Outgoing::new(items, false, &self.buffers, &self.spawn);
+        let outgoing = Outgoing::one(text, kind, &self.buffers, &self.spawn);
         Reply::Long(bytes, Pieces { outgoing, version: None, is_within_line: false })
     }
 }

@@ -7,8 +7,8 @@ use mosaik_proto::internal::sorted::{self, SortedMap};
 
 use super::text::POOL_LEAST_BYTES;
 
-/// A response is slow once its client has not asked for the next line for this long.
-const SLOW_AFTER: Duration = Duration::from_millis(250);
+/// A response is slow once its client has not asked for more for this long.
+pub(crate) const SLOW_AFTER: Duration = Duration::from_millis(250);
 /// The replaced data that a response may pin on any node. All that do so pin the same recent writes.
 const PINNED_LEAST_BYTES: u64 = 1 << 20;
 /// What slow responses may buffer together on any node: the largest value, and the lines after it.
@@ -35,9 +35,9 @@ pub(super) struct Load {
 /// What waits for a client.
 #[derive(Clone, Copy)]
 pub(super) struct Unread {
-    /// The uptime at which the client last asked for a line.
+    /// The uptime at which the client last asked for more.
     pub(super) since: Duration,
-    /// The size of that line, if it is in the pool.
+    /// What is left of the current line, if it is in the pool.
     pub(super) text: u64,
     /// The most that can have arrived after it.
     pub(super) window: u64,

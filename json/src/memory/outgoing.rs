@@ -6,7 +6,11 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures::{
+    FutureExt, Stream, StreamExt,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
 use mosaik_driver::internal::{LocalNodeExt, memory::StateMark};
 
 use super::{
@@ -51,6 +55,7 @@ struct Account {
     buffers: Arc<Buffers>,
     load: Load,
     id: Option<u64>,
+    is_evictable: bool,
 }
 
 /// An item of a response. Each line has the cursor after it, if that has changed.
@@ -90,7 +95,16 @@ impl Outgoing {
             spawn(evict.boxed());
         });
         let load = Load { pin: None, unread: None, follows, end };
-        Self { source, account: Account { buffers: Arc::clone(buffers), load, id: None } }
+        let account = Account { buffers: Arc::clone(buffers), load, id: None, is_evictable: true };
+        Self { source, account }
+    }
+
+    /// Creates a response of one line. An outcome is never evicted, because it cannot be read again.
+    pub(crate) fn one(text: Text, kind: LineKind, buffers: &Arc<Buffers>, spawn: &Spawn) -> Self {
+        let mut this =
+            Self::new(stream::iter([Item::Text(text, None)]).boxed(), false, buffers, spawn);
+        this.account.is_evictable = kind != LineKind::Outcome;
+        this
     }
 
     /// Records that up to `window` bytes may arrive until the next line is read.
@@ -119,7 +133,11 @@ impl Stream for Outgoing {
 impl Source {
     fn poll(&mut self, account: &mut Account, cx: &mut Context<'_>) -> Poll<Option<Piece>> {
         loop {
-            if let Some(part) = self.line.as_mut().and_then(|(text, _)| text.pop_part()) {
+            if let Some((text, _)) = &mut self.line
+                && let Some(part) = text.pop_part()
+            {
+                let window = account.load.unread.map_or(0, |unread| unread.window);
+                account.set_unread(text.len() as u64, window);
                 return Poll::Ready(Some(Piece::Part(part)));
             }
             if let Some((text, cursor)) = self.line.take() {
@@ -151,9 +169,6 @@ impl Source {
                     return Poll::Ready(Some(Piece::End(error, cursor)));
                 }
             };
-            if text.has_parts() {
-                account.set_unread(text.len() as u64, 0);
-            }
             self.line = Some((text, cursor));
         }
     }
@@ -189,7 +204,7 @@ impl Account {
         if let Some(id) = self.id.take() {
             loads.remove(id);
         }
-        if self.load.pin.is_some() || self.load.unread.is_some() {
+        if self.is_evictable && (self.load.pin.is_some() || self.load.unread.is_some()) {
             self.id = Some(loads.add(self.load.clone()));
         }
     }

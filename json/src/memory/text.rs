@@ -20,6 +20,8 @@ pub(crate) const PART_BYTES: usize = 16 * 1024;
 pub(super) const POOL_LEAST_BYTES: u64 = MAX_BATCH_BYTES as u64;
 /// The free memory above which the line of an entry always fits. Converting one takes several copies.
 const PLENTY_BYTES: u64 = 64 << 20;
+/// The size up to which the line of a version fits whatever other responses hold.
+const SMALL_VERSION_BYTES: usize = 256 << 10;
 
 /// A line, or what is left of it.
 #[derive(Default)]
@@ -50,7 +52,8 @@ pub(super) struct Pool {
 
 struct Part {
     text: String,
-    pooled: Option<(Digest, Arc<Buffers>)>,
+    /// The pool that counts it, and its hash if it is shared.
+    pooled: Option<(Arc<Buffers>, Option<Digest>)>,
 }
 
 impl Text {
@@ -116,7 +119,11 @@ impl Text {
             self.parts.push_back(Arc::new(Part { text, pooled: None }));
             return Ok(());
         }
-        let (part, is_new) = Part::shared(text, buffers);
+        let (part, is_new) = if kind != LineKind::Version && has_plenty(buffers) {
+            (Part::counted(text, None, buffers), true)
+        } else {
+            Part::shared(text, buffers)
+        };
         self.parts.push_back(part);
         if !is_new {
             return Ok(());
@@ -154,8 +161,7 @@ impl Text {
     pub(crate) fn pop_part(&mut self) -> Option<String> {
         let mut part = self.parts.pop_front()?;
         self.parts_bytes -= part.text.len();
-        // The pool has a reference to each of its parts.
-        Some(match Arc::get_mut(&mut part) {
+        Some(match Arc::get_mut(&mut part).filter(|part| part.pooled.is_none()) {
             Some(part) => take(&mut part.text),
             None => part.text.clone(),
         })
@@ -173,7 +179,7 @@ impl Text {
         let free = buffers.free_bytes();
         let allowed = (free / 2).max(POOL_LEAST_BYTES);
         match kind {
-            LineKind::Version => pooled <= allowed,
+            LineKind::Version => pooled <= allowed || self.len() <= SMALL_VERSION_BYTES,
             LineKind::Entry => {
                 free >= PLENTY_BYTES || pooled <= allowed.max(POOL_LEAST_BYTES + self.len() as u64)
             }
@@ -196,21 +202,31 @@ impl Part {
         if let Some(part) = parts.get(&hash).and_then(Weak::upgrade) {
             return (part, false);
         }
-        buffers.pool.bytes.fetch_add(text.len() as u64, Relaxed);
-        let part = Arc::new(Self { text, pooled: Some((hash, Arc::clone(buffers))) });
+        let part = Self::counted(text, Some(hash), buffers);
         parts.insert(hash, Arc::downgrade(&part));
         (part, true)
+    }
+
+    fn counted(text: String, hash: Option<Digest>, buffers: &Arc<Buffers>) -> Arc<Self> {
+        buffers.pool.bytes.fetch_add(text.len() as u64, Relaxed);
+        Arc::new(Self { text, pooled: Some((Arc::clone(buffers), hash)) })
     }
 }
 
 impl Drop for Part {
     fn drop(&mut self) {
-        let Some((hash, buffers)) = &self.pooled else { return };
+        let Some((buffers, hash)) = &self.pooled else { return };
         buffers.pool.bytes.fetch_sub(self.text.len() as u64, Relaxed);
+        let Some(hash) = hash else { return };
         let mut parts = lock(&buffers.pool.parts);
         // Another response may have added the same text again.
         if parts.get(hash).is_some_and(|part| part.strong_count() == 0) {
             parts.remove(hash);
         }
     }
+}
+
+/// Returns true if sharing lines would save too little to be worth their hashes.
+fn has_plenty(buffers: &Buffers) -> bool {
+    buffers.free_bytes() >= PLENTY_BYTES + 16 * buffers.pool.bytes()
 }

@@ -19,7 +19,7 @@ use mosaik_driver::{
     functions::{CallError, Caller},
     groups::Groups,
     internal::{
-        CallerExt, GroupsExt,
+        CallerExt, GroupsExt, LocalNodeExt,
         memory::{Charge, Evict, Purpose},
     },
     streams::{
@@ -34,7 +34,7 @@ use crate::{
     arguments::Json,
     convert::{Object, decode, encode},
     error::{Error, ErrorKind, Result},
-    memory::PART_BYTES,
+    memory::{PART_BYTES, SLOW_AFTER},
     operations::{
         Kind,
         subsets::{FunctionWrite, StreamRead, StreamWrite},
@@ -107,6 +107,7 @@ impl Resource {
             let tail = Arc::new_cyclic(|this: &Weak<Tail>| Tail {
                 buffer: Mutex::new(Buffer { unknown_gap: is_resumed, ..Buffer::default() }),
                 charge: request.context.buffers.memory().charge(Some(Weak::<Tail>::clone(this))),
+                clock: request.context.clock.clone(),
             });
             // JSON-10: the response is not polled while its client is slow, so another task reads the consumer.
             let (open, closed) = oneshot::channel::<()>();
@@ -201,6 +202,7 @@ async fn call<Req: Datum, Res: Datum + Json, E: Datum + Json>(
 struct Tail {
     buffer: Mutex<Buffer>,
     charge: Charge,
+    clock: LocalNode,
 }
 
 /// The lines of a `tail` that its client has not read.
@@ -215,13 +217,23 @@ struct Buffer {
     missed: u64,
     /// True if a gap of unknown size comes before the first line.
     unknown_gap: bool,
+    /// The uptime of the first eviction since the client last asked for a line.
+    unread_since: Option<Duration>,
     reader: Option<Waker>,
 }
 
 impl Evict for Tail {
     fn evict(&self, _: Purpose, keep: u64) {
         let mut buffer = lock(&self.buffer);
-        while buffer.memory() as u64 > keep && buffer.drop_oldest() {}
+        if buffer.lines.is_empty() {
+            return;
+        }
+        // A client that keeps up gets each item, however large.
+        let now = self.clock.uptime();
+        let kept_lines = usize::from(now < *buffer.unread_since.get_or_insert(now) + SLOW_AFTER);
+        while buffer.memory() as u64 > keep && buffer.lines.len() > kept_lines {
+            buffer.drop_oldest();
+        }
         buffer.lines.shrink_to_fit();
         buffer.report(&self.charge);
     }
@@ -260,6 +272,7 @@ impl Buffer {
     }
 
     fn next_line(&mut self) -> Option<Result<String>> {
+        self.unread_since = None;
         if std::mem::take(&mut self.unknown_gap) {
             return Some(missed(None));
         }

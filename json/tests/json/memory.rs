@@ -7,7 +7,7 @@ use mosaik::{
     collections::{Map, Store, eventual},
     json::{
         ErrorKind,
-        internal::{ClientExt, Forwarder, Pieces, Verb},
+        internal::{ClientExt, Forwarder, Pieces, Reply, Verb},
     },
 };
 use mosaik_sim::{
@@ -207,6 +207,25 @@ fn mem_33_forwarded_watches_whose_clients_stall_end_with_their_version() {
         let ended = Vec::from_iter(lines.into_iter().map(|line| line.unwrap().is_err()));
         assert!(!ended[0] && ended.iter().filter(|it| **it).count() >= 20, "{ended:?}");
         assert!(watches.iter().all(|watch| watch.version().is_some()));
+    });
+}
+
+#[test]
+fn mem_33_the_results_of_writes_are_not_evicted() {
+    limited([8, 8], |[service, _]| async move {
+        let forwarder = forwarder(&service);
+        let mut replies = Vec::new();
+        for reply in 0..3 {
+            let parts = (0..500).map(|part| format!("{reply}{part:03}").repeat(4_000));
+            let Reply::Long(bytes, mut pieces) = forwarder.reply(parts.collect()) else { panic!() };
+            replies.push((bytes - pieces.next().await.unwrap().unwrap().len(), pieces));
+        }
+        service.host.sleep(SECOND).await;
+        assert_eq!(free_bytes(&service), 0);
+        service.host.sleep(SECOND).await;
+        for (rest, mut pieces) in replies {
+            assert_eq!(line(&mut pieces).await.len(), rest);
+        }
     });
 }
 
