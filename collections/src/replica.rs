@@ -150,13 +150,13 @@ impl<C: Content> Replica<C> {
         let at = context.index();
         self.written = at;
         let from = context.committed().index();
-        let marked_bytes = self.replaced.is_marked().then(|| self.content.bytes());
+        let mut marked_bytes = self.replaced.is_marked().then(|| self.content.bytes());
         let is_large = self.content.entry_count() > LARGE_ENTRIES;
         let former = if is_large { self.content.take_if_cleared(&command, at) } else { None };
         if former.is_some() {
             self.replaced = Replaced::default();
         }
-        let replaced = marked_bytes.map(|_| &self.replaced);
+        let replaced = marked_bytes.as_mut().map(|bytes| (&self.replaced, bytes));
         let answer = self.subscriptions.record(|subscribers| {
             self.journal.record(
                 from,
@@ -172,9 +172,9 @@ impl<C: Content> Replica<C> {
                 },
             )
         });
-        // A queue reports no changes, so the loss of size counts too.
-        if let Some(bytes) = marked_bytes {
-            self.replaced.add(0, bytes.saturating_sub(self.content.bytes()));
+        // A queue reports no changes, so any further loss of size counts too.
+        if let Some(bytes) = marked_bytes.filter(|bytes| *bytes > self.content.bytes()) {
+            self.replaced.add(&[], bytes - self.content.bytes());
         }
         answer
     }
@@ -324,8 +324,8 @@ impl<C: Content> SnapshotMachine for Replica<C> {
 struct Recorder<'a, C: Content> {
     journal: &'a mut Journal<RawChange<C>>,
     subscribers: Option<&'a mut Table<RawChange<C>>>,
-    /// `None` unless a reader has an earlier state.
-    replaced: Option<&'a Replaced>,
+    /// `None` unless a reader has an earlier state. The number is the size that no change has replaced.
+    replaced: Option<(&'a Replaced, &'a mut u64)>,
     at: Index,
 }
 
@@ -333,8 +333,10 @@ impl<C: Content> Recorder<'_, C> {
     fn push(&mut self, change: RawChange<C>) {
         let key = C::key_bytes(&change.at);
         let before = change.before.as_ref().map(C::size);
-        if let Some(replaced) = self.replaced {
-            replaced.add(1, before.unwrap_or(0) as u64);
+        if let Some((replaced, unchanged)) = &mut self.replaced {
+            let bytes = before.map_or(0, |value| key.len() + value) as u64;
+            **unchanged = unchanged.saturating_sub(bytes);
+            replaced.add(key, bytes);
         }
         let size = ChangeSize::new(key.len(), before, change.after.as_ref().map(C::size));
         if let Some(subscribers) = &mut self.subscribers {

@@ -252,7 +252,8 @@ impl Server {
                 None,
             ));
         }
-        let request = Request { marker: marker.as_ref(), ..self.parse(request, caller, false)? };
+        let marker = marker.as_ref().filter(|_| self.context.buffers.memory().is_limited());
+        let request = Request { marker, ..self.parse(request, caller, false)? };
         let stale = request.arguments.flag("stale")?;
         let open = request.verb.streams().then(|| OpenStream::new(&self.streams)).transpose()?;
         replica.prepare_read(stale).await?;

@@ -363,8 +363,9 @@ impl View {
 
     fn count_replaced(&mut self, changes: Option<&[Change]>) {
         let Some(changes) = changes else { return self.replaced = Replaced::default() };
-        let size = |it: &Change| it.before.as_ref().map_or(0, |value| it.key.len() + value.len());
-        self.replaced.add(changes.len(), changes.iter().map(size).sum::<usize>() as u64);
+        for Change { key, before, .. } in changes {
+            self.replaced.add(key, before.as_ref().map_or(0, |it| key.len() + it.len()) as u64);
+        }
     }
 
     /// Describes a problem that does not keep the replica from being used.

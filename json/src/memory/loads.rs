@@ -81,10 +81,13 @@ impl Loads {
         for (id, follows, held) in shares {
             // An export through this node's HTTP server has a line at each end.
             let least = if follows { BUFFERED_LEAST_BYTES } else { 2 * BUFFERED_LEAST_BYTES };
-            let may_end =
-                held.pinned > PINNED_LEAST_BYTES || held.buffered() > 0 && buffered > least;
+            let pin = self.loads.get(&id).and_then(|load| load.pin.as_ref());
+            let may_end = pin.is_some_and(|pin| pin.pinned_bytes() > PINNED_LEAST_BYTES)
+                || held.buffered() > 0 && buffered > least;
             if total > keep && may_end {
-                total -= held.total();
+                // A state is freed only with its last reader.
+                let is_shared = pin.is_some_and(|pin| pin.pinned_bytes() >= 2 * held.pinned);
+                total -= if is_shared { held.buffered() } else { held.total() };
                 buffered -= held.buffered();
                 evicted.extend(self.loads.remove(&id));
             }
@@ -97,7 +100,7 @@ impl Loads {
         let lines: u64 = self.loads.values().filter_map(slow).map(|unread| unread.text).sum();
         let sharers = (lines / pooled.max(1)).max(1);
         self.loads.iter().map(move |(id, load)| {
-            let pinned = load.pin.as_ref().map_or(0, StateMark::pinned_bytes);
+            let pinned = load.pin.as_ref().map_or(0, StateMark::charged_bytes);
             let (text, window) = slow(load).map_or((0, 0), |it| (it.text / sharers, it.window));
             (*id, load.follows, Held { pinned, text, window })
         })

@@ -146,7 +146,7 @@ fn mem_32_a_version_that_does_not_fit_the_service_or_the_forwarder_is_a_reset() 
 }
 
 #[test]
-fn mem_33_only_overwrites_of_its_own_collection_end_a_stalled_listing() {
+fn mem_33_only_overwrites_of_its_own_values_end_a_stalled_listing() {
     limited([12, 12], |[service, tool]| async move {
         let store = <Store>::new(&service.network, "shop");
         let [map, other] = ["map", "other"].map(|name| store.map::<usize, String>(name));
@@ -162,6 +162,8 @@ fn mem_33_only_overwrites_of_its_own_collection_end_a_stalled_listing() {
         assert_eq!(next(&mut watch, 1).await, r#"{"reset":"begin"}"#);
         for _ in 0..map.len() {
             other.insert(0, value("b")).await.unwrap();
+            map.insert(0, value("c")).await.unwrap();
+            map.insert(0, value("d")).await.unwrap();
         }
         service.host.sleep(SECOND).await;
         assert_eq!(first.map(Result::unwrap).count().await, map.len());
