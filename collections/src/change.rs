@@ -31,6 +31,9 @@ use crate::{
     undecodable::skip,
 };
 
+/// The bytes of changes after which a [`Step`] ends, because each watcher decodes its own copy.
+const STEP_BYTES: usize = 64 * 1024;
+
 /// One change to a collection.
 ///
 /// The *key* is the key of a map or queue, the element of a set, or the index in a
@@ -78,6 +81,9 @@ pub enum Change<K, V> {
     },
     /// The watcher missed changes, or writes were discarded by a restore, `recover` or `yield_to`. This
     /// is the whole content; it replaces everything seen before.
+    ///
+    /// On a node with a memory limit, it can follow the first changes of a large version, and can have
+    /// that same version. [`Changes::by_version`] never yields such a part.
     Reset {
         /// All entries of the collection, in order.
         entries: Vec<(K, V)>,
@@ -341,11 +347,7 @@ impl<C: Content> Watcher<C> {
         let mut was_woken = false;
         loop {
             if let Some(&(at, _)) = self.next.front() {
-                let count = self.next.partition_point(|(next, _)| *next == at);
-                let changes = self.next.drain(..count).map(|(_, change)| change).collect();
-                let is_partial = self.next.is_empty() && self.bookmark.partial > 0;
-                let step = if is_partial { Step::Partial } else { Step::Changes };
-                return Some(step(Version(at), changes));
+                return Some(self.take_step(at));
             }
             // Subscribe before reading, so that no change is missed in between.
             let committed = self.collection.group_when().committed().changed();
@@ -385,6 +387,23 @@ impl<C: Content> Watcher<C> {
                 }
             }
         }
+    }
+
+    /// Takes the first fetched changes, which have the index `at`.
+    fn take_step(&mut self, at: Index) -> Step<C> {
+        let mut bytes = 0;
+        let taken = self.next.iter().take_while(|(next, change)| {
+            let fits = *next == at && bytes < STEP_BYTES;
+            let values = change.before.iter().chain(&change.after).map(C::size);
+            bytes += C::key_bytes(&change.at).len() + values.sum::<usize>();
+            fits
+        });
+        let count = taken.count();
+        let changes = self.next.drain(..count).map(|(_, change)| change).collect();
+        let is_partial =
+            self.next.front().map_or(self.bookmark.partial > 0, |(next, _)| *next == at);
+        let step = if is_partial { Step::Partial } else { Step::Changes };
+        step(Version(at), changes)
     }
 
     fn check(&mut self, caught_up: bool) -> Found<C> {

@@ -46,6 +46,8 @@ struct State<C> {
     /// What the charge was last set to.
     charged: u64,
     purpose: Purpose,
+    /// True if the node had a memory limit then. Otherwise watchers take whole versions.
+    is_limited: bool,
 }
 
 impl<C: Clone + Send + 'static> SharedJournal<C> {
@@ -62,6 +64,7 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
             charge: None,
             charged: 0,
             purpose: Purpose::History,
+            is_limited: false,
         }))))
     }
 
@@ -114,15 +117,15 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
         let watcher = &mut *lock(&backlog.0);
         let state = self.0.lock();
         let page = match state.started {
-            true => state.journal.page(*bookmark, selects),
+            true => state.journal.page(*bookmark, state.is_limited, selects),
             false => (bookmark.seen == present).then(|| Page { changes: Vec::new(), rest: None }),
         };
         let found = Found { through: present, bytes: state.journal.backlog() };
         drop(state);
         let rest = page.as_ref().and_then(|page| page.rest);
         *bookmark = rest.unwrap_or_else(|| Bookmark::after(present));
-        let found = watcher.found.unwrap_or(found);
-        watcher.found = rest.filter(|rest| rest.seen < found.through).map(|_| found);
+        watcher.found =
+            rest.map(|rest| watcher.found.filter(|it| rest.seen < it.through).unwrap_or(found));
         let changes = page.map(|page| page.changes);
         watcher.advance(self.untyped(), bookmark.seen, Progress::after(changes.as_deref()));
         changes
@@ -141,6 +144,7 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
             let holder: Weak<dyn Evict> = Arc::<Locked<C>>::downgrade(&self.0);
             state.charge = memory.map(|memory| memory.charge(Some(holder)));
         }
+        state.is_limited = memory.is_some_and(|memory| memory.is_limited());
         state.set_charge();
     }
 

@@ -89,6 +89,22 @@ fn mem_29_watchers_share_the_changes_of_a_large_version() {
 }
 
 #[test]
+fn mem_29_a_watcher_that_stays_one_large_write_behind_is_not_reset() {
+    for limit in [1 << 30, u64::MAX] {
+        let (mut nodes, node) = start(limit);
+        let map = Map::<u32, Bytes>::new(&node, "map");
+        nodes.wait(map.when().online());
+        let mut watcher = map.changes();
+        for (from, read) in [(0, 1), (300, 300), (600, 599)] {
+            nodes.wait(map.extend((from..from + 300).map(|key| (key, value(10_000))))).unwrap();
+            for _ in 0..read {
+                assert!(matches!(nodes.wait(watcher.next()), Some(Change::Inserted { .. })));
+            }
+        }
+    }
+}
+
+#[test]
 fn mem_29_the_backlog_of_an_idle_collection_yields_to_the_content_of_another() {
     let (mut nodes, node) = start(8 * MIB as u64);
     let idle = Map::<u32, Bytes>::new(&node, "idle");

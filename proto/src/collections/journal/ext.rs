@@ -26,7 +26,13 @@ pub trait JournalExt<C> {
     fn shrink(&mut self, purpose: Purpose, keep: u64);
 
     /// Returns the next changes that `selects` accepts, or `None` if some have been evicted.
-    fn page(&self, from: Bookmark, selects: &dyn Fn(&C) -> bool) -> Option<Page<C>>
+    /// With `may_split`, a page can end within a command that fills one alone.
+    fn page(
+        &self,
+        from: Bookmark,
+        may_split: bool,
+        selects: &dyn Fn(&C) -> bool,
+    ) -> Option<Page<C>>
     where
         C: Clone;
 }
@@ -99,7 +105,7 @@ impl<C> JournalExt<C> for Journal<C> {
         self.changes.shrink_to(self.changes.len() * 3 / 2);
     }
 
-    fn page(&self, from: Bookmark, selects: &dyn Fn(&C) -> bool) -> Option<Page<C>>
+    fn page(&self, from: Bookmark, may_split: bool, selects: &dyn Fn(&C) -> bool) -> Option<Page<C>>
     where
         C: Clone,
     {
@@ -110,13 +116,20 @@ impl<C> JournalExt<C> for Journal<C> {
         }
         let mut changes: Vec<(Index, C)> = Vec::new();
         let mut bytes = 0;
+        let mut earlier_bytes = 0;
         for (position, (at, size, change)) in (begin..).zip(self.changes.range(begin..)) {
             if !selects(change) {
                 continue;
             }
-            if bytes >= PAGE_BYTES {
+            let is_split = changes.last().is_some_and(|(last, _)| last == at);
+            let is_full = if is_split {
+                may_split && bytes - earlier_bytes >= PAGE_BYTES
+            } else {
+                earlier_bytes = bytes;
+                bytes >= PAGE_BYTES
+            };
+            if is_full {
                 let seen = Index(at.0 - 1);
-                let is_split = changes.last().is_some_and(|(last, _)| last == at);
                 let partial = if is_split { position - first_after(seen) } else { 0 };
                 return Some(Page { changes, rest: Some(Bookmark { seen, partial }) });
             }
@@ -170,12 +183,20 @@ mod tests {
             let mut next = Some(Bookmark::after(Index(0)));
             let mut read = Vec::new();
             while let Some(from) = next {
-                let page = journal.page(from, &|change| change % step == 0).unwrap();
-                assert!((1..=PAGE_BYTES / CHANGE_BYTES).contains(&page.changes.len()));
+                let page = journal.page(from, true, &|change| change % step == 0).unwrap();
+                assert!((1..2 * PAGE_BYTES / CHANGE_BYTES).contains(&page.changes.len()));
                 read.extend(page.changes.iter().map(|(_, change)| *change));
                 next = page.rest;
             }
             assert_eq!(read, Vec::from_iter((0..3_000).step_by(step as usize)));
+        }
+    }
+
+    #[test]
+    fn mem_29_only_a_large_command_is_split_and_only_if_that_is_allowed() {
+        for (step, may_split, partial) in [(1, true, 256), (1, false, 0), (2, true, 0)] {
+            let page = journal().page(Bookmark::after(Index(0)), may_split, &|it| it % step == 0);
+            assert_eq!(page.unwrap().rest.unwrap().partial, partial);
         }
     }
 
@@ -186,8 +207,8 @@ mod tests {
         let within = Bookmark { seen: Index(5), partial: 10 };
         journal.shrink(Purpose::History, 0);
         assert_eq!((journal.changes.len(), journal.purpose()), (1_500, Purpose::Reader));
-        assert_eq!(journal.page(within, &|_| true).unwrap().changes[0].1, 1_510);
+        assert_eq!(journal.page(within, true, &|_| true).unwrap().changes[0].1, 1_510);
         journal.shrink(Purpose::Reader, journal.memory() - 1);
-        assert!(journal.page(within, &|_| true).is_none());
+        assert!(journal.page(within, true, &|_| true).is_none());
     }
 }
