@@ -82,6 +82,11 @@ impl Buffers {
         self.memory.headroom().map_or(u64::MAX, |headroom| headroom.free)
     }
 
+    /// Returns what the requests under way will leave of that.
+    fn unreserved_bytes(&self) -> u64 {
+        self.memory.headroom().map_or(u64::MAX, |it| it.free.saturating_sub(it.reserved))
+    }
+
     /// Counts bytes that one of many streams has sent, and waits for its turn if memory is short.
     /// Otherwise each would fill its flow-control window before any is found to be slow.
     pub(crate) async fn pace(&self, bytes: usize) {

@@ -63,7 +63,7 @@ use crate::{
 /// `Caller`. Their types must implement `Serialize` and `Deserialize`.
 pub struct Resource {
     pub(crate) kind: Kind,
-    pub(crate) rust_type: String,
+    pub(crate) rust_type: RustType,
     pub(crate) replica: Replica,
     pub(crate) read: Option<Operations<Response>>,
     pub(crate) write: Option<Operations<Write>>,
@@ -76,6 +76,13 @@ pub struct Resource {
     reopen: Option<Reopen>,
     successor: Option<Arc<Successor>>,
     pub(crate) participant: Option<Arc<dyn Participant>>,
+}
+
+/// The type of a handle.
+pub(crate) struct RustType {
+    pub(crate) name: String,
+    /// The size of a key and a value, without what they allocate.
+    pub(crate) element_bytes: usize,
 }
 
 /// Runs a request whose operation and argument names are in the table of its kind.
@@ -141,7 +148,7 @@ pub(crate) enum Replica {
 }
 
 impl Resource {
-    fn new(kind: Kind, rust_type: String, replica: Replica) -> Self {
+    fn new(kind: Kind, rust_type: RustType, replica: Replica) -> Self {
         Self {
             kind,
             rust_type,
@@ -164,7 +171,7 @@ impl Resource {
 
     /// Returns true if the values are [`Document`](crate::Document)s, which stay text.
     pub(crate) fn has_documents(&self) -> bool {
-        self.rust_type.ends_with("Document>")
+        self.rust_type.name.ends_with("Document>")
     }
 
     fn marks(mut self, handle: impl MarkState + Send + Sync + 'static) -> Self {
@@ -189,6 +196,12 @@ impl Resource {
     }
 }
 
+impl From<&str> for RustType {
+    fn from(name: &str) -> Self {
+        Self { name: name.into(), element_bytes: 0 }
+    }
+}
+
 impl Request<'_> {
     /// Fails if the table of a kind has an operation that its handler does not take.
     fn verb_in<S: Subset>(&self) -> Result<S> {
@@ -201,7 +214,7 @@ impl Request<'_> {
 
 impl fmt::Debug for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Resource").field(&self.rust_type).finish()
+        f.debug_tuple("Resource").field(&self.rust_type.name).finish()
     }
 }
 
@@ -371,14 +384,14 @@ macro_rules! collection {
 use collection;
 
 /// Returns `outer<…>` with the type arguments in the tuple `T`, without module paths.
-fn rust_type<T>(outer: &str) -> String {
+fn rust_type<T>(outer: &str) -> RustType {
     let tuple = type_name::<T>();
     let arguments = tuple[1..tuple.len() - 1].trim_end_matches(',');
     let mut short = String::new();
     for piece in arguments.split_inclusive(|c: char| !c.is_alphanumeric() && !"_:".contains(c)) {
         short += piece.rsplit("::").next().unwrap_or(piece);
     }
-    format!("{outer}<{short}>")
+    RustType { name: format!("{outer}<{short}>"), element_bytes: size_of::<T>() }
 }
 
 /// Converts the error of a read. `K` is the type of the key that an undecodable entry may have.

@@ -102,12 +102,14 @@ impl Server {
         // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
         let accepted = self.context.clock.uptime();
         let result = match self.receive(upload).await {
-            Ok((request, _reserved)) => match self.execute(&request, &caller, accepted).await {
-                Err(error) if self.outlasts_election(&error).await => {
-                    self.execute(&request, &caller, accepted).await
+            Ok((request, mut reserved)) => {
+                match self.execute(&request, &caller, accepted, &mut reserved).await {
+                    Err(error) if self.outlasts_election(&error).await => {
+                        self.execute(&request, &caller, accepted, &mut reserved).await
+                    }
+                    result => result,
                 }
-                result => result,
-            },
+            }
             Err(error) => Err(error),
         };
         let result = result.map_err(|error| error.with_full_member(|| self.last_full_member()));
@@ -126,12 +128,13 @@ impl Server {
     ) -> Result<(wire::Request, Reservation)> {
         // The buffer of the item is copied as it grows, and again when it is decoded.
         let bytes = 3 * upload.next_size().await as u64;
-        let _received = self.context.buffers.admit(Step::Upload, bytes, MEMORY_PATIENCE).await?;
+        let mut received = self.context.buffers.admit(Step::Upload, bytes, MEMORY_PATIENCE).await?;
         // JSON-05: a client that has not ended its upload is free to send it elsewhere.
         let (Ok(Some(request)), Ok(None)) = (upload.recv().await, upload.recv().await) else {
             return Err(Error::invalid("request", "expected a complete upload of one item"));
         };
         drop(upload);
+        received.on_received();
         let reserved = self.admit(&request).await?;
         Ok((request, reserved))
     }
@@ -171,6 +174,7 @@ impl Server {
         sent: &wire::Request,
         caller: &PeerEntry,
         accepted: Duration,
+        reserved: &mut Reservation,
     ) -> Result<String> {
         if sent.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
@@ -188,6 +192,10 @@ impl Server {
             return Err(wire::no_batches());
         }
         let write = resource.convert(&request)?;
+        match resource.replica {
+            Replica::None => reserved.on_passed_on(),
+            Replica::Raft(..) | Replica::Eventual(_) => reserved.on_converted(),
+        }
         if request.arguments.flag("dry_run")? {
             return Object::default().finish();
         }

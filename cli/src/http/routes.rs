@@ -34,7 +34,7 @@ use crate::input;
 /// How long a request may still take when the server stops.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(3);
 /// The sizes of the buffer for a body of unknown length, before it gets the largest.
-const BUFFER_STEPS: [usize; 2] = [8 << 10, 256 << 10];
+const BUFFER_STEPS: [usize; 6] = [8 << 10, 256 << 10, 512 << 10, 1 << 20, 2 << 20, 4 << 20];
 /// The headers that make a `POST` conditional (RFC 9110 and RFC 4918).
 const PRECONDITIONS: [&str; 4] = ["If-Match", "If-None-Match", "If-Unmodified-Since", "If"];
 
@@ -76,7 +76,7 @@ impl Routes {
                 "Bearer",
             );
         }
-        let (body, _reserved) = match self.read(body).await {
+        let (body, mut reserved) = match self.read(body).await {
             Ok(body) => body,
             Err((status, error)) => return refusal(status, &error),
         };
@@ -103,6 +103,10 @@ impl Routes {
             return response::error(&invalid(&format!(
                 "the header `{name}` is not supported; use `if`, `if_absent` or `if_version` in the body"
             )));
+        }
+        match &route {
+            Route::Operation { verb: Ok(Verb::Call | Verb::Pub), .. } => reserved.on_passed_on(),
+            _ => reserved.on_received(),
         }
         let deadline = async {
             signals.stopping().await;
@@ -172,6 +176,7 @@ impl Routes {
             if needed > bytes.capacity() {
                 let size = buffer_size(needed, announced);
                 let began = Instant::now();
+                // Two bodies must not wait for each other. Measurements include what was read.
                 drop(reserved);
                 let admitted = self.forwarder.admit(size, self.client_timeout).await;
                 reserved = admitted.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error))?;
@@ -326,8 +331,7 @@ impl Route {
     }
 }
 
-/// Returns the size of the buffer for the first `needed` bytes of a body. It grows in few steps, because
-/// a request keeps what it has read while it waits for the next.
+/// Returns the size of the buffer for the first `needed` bytes of a body.
 fn buffer_size(needed: usize, announced: usize) -> usize {
     match announced {
         // A client that sends next to nothing reserves nothing.

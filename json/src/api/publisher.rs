@@ -178,7 +178,7 @@ fn describe(server: &Server, reads: bool, writes: bool) -> Option<Description> {
     (reads || writes).then(|| Description {
         name: server.name.clone(),
         kind: resource.kind,
-        rust_type: resource.rust_type.clone(),
+        rust_type: resource.rust_type.name.clone(),
         operations: permitted.map(|operation| operation.name.into()).collect(),
         nodes: vec![server.node],
     })

@@ -10,10 +10,7 @@ use std::{
 };
 
 use futures::lock::Mutex;
-use mosaik_driver::internal::{
-    LocalNodeExt,
-    memory::{Charge, Purpose},
-};
+use mosaik_driver::internal::{LocalNodeExt, memory::Charge};
 use mosaik_proto::limits::FLOW_WINDOW;
 
 use super::Buffers;
@@ -56,7 +53,10 @@ struct Lane {
 /// Memory that a request may allocate until this is dropped.
 #[derive(Default)]
 pub struct Reservation {
-    _held: Option<(Counted, Charge)>,
+    /// The bytes that were admitted.
+    bytes: u64,
+    /// Its part of its lane, and what it has yet to allocate.
+    held: Option<(Counted, Charge)>,
 }
 
 /// A part of a sum, until it is dropped.
@@ -89,17 +89,20 @@ impl Buffers {
     async fn reserve(&self, step: Step, bytes: u64) -> Option<Reservation> {
         let is_large = bytes > SMALL_BYTES;
         let lane = &self.lanes.0[step as usize][usize::from(is_large)];
-        self.memory.on_allocated(bytes);
-        let counted = match lane.enter(step, bytes, self.free_bytes()) {
+        // Each step counts the same data, and so does the write.
+        self.memory.on_allocated(bytes / WEIGHT);
+        let is_next = lane.turn.try_lock().is_some();
+        let entered = is_next.then(|| lane.enter(step, bytes, self.unreserved_bytes()));
+        let counted = match entered.flatten() {
             Some(counted) => counted,
             None => self.wait(lane, step, bytes).await?,
         };
-        let is_close = is_large && bytes > self.free_bytes() / 2;
+        let is_close = is_large && bytes > self.unreserved_bytes() / 2;
         let charge = self.evict_for(bytes);
         if is_close {
             self.trim().await;
         }
-        Some(Reservation { _held: Some((counted, charge)) })
+        Some(Reservation { bytes, held: Some((counted, charge)) })
     }
 
     async fn wait(&self, lane: &Lane, step: Step, bytes: u64) -> Option<Counted> {
@@ -108,12 +111,12 @@ impl Buffers {
         let _turn = lane.turn.lock().await;
         let mut has_made_room = false;
         loop {
-            let is_alone = lane.reserved.load(Relaxed) == 0;
+            let others = lane.reserved.load(Relaxed);
             self.memory.measure();
-            if let Some(counted) = lane.enter(step, bytes, self.free_bytes()) {
+            if let Some(counted) = lane.enter(step, bytes, self.unreserved_bytes()) {
                 return Some(counted);
             }
-            if !is_alone {
+            if step == Step::Delivery || self.may_fit_later(bytes, others) {
                 self.node.sleep(POLL_INTERVAL).await.then_some(())?;
             } else if std::mem::replace(&mut has_made_room, true) {
                 return None;
@@ -121,6 +124,14 @@ impl Buffers {
                 self.make_room(bytes).await;
             }
         }
+    }
+
+    /// Returns true if the end of other requests may make room. One that waits in vain blocks its lane.
+    fn may_fit_later(&self, bytes: u64, others: u64) -> bool {
+        self.memory.headroom().is_none_or(|room| {
+            let freed = if others > 0 { others * WEIGHT + room.of_readers } else { 0 };
+            bytes <= (room.free + freed).max(SMALL_BYTES)
+        })
     }
 
     async fn make_room(&self, bytes: u64) {
@@ -133,7 +144,7 @@ impl Buffers {
 
     fn evict_for(&self, bytes: u64) -> Charge {
         let charge = self.memory.charge(None);
-        charge.set(Purpose::Buffer, bytes);
+        charge.set_reserved(bytes);
         self.memory.evict();
         charge
     }
@@ -142,6 +153,31 @@ impl Buffers {
     async fn trim(&self) {
         let memory = Arc::clone(&self.memory);
         self.node.node_blocking(move || memory.trim()).await;
+    }
+}
+
+impl Reservation {
+    /// Records that the request has arrived, so that measurements include it.
+    pub fn on_received(&mut self) {
+        self.shrink(self.bytes, 0);
+    }
+
+    /// Records that a write lacks only its copies in the log and the content.
+    pub(crate) fn on_converted(&mut self) {
+        self.shrink(self.bytes / WEIGHT, self.bytes / 2);
+    }
+
+    /// Records that the request stores nothing, and may now wait long for a handler or a consumer.
+    pub fn on_passed_on(&mut self) {
+        self.shrink(self.bytes / WEIGHT / 2, 0);
+    }
+
+    fn shrink(&mut self, in_lane: u64, unallocated: u64) {
+        let Some((counted, charge)) = &mut self.held else { return };
+        let released = counted.bytes.saturating_sub(in_lane);
+        counted.bytes -= released;
+        counted.sum.fetch_sub(released, Relaxed);
+        charge.set_reserved(unallocated);
     }
 }
 

@@ -11,6 +11,8 @@ const JOB_BYTES: u64 = 520;
 const EXPIRING_ENTRY_BYTES: u64 = 500;
 const KEYED_ENTRY_BYTES: u64 = 120;
 const VALUE_BYTES: u64 = 56;
+/// The size of a typed element that these figures include.
+const ELEMENT_BYTES: usize = 48;
 /// The memory of a string, an array or an object in a type of the service.
 const ALLOCATION_BYTES: u64 = 48;
 
@@ -25,6 +27,9 @@ pub(crate) fn of_request(resource: &Resource, text: &str) -> u64 {
         Kind::Vec | Kind::Log | Kind::Stream => VALUE_BYTES,
         _ => KEYED_ENTRY_BYTES,
     };
+    // A struct has its full size however few fields the text has. Jobs are collected twice.
+    let typed = resource.rust_type.element_bytes.saturating_sub(ELEMENT_BYTES) as u64;
+    let per_element = per_element + if resource.kind == Kind::Queue { 2 * typed } else { typed };
     let shape = Shape::of(text);
     // The figure of an entry includes its object, its key and its value.
     let nested = shape.allocations.saturating_sub(3 * count);

@@ -176,7 +176,7 @@ impl Text {
 
     fn fits(&self, kind: LineKind, buffers: &Buffers) -> bool {
         let pooled = buffers.pool.bytes();
-        let free = buffers.free_bytes();
+        let free = buffers.unreserved_bytes();
         let allowed = (free / 2).max(POOL_LEAST_BYTES);
         match kind {
             LineKind::Version => pooled <= allowed || self.len() <= SMALL_VERSION_BYTES,

@@ -8,7 +8,8 @@ use mosaik_collections::{
 };
 
 use super::{
-    NO_KEY, NO_VALUE, Replica, Request, Resource, Response, Write, collection, count, rust_type,
+    NO_KEY, NO_VALUE, Replica, Request, Resource, Response, RustType, Write, collection, count,
+    rust_type,
     selection::{self, has_entry, remove_prefix},
     sequences::{list_values, pushed_values, put_values},
     watch, write,
@@ -31,13 +32,13 @@ collection!(eventual [T: Value + Json] eventual::Vec<T, false>, eventual::Vec<T>
 collection!(eventual [T: Value + Json] Cell<T, false>, Cell<T>, cell_reads, cell_write);
 collection!(eventual [] Counter<false>, Counter, counter_reads, counter_write);
 
-fn resource(kind: Kind, rust_type: &str, when: &eventual::When) -> Resource {
-    Resource::new(kind, format!("eventual::{rust_type}"), Replica::Eventual(when.clone()))
-        .marks(when.clone())
+fn resource(kind: Kind, mut rust_type: RustType, when: &eventual::When) -> Resource {
+    rust_type.name.insert_str(0, "eventual::");
+    Resource::new(kind, rust_type, Replica::Eventual(when.clone())).marks(when.clone())
 }
 
 fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -> Resource {
-    let resource = resource(Kind::EventualMap, &rust_type::<(K, V)>("Map"), map.when());
+    let resource = resource(Kind::EventualMap, rust_type::<(K, V)>("Map"), map.when());
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
         EntryRead::List => {
@@ -82,7 +83,7 @@ fn map_write<K: Key + Json, V: Value + Json>(
 }
 
 fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
-    let resource = resource(Kind::EventualSet, &rust_type::<(K,)>("Set"), set.when());
+    let resource = resource(Kind::EventualSet, rust_type::<(K,)>("Set"), set.when());
     let entry = |key: Result<K, ReadError>| key.map(|key| (key, ()));
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => {
@@ -128,7 +129,7 @@ fn set_write<K: Key + Json>(
 }
 
 fn vec_reads<T: Value + Json, const W: bool>(vec: eventual::Vec<T, W>) -> Resource {
-    let resource = resource(Kind::EventualVec, &rust_type::<(T,)>("Vec"), vec.when());
+    let resource = resource(Kind::EventualVec, rust_type::<(T,)>("Vec"), vec.when());
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => Response::value(vec.try_get(request.arguments.key()?), NO_KEY),
         EntryRead::List => list_values(vec.try_iter(), &request.arguments),
@@ -160,7 +161,7 @@ fn vec_write<T: Value + Json>(
 }
 
 fn cell_reads<T: Value + Json, const W: bool>(cell: Cell<T, W>) -> Resource {
-    let resource = resource(Kind::EventualCell, &rust_type::<(T,)>("Cell"), cell.when());
+    let resource = resource(Kind::EventualCell, rust_type::<(T,)>("Cell"), cell.when());
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::value(cell.try_get(), NO_VALUE),
         ValueRead::Watch => {
@@ -184,7 +185,7 @@ fn cell_write<T: Value + Json>(
 }
 
 fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
-    let resource = resource(Kind::EventualCounter, "Counter", counter.when());
+    let resource = resource(Kind::EventualCounter, "Counter".into(), counter.when());
     resource.reads(move |verb, request| match verb {
         ValueRead::Get => Response::one(Object::of("value", &counter.get())),
         ValueRead::Watch => {

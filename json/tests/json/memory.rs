@@ -110,6 +110,44 @@ fn mem_31_a_large_body_waits_for_another_and_a_small_one_does_not() {
 }
 
 #[test]
+fn mem_31_a_reservation_holds_up_other_steps_until_it_is_allocated() {
+    limited([24, 24], |[service, _]| async move {
+        served_map(&service, 0).await;
+        let client = service.client().with_timeout(SECOND / 4);
+        let put = format!(r#"map put {{"key":1,"value":"{}"}}"#, "x".repeat(400_000));
+        let mut body = forwarder(&service).admit(8_000_000, SECOND).await.unwrap();
+        script(&client, &format!("{put} => Unavailable")).await;
+        body.on_received();
+        script(&client, &format!(r#"{put} => {{"version":_}}"#)).await;
+    });
+}
+
+#[test]
+fn mem_31_a_body_does_not_pass_one_that_waits_but_passes_a_running_call() {
+    limited([32, 32], |[service, _]| async move {
+        let forwarder = forwarder(&service);
+        let mut call = forwarder.admit(1_000_000, SECOND).await.unwrap();
+        let later = async {
+            forwarder.admit(1_000_000, SECOND / 2).await.unwrap_err();
+            call.on_passed_on();
+        };
+        futures::join!(forwarder.admit(8_000_000, SECOND), later).0.unwrap();
+    });
+}
+
+#[test]
+fn mem_31_an_element_is_charged_at_the_size_of_its_type() {
+    limited([8, 8], |[service, _]| async move {
+        let vec = mosaik::collections::Vec::<Option<[[u64; 32]; 4]>>::new(&service.network, "vec");
+        service.serve(service.api().with("vec", vec));
+        let client = service.client().with_timeout(SECOND);
+        let nulls = |count| digits(count).replace('1', "null");
+        service.client().request_one("vec", "push", &nulls(100)).await.unwrap();
+        script(&client, &format!("vec push {} => Unavailable", nulls(10_000))).await;
+    });
+}
+
+#[test]
 fn mem_32_the_watches_of_a_node_share_one_copy_of_a_line() {
     limited([64, 64], |[service, _]| async move {
         let map = served_map(&service, 2).await;

@@ -4,8 +4,6 @@ use alloc::vec::Vec;
 
 use crate::support::sorted::{self, SortedMap};
 
-/// A reservation of this size is never refused, so that a full node can still be read and emptied.
-const SMALL_RESERVATION_BYTES: u64 = 256 * 1024;
 /// What readers may hold however little memory is left. One that keeps up needs no more.
 const READERS_LEAST_BYTES: u64 = 1024 * 1024;
 /// What histories may hold however little memory is left.
@@ -59,6 +57,8 @@ pub struct Headroom {
     pub free: u64,
     /// The further bytes that readers hold.
     pub of_readers: u64,
+    /// What requests under way are about to take of both.
+    pub reserved: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -94,18 +94,10 @@ impl Charges {
         before.held
     }
 
-    /// MEM-27: reserves further bytes, or returns false if they do not fit even after evictions.
-    pub fn reserve(&mut self, id: ChargeId, bytes: u64) -> bool {
-        let Some(budget) = self.budget else { return true };
-        let fits = self.unevictable().saturating_add(bytes) <= budget.rewrites;
-        let Some(charged) = self.charges.get_mut(&id) else { return false };
-        let total = (charged.held + charged.reserved).saturating_add(bytes);
-        let is_admitted = fits || total <= SMALL_RESERVATION_BYTES;
-        if is_admitted {
-            charged.reserved += bytes;
-            self.reserved += bytes;
-        }
-        is_admitted
+    /// MEM-27: records the bytes that are about to be allocated, and so are in no measurement.
+    pub fn set_reserved(&mut self, id: ChargeId, bytes: u64) {
+        let Some(charged) = self.charges.get_mut(&id) else { return };
+        self.reserved = self.reserved - core::mem::replace(&mut charged.reserved, bytes) + bytes;
     }
 
     /// Returns the bytes that are allocated for a purpose.
@@ -117,9 +109,9 @@ impl Charges {
     /// Returns `None` without a memory limit.
     #[must_use]
     pub fn headroom(&self) -> Option<Headroom> {
-        let left = self.budget?.free.saturating_sub(self.unevictable());
+        let left = self.budget?.free.saturating_sub(self.held(Purpose::Buffer));
         let of_readers = self.held(Purpose::Reader).min(left);
-        Some(Headroom { free: left - of_readers, of_readers })
+        Some(Headroom { free: left - of_readers, of_readers, reserved: self.reserved })
     }
 
     /// MEM-26: returns the charges of a purpose that have to shrink, and the bytes that each may keep.
@@ -221,13 +213,14 @@ mod tests {
     }
 
     #[test]
-    fn mem_27_only_buffers_and_reservations_refuse_a_reservation() {
+    fn mem_27_a_reservation_evicts_but_is_not_taken_for_allocated() {
         let charges = &mut with_room(64);
-        hold(charges, Purpose::History, 30);
-        let [first, second] = [charges.open(), charges.open()];
-        assert!(charges.reserve(first, 64 * MIB) && !charges.reserve(second, MIB));
-        assert!(charges.reserve(second, SMALL_RESERVATION_BYTES) && !charges.reserve(second, 1));
-        charges.close(first);
-        assert!(charges.reserve(second, MIB));
+        let history = hold(charges, Purpose::History, 30);
+        let request = charges.open();
+        charges.set_reserved(request, 48 * MIB);
+        assert_eq!(charges.evictions(Purpose::History), [(history, 7 * MIB)]);
+        assert_eq!((charges.total(), charges.headroom().unwrap().reserved), (30 * MIB, 48 * MIB));
+        charges.close(request);
+        assert_eq!(charges.evictions(Purpose::History), []);
     }
 }

@@ -21,7 +21,7 @@ pub trait Evict: Send + Sync {
     /// A reader that needed them must get a reset or an error.
     ///
     /// Any thread that writes may call this, with the locks of a collection held. It must therefore take
-    /// only a lock under which no collection is used, and neither [`Charge::reserve`] nor [`Memory::evict`].
+    /// only a lock under which no collection is used, and not call [`Memory::evict`].
     fn evict(&self, purpose: Purpose, keep: u64);
 }
 
@@ -56,14 +56,10 @@ impl Memory {
 }
 
 impl Charge {
-    /// Reserves further bytes that are about to be allocated, and evicts others for them. Returns false
-    /// if they do not fit. Call [`set`](Self::set) once they are allocated, or they count twice.
-    #[must_use]
-    pub fn reserve(&self, bytes: u64) -> bool {
-        self.memory.on_turnover(bytes.min(u64::from(u32::MAX)));
-        let is_admitted = lock(&self.memory.state).memory.charges.reserve(self.id, bytes);
-        self.memory.evict();
-        is_admitted
+    /// Records the bytes that are about to be allocated. Once they are, they count twice until this is
+    /// called again. It evicts nothing.
+    pub fn set_reserved(&self, bytes: u64) {
+        lock(&self.memory.state).memory.charges.set_reserved(self.id, bytes);
     }
 
     /// Records the bytes that are allocated now, and ends the reservation. It evicts nothing, so it may
