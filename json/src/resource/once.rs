@@ -7,7 +7,10 @@ use mosaik_collections::{
     internal::{Attempt, Progress, RequestId, Retention},
 };
 
-use super::{Replica, Request, Resource, Write, locks::not_held, versioned, write_error};
+use super::{
+    Replica, Request, Resource, Write, locks::not_held, transaction::has_step, versioned,
+    write_error,
+};
 use crate::{
     error::{Error, ErrorKind, Result, unknown_for_good, unknown_outcome},
     operations::Verb,
@@ -57,10 +60,13 @@ impl Once<'_> {
                 let why = "the store has too many recent writes with ids; nothing changed";
                 return if is_brief { write.await } else { Err(Error::unavailable(why)) };
             }
-            if !attempt.fits(request.context.buffers.free_bytes())
-                && let Some(error) = self.refusal()
-            {
-                return Err(error);
+            // JSON-43: the record of a random id expires, and a full node must take removals.
+            let buffers = &request.context.buffers;
+            if id.is_chosen && !attempt.fits(buffers.free_bytes()) && self.stores() {
+                return Err(buffers.full(
+                    "to remember another idempotency key; nothing changed. Remove entries, raise the \
+                     memory limit, or write without a key",
+                ));
             }
             let result = match progress {
                 Progress::Done(line) if line.starts_with(FAILED) => {
@@ -84,24 +90,13 @@ impl Once<'_> {
         Err(unknown_outcome("other nodes are executing it too"))
     }
 
-    /// JSON-43: returns the error of a request whose record does not fit, unless it needs one anyway.
-    fn refusal(&self) -> Option<Error> {
-        let Request { verb, context, .. } = self.request;
-        if !self.id.is_chosen {
-            // The client repeats the write without its id, which is safe only if no attempt is in flight.
-            let can_omit = !self.id.is_repeated && *verb != Verb::Lock;
-            return can_omit.then(|| Error::invalid(KEY_FIELD, context.buffers.full("for an id")));
+    /// Returns true if the request stores a value.
+    fn stores(&self) -> bool {
+        let storing = [Verb::Put, Verb::Push, Verb::Append, Verb::Add, Verb::Replace];
+        match self.request.verb {
+            Verb::Txn => storing.into_iter().any(|verb| has_step(self.request, verb)),
+            verb => storing.contains(&verb),
         }
-        let stores = matches!(
-            verb,
-            Verb::Put | Verb::Push | Verb::Append | Verb::Add | Verb::Replace | Verb::Txn
-        );
-        stores.then(|| {
-            context.buffers.full(
-                "to remember another idempotency key; nothing changed. Remove entries, raise the \
-             memory limit, or write without a key",
-            )
-        })
     }
 
     /// Continues after the command that another attempt has applied at `version`.

@@ -139,7 +139,7 @@ fn convert(
     .boxed())
 }
 
-fn has_step(request: &Request<'_>, verb: Verb) -> bool {
+pub(super) fn has_step(request: &Request<'_>, verb: Verb) -> bool {
     let mut steps = request.arguments.objects("then").into_iter().flatten().flatten();
     steps.any(|step| verb_of(&step).is_ok_and(|found| found == Some(verb)))
 }

@@ -283,6 +283,9 @@ fn json_43_ids_do_not_take_the_last_memory_and_none_is_forgotten() {
         script(&keyed(256).with_timeout(SECOND), "sum add => Unavailable").await;
         script(&keyed(0), r#"sum add => {"version":_,"value":1}"#).await;
         script(&keyed(257), r#"map clear => {"version":_}"#).await;
+        script(&keyed(258), r#"map txn {"then":[{"op":"del","key":1}]} => {"version":_}"#).await;
+        let put = r#"map txn {"then":[{"op":"put","key":1,"value":1}]} => Unavailable"#;
+        script(&keyed(259).with_timeout(SECOND), put).await;
         script(&client.with_random_ids(), r#"sum add => {"version":_,"value":257}"#).await;
     });
 }
