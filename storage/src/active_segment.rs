@@ -140,8 +140,11 @@ impl Active {
         self.buffer_at + self.buffer.len() as u64
     }
 
-    pub(super) const fn has_large_buffer(&self) -> bool {
-        self.buffer.capacity() > KEPT_BUFFER_BYTES
+    /// Returns true if the buffer is too large to keep on a node with this room for growth.
+    pub(super) fn has_large_buffer(&self, room: impl FnOnce() -> Option<u64>) -> bool {
+        let bytes = self.buffer.capacity();
+        bytes > KEPT_BUFFER_BYTES
+            && room().is_some_and(|room| bytes as u64 > room / KEPT_BUFFER_SHARE)
     }
 
     /// Returns the place of the next record.
@@ -285,8 +288,9 @@ pub(super) fn create_temporary(
     })
 }
 
-/// The largest buffer that a node with a memory limit keeps after a sync.
+/// The largest buffer that is kept after a sync: this size, or this fraction of the room in memory.
 const KEPT_BUFFER_BYTES: usize = 16 * 1024;
+const KEPT_BUFFER_SHARE: u64 = 512;
 
 /// The buffer size at which framed records are written to the file before a sync.
 const SPILL: usize = 1024 * 1024;

@@ -191,9 +191,9 @@ impl Wal {
             let frugal = self.reserve.space.read(|it| it.is_spent() || it.is_short());
             self.run(|open, _| open.active.sync(frugal))?;
             // Each of a node's stores would keep the buffer of its largest write, also while it is idle.
+            let room = || Some(self.reserve.space.read(Account::own_memory)?.room.growth);
             if let Some(open) = &mut self.open
-                && open.active.has_large_buffer()
-                && self.reserve.space.read(Account::own_memory).is_some()
+                && open.active.has_large_buffer(room)
             {
                 open.active.buffer = Vec::new();
             }

@@ -37,6 +37,8 @@ pub(crate) struct Assembler {
     max_reads: Option<u32>,
     /// The reads since bytes were last passed on.
     reads: u32,
+    /// True if a buffer for a frame above [`STEP`] may be open or in the pool.
+    has_large_buffer: bool,
 }
 
 /// Tracks the frame boundaries in a channel's byte stream.
@@ -79,6 +81,8 @@ impl Assembler {
                 next.extend_from_slice(&self.open);
                 self.pool.put(std::mem::replace(&mut self.open, next), BUFFERS);
             }
+            self.has_large_buffer |=
+                self.scanner.largest > STEP && self.open.capacity() > STEP + SLACK;
         }
         self.reads = self.reads.saturating_add(1);
         if self.max_reads.is_some_and(|max| self.reads > max) {
@@ -86,7 +90,8 @@ impl Assembler {
         }
         self.flush(out);
         // A node may have hundreds of idle groups, and their logs keep large frames from being reused.
-        if self.max_reads.is_some() && self.open.is_empty() && self.scanner.largest > STEP {
+        if self.max_reads.is_some() && self.open.is_empty() && self.has_large_buffer {
+            self.has_large_buffer = false;
             self.open = BytesMut::new();
             self.pool = BufferPool::default();
         }
