@@ -212,3 +212,17 @@ async fn store_91_groups_reports_an_interrupted_restore() {
         host.assert_refused(words, "repeat `mosaik restore`").await;
     }
 }
+
+/// MEM-24, MEM-34
+#[tokio::test]
+async fn groups_names_a_full_member() {
+    let host = Host::new();
+    let builder = host.builder("").with_data_dir(host.0.join("data")).with_memory_limit(400_000);
+    let node: Network = builder.build().await.unwrap();
+    let map = Map::<usize, String>::new(&node, "map");
+    soon(map.when().online()).await;
+    while soon(map.insert(map.len(), "x".repeat(10_000))).await.is_ok() {}
+    let id = node.local().id().to_string();
+    let text = format!("members without memory for more data: {}", &id[..8]);
+    host.expect_output("groups data", 0, &[&text]).await;
+}

@@ -224,6 +224,12 @@ fn col_45_a_member_at_its_memory_limit_takes_removals_with_keys() {
                 key += 1;
             }
         }
+        // MEM-34
+        let error = map.put(&key, &"x".repeat(100)).await.unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("member {} is full", node.network.local().id())),
+            "{error}"
+        );
         for (key, step) in [
             ("put", r#"map put {"key":9999,"value":"x"} => Unavailable"#),
             ("del", r#"map del {"key":0} => {"version":_}"#),
