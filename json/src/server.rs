@@ -76,7 +76,7 @@ impl Server {
         let buffers = Arc::clone(&self.context.buffers);
         let streams = Arc::clone(&self.streams);
         let open = async move {
-            let _reserved = self.admit(&request).await?;
+            let _reserved = self.admit(&request, MEMORY_PATIENCE).await?;
             match self.open(function, &request, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
                     self.open(function, &request, &caller).await
@@ -101,7 +101,7 @@ impl Server {
     ) -> Result<Frame, Failure> {
         // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
         let accepted = self.context.clock.uptime();
-        let result = match self.receive(upload).await {
+        let result = match self.receive(upload, accepted).await {
             Ok((request, mut reserved)) => {
                 match self.execute(&request, &caller, accepted, &mut reserved).await {
                     Err(error) if self.outlasts_election(&error).await => {
@@ -125,6 +125,7 @@ impl Server {
     async fn receive(
         &self,
         mut upload: Requests<wire::Request>,
+        accepted: Duration,
     ) -> Result<(wire::Request, Reservation)> {
         // The buffer of the item is copied as it grows, and again when it is decoded.
         let bytes = 3 * upload.next_size().await as u64;
@@ -135,18 +136,24 @@ impl Server {
         };
         drop(upload);
         received.on_received();
-        let reserved = self.admit(&request).await?;
+        // A refusal after the client's timeout would be an unknown outcome. A `pub` sends no time.
+        let cursor = request.cursor.filter(|_| self.resource.kind != Kind::Stream);
+        let patience = cursor.map_or(MEMORY_PATIENCE, |cursor| {
+            let deadline = accepted + Validity::from_cursor(cursor).time;
+            deadline.saturating_sub(self.context.clock.uptime()) / 2
+        });
+        let reserved = self.admit(&request, patience.min(MEMORY_PATIENCE)).await?;
         Ok((request, reserved))
     }
 
-    async fn admit(&self, request: &wire::Request) -> Result<Reservation> {
+    async fn admit(&self, request: &wire::Request, patience: Duration) -> Result<Reservation> {
         let buffers = &self.context.buffers;
         let text = &request.arguments;
         if text.len() <= UNCHARGED_TEXT_BYTES || !buffers.memory().is_limited() {
             return Ok(Reservation::default());
         }
         let bytes = cost::of_request(&self.resource, text);
-        let reserved = buffers.admit(Step::Execution, bytes, MEMORY_PATIENCE).await;
+        let reserved = buffers.admit(Step::Execution, bytes, patience).await;
         // Clients do not repeat what no node can accept.
         if reserved.is_err() && self.resource.kind == Kind::Queue {
             queue::check_count(&Arguments::parse(text)?)?;

@@ -114,11 +114,12 @@ fn mem_31_a_reservation_holds_up_other_steps_until_it_is_allocated() {
     limited([24, 24], |[service, _]| async move {
         served_map(&service, 0).await;
         let client = service.client().with_timeout(SECOND / 4);
-        let put = format!(r#"map put {{"key":1,"value":"{}"}}"#, "x".repeat(400_000));
+        let put = format!(r#"{{"key":1,"value":"{}"}}"#, "x".repeat(400_000));
         let mut body = forwarder(&service).admit(8_000_000, SECOND).await.unwrap();
-        script(&client, &format!("{put} => Unavailable")).await;
+        let error = client.request_one("map", "put", &put).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         body.on_received();
-        script(&client, &format!(r#"{put} => {{"version":_}}"#)).await;
+        client.request_one("map", "put", &put).await.unwrap();
     });
 }
 
