@@ -34,6 +34,11 @@ impl Rng {
         Self::new(*hasher.finalize().as_bytes())
     }
 
+    /// Returns a number that tells most generators apart, without drawing one.
+    pub(crate) const fn tag(&self) -> u16 {
+        u16::from_le_bytes([self.seed[0], self.seed[1]])
+    }
+
     /// Returns 64 random bits.
     pub fn next_u64(&mut self) -> u64 {
         self.stream.next_u64()

@@ -50,6 +50,8 @@ impl Search {
 
 impl Shared {
     pub(super) const fn new(me: PeerId, rng: Rng) -> Self {
+        // A transport that outlives a core may still deliver data for the channels of that core.
+        let first_channel = FIRST_UNSHARED + ((rng.tag() as u64) << 32);
         Self {
             me,
             rng,
@@ -57,7 +59,7 @@ impl Shared {
             links: SortedMap::new(),
             wants: ByPeer::new(),
             search: Search { looking: false, seeds_until: None },
-            resources: Resources::unshared(FIRST_UNSHARED),
+            resources: Resources::unshared(first_channel),
         }
     }
 }

@@ -153,8 +153,6 @@ impl Cluster {
 
     /// Replaces a replica that has no links by one that has not loaded its disk yet.
     pub(super) fn open(&mut self, at: usize) {
-        // The new core reuses the ids of channels that the old one has closed with data in flight.
-        self.queues.retain(|end, _| end.0 != at);
         let host = &mut self.hosts[at];
         host.core = Replicas::new(host.entry.id(), Rng::new(self.rng.bytes()));
         host.watched = Vec::new();
