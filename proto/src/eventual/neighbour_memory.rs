@@ -36,7 +36,7 @@ pub(super) struct NeighbourMemory {
 #[derive(Clone, Copy, Debug)]
 struct Fullest {
     peer: PeerId,
-    capacity: u64,
+    room: MemberRoom,
     /// When it is forgotten, once it is not connected.
     expiry: Option<Instant>,
 }
@@ -65,9 +65,9 @@ impl NeighbourMemory {
                 || *expiry.get_or_insert(now + limits::EVENTUAL_REDIAL) <= now
         });
         let durable = limited().filter(|channel| channel.says(Flags::DURABLE));
-        let capacities = durable.filter_map(|it| Some((it.peer, it.memory?.capacity)));
-        if let Some((peer, capacity)) = capacities.min_by_key(|(_, capacity)| *capacity) {
-            self.fullest = Some(Fullest { peer, capacity, expiry: None });
+        let rooms = durable.filter_map(|it| Some((it.peer, it.memory?)));
+        if let Some((peer, room)) = rooms.min_by_key(|(_, room)| room.capacity) {
+            self.fullest = Some(Fullest { peer, room, expiry: None });
         }
     }
 
@@ -78,23 +78,35 @@ impl NeighbourMemory {
     /// Returns the room of each member that limits this replica's writes.
     pub(super) fn rooms(&self, channels: &Channels) -> impl Iterator<Item = (PeerId, MemberRoom)> {
         let lost = self.fullest.filter(|_| channels.values().all(|it| it.memory.is_none()));
-        let lost = lost.map(|it| (it.peer, MemberRoom { room: ANY_WRITE, capacity: it.capacity }));
+        let lost = lost.map(|it| (it.peer, self.capacity_only(it.room)));
         channels.values().filter_map(|it| Some((it.peer, self.room_of(it)?))).chain(lost)
     }
 
     fn room_of(&self, channel: &Channel) -> Option<MemberRoom> {
         let mut theirs = channel.memory?;
+        let low = self.low.as_ref().filter(|low| !channel.has.covers(&low.1)).map(|low| low.0);
         // MEM-17: its room may be taken by entries that were removed here. It counts again once the
-        // content is so small that a catch-up fits, so that new writes do not spoil that.
-        if channel.says(Flags::BEHIND) && self.content > theirs.room.rewrites / 4 {
-            return Some(MemberRoom { room: ANY_WRITE, ..theirs });
+        // content was so small that a catch-up fits, so that new writes do not spoil that.
+        let least = low.unwrap_or(self.content);
+        let may_catch_up = least <= theirs.room.rewrites / 4
+            && self.content.saturating_sub(least) <= theirs.room.rewrites;
+        if channel.says(Flags::BEHIND) && !may_catch_up {
+            return Some(self.capacity_only(theirs));
         }
-        if let Some((bytes, _)) = self.low.as_ref().filter(|low| !channel.has.covers(&low.1)) {
+        if let Some(bytes) = low {
             theirs.capacity = theirs.capacity.min(bytes.saturating_add(theirs.room.growth));
         }
-        // The entries that it has yet to get also enlarge its reserved copy, or it would refuse them.
+        Some(MemberRoom { capacity: self.capacity(theirs), ..theirs })
+    }
+
+    fn capacity_only(&self, theirs: MemberRoom) -> MemberRoom {
+        MemberRoom { room: ANY_WRITE, capacity: self.capacity(theirs) }
+    }
+
+    /// The entries that a member has yet to get also enlarge its reserved copy, or it would refuse them.
+    fn capacity(&self, theirs: MemberRoom) -> u64 {
         let lead = self.content.saturating_sub(theirs.capacity.saturating_sub(theirs.room.growth));
         let reserved = u128::from(lead) * u128::from(self.tree) / u128::from(self.content.max(1));
-        Some(MemberRoom { capacity: theirs.capacity.saturating_sub(reserved as u64), ..theirs })
+        theirs.capacity.saturating_sub(reserved as u64)
     }
 }

@@ -61,6 +61,21 @@ fn downgrade(cluster: &mut Cluster, at: usize) {
     cluster.edit(at, |draft| draft.set_abilities(released));
 }
 
+/// Returns a writer without a tail, and a reader that has this room beside the first half of the keys.
+fn behind_with_30_of_60(is_durable: bool, room: u64) -> Cluster {
+    let mut cluster = Cluster::connected([config(true), config(is_durable)]);
+    cluster.input(1, Input::ReadOnly(true));
+    fill(&mut cluster, 0, 0..30);
+    cluster.run(SECOND);
+    set_room(&mut cluster, 1, room);
+    fill(&mut cluster, 0, 30..60);
+    restart(&mut cluster, 0);
+    cluster.link(0, 1);
+    cluster.run(SECOND);
+    assert!(is_behind(&cluster, 1));
+    cluster
+}
+
 fn unequal_limits(seed: u64) {
     let count = 2 + seed as usize % 3;
     let mut cluster = Cluster::new(seed, (0..count).map(|at| config(at != 2)));
@@ -125,15 +140,21 @@ fn unequal_limits(seed: u64) {
 
 #[test]
 fn mem_04_a_writer_that_is_ahead_stops_before_small_entries_exceed_the_room() {
-    let mut cluster = Cluster::connected(vec![config(true); 2]);
-    set_room(&mut cluster, 1, VALUE / 4);
-    cluster.run(SECOND);
-    let capacity =
-        |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
-    while Some(cluster.content(0).bytes() + 300) < capacity(&cluster) {
-        cluster.write(0, large(cluster.content(0).len(), 1));
+    for is_lost in [false, true] {
+        let mut cluster = Cluster::connected(vec![config(true); 2]);
+        set_room(&mut cluster, 1, VALUE / 4);
+        cluster.run(SECOND);
+        if is_lost {
+            cluster.cut(0, 1);
+        }
+        let capacity =
+            |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
+        while Some(cluster.content(0).bytes() + 300) < capacity(&cluster) {
+            cluster.write(0, large(cluster.content(0).len(), 1));
+        }
+        cluster.link(0, 1);
+        cluster.settle();
     }
-    cluster.settle();
 }
 
 #[test]
@@ -305,4 +326,12 @@ fn mem_18_a_paused_catch_up_gives_its_room_back() {
         cluster.run(10 * SECOND);
         assert_eq!(cluster.status(1).catch_up.is_some(), is_kept);
     }
+}
+
+#[test]
+fn mem_17_a_refill_stays_within_the_room_of_a_member_that_has_yet_to_merge_the_clear() {
+    let mut cluster = behind_with_30_of_60(true, 12 * VALUE);
+    cluster.write(0, Write::Clear);
+    fill(&mut cluster, 0, 0..6);
+    assert!(cluster.replica(0).unwrap().neighbours_memory().unwrap().capacity <= 12 * VALUE);
 }
