@@ -14,6 +14,8 @@ use crate::{
 
 /// The room for growth below which a member is reported as full.
 const FULL_BYTES: u64 = 1024 * 1024;
+/// The room for growth that the largest write needs (MEM-03).
+const LARGEST_WRITE_BYTES: u64 = 3 * limits::COMMAND_BYTES as u64;
 
 impl Collection {
     pub(super) fn on_memory(&mut self, room: Option<MemberRoom>) {
@@ -55,16 +57,18 @@ impl Collection {
 
     /// MEM-18: gives up the older states of outgoing catch-ups, and a paused one, if the room ends.
     pub(super) fn release_memory(&mut self, cx: &mut Cx<'_>) {
-        if self.memory.is_none() {
-            return;
-        }
+        let Some(memory) = self.memory else { return };
         if self.paused_catch_up_expiry().is_some_and(|at| at <= cx.now()) {
             self.replica.discard_paused_catch_up();
         }
-        if self.replica.room(self.replica.staged_size()) < limits::EVENTUAL_RECEIVE_LEAST {
+        let room = self.replica.room(self.replica.staged_size());
+        let growth = memory.room.growth.min(room);
+        if growth < LARGEST_WRITE_BYTES {
+            // Without a share of the margin, overwrites on a full replica would let no catch-up end.
+            let allowed = growth.max(room / 2).max(limits::EVENTUAL_RECEIVE_LEAST);
             let pins = |channel: &Channel| {
                 let pinned = channel.sender.pinned(&self.replica.state, &self.replica.tail);
-                channel.sender.upgraded && pinned > limits::EVENTUAL_RECEIVE_LEAST
+                channel.sender.upgraded && pinned > allowed
             };
             let peers = self.neighbours().filter(|it| pins(it)).map(|it| it.peer).collect();
             self.cancel(peers, cx);

@@ -5,7 +5,10 @@ use std::{ops::Range, time::Duration};
 use mosaik_proto::{
     discovery::Abilities,
     eventual::{Input, Write},
-    internal::{EventualCollectionExt, abilities},
+    internal::{
+        EventualCollectionExt, abilities,
+        admission::{MemberRoom, MemoryRoom},
+    },
     wire::CloseCode,
 };
 use mosaik_testkit::net::pairs;
@@ -35,6 +38,11 @@ fn set_limit(cluster: &mut Cluster, at: usize, limit: u64) {
     // A replica counts a loaded catch-up only once it has a limit.
     set_room(cluster, at, 0);
     set_room(cluster, at, limit.saturating_sub(held(cluster, at)));
+}
+
+fn set_rooms(cluster: &mut Cluster, at: usize, room: MemoryRoom) {
+    let capacity = cluster.content(at).bytes() + room.growth;
+    cluster.input(at, Input::Memory(Some(MemberRoom { room, capacity })));
 }
 
 fn fill(cluster: &mut Cluster, at: usize, keys: Range<u64>) {
@@ -299,7 +307,7 @@ fn mem_18_a_slow_neighbour_keeps_no_old_values_on_a_full_replica() {
     let mut cluster = Cluster::new(0, vec![config(true); 2]);
     fill(&mut cluster, 0, 0..20);
     restart(&mut cluster, 0);
-    set_room(&mut cluster, 0, 0);
+    set_rooms(&mut cluster, 0, MemoryRoom { growth: 0, rewrites: 20 * VALUE });
     cluster.link(0, 1);
     while cluster.status(0).counters.catch_ups == 0 {
         step(&mut cluster, |_| true);
