@@ -74,6 +74,8 @@ pub struct Collection {
     behind: Behind,
     /// True while the application has opened the replica only for reading.
     is_read_only: bool,
+    /// MEM-14: the room for rewrites that a reader without storage leaves to the rest of its node.
+    reader_reserve: u64,
     counters: Counters,
 }
 
@@ -108,6 +110,7 @@ impl Collection {
             neighbour_memory: NeighbourMemory::default(),
             behind: Behind::default(),
             is_read_only: false,
+            reader_reserve: 0,
             counters: Counters::default(),
         };
         if !collection.config.durable {
@@ -149,7 +152,7 @@ impl Collection {
                 let kept = kept_tail_bytes(self.content().bytes());
                 self.replica.tail.shrink(keep.saturating_add(kept));
             }
-            (Input::ReadOnly(is_read_only), _) => self.is_read_only = is_read_only,
+            (Input::ReadOnly(is_read_only), _) => self.on_read_only(is_read_only),
             (Input::Recycle(old), _) => self.replica.state.recycle(old),
             (Input::Released, _) => self.on_released(cx),
             (Input::Reopened, _) => self.on_reopened(),

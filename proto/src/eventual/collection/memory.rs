@@ -25,17 +25,39 @@ impl Collection {
         let staged = staged.saturating_sub(self.content().bytes());
         self.memory =
             room.map(|it| MemberRoom { capacity: it.capacity.saturating_add(staged), ..it });
-        self.replica.ceiling = room.map(|MemberRoom { room, .. }| {
-            let state = self.replica.state.size();
-            let held = state.plus(self.unfinished_size()).memory();
-            if room.rewrites == 0 {
-                // The unfinished deltas may have exceeded the room, which must not make them fit.
-                return self.replica.ceiling.unwrap_or(0).clamp(state.memory(), held);
-            }
-            // The margin of a small content grows with it (MEM-01), at the expense of the room.
-            let margin = room.rewrites.saturating_sub(room.growth).saturating_sub(held) / 2;
-            held.saturating_add(room.rewrites - margin)
+        self.update_ceiling();
+    }
+
+    pub(super) fn on_read_only(&mut self, is_read_only: bool) {
+        self.is_read_only = is_read_only;
+        self.update_ceiling();
+    }
+
+    fn update_ceiling(&mut self) {
+        let Some(MemberRoom { room, .. }) = self.memory else {
+            self.replica.ceiling = None;
+            return;
+        };
+        let state = self.replica.state.size();
+        let held = state.plus(self.unfinished_size()).memory();
+        // The margin of a small content grows with it (MEM-01), at the expense of the room.
+        let margin = room.rewrites.saturating_sub(room.growth).saturating_sub(held) / 2;
+        let mut left = room.rewrites - margin;
+        if self.is_diskless_reader() {
+            // Once the room for growth has ended, the distance between the two ends no longer shows.
+            let known = if room.growth == 0 { self.reader_reserve } else { 0 };
+            self.reader_reserve = known.max(left.saturating_sub(room.growth) / 4);
+            left = left.saturating_sub(self.reader_reserve);
+        }
+        self.replica.ceiling = Some(match left {
+            // The unfinished deltas may have exceeded the room, which must not make them fit.
+            0 => self.replica.ceiling.unwrap_or(0).clamp(state.memory(), held),
+            _ => held.saturating_add(left),
         });
+    }
+
+    const fn is_diskless_reader(&self) -> bool {
+        self.is_read_only && !self.config.durable
     }
 
     /// MEM-04: returns the room that limits the neighbours' writes. Without storage, only a writer

@@ -343,3 +343,17 @@ fn mem_17_a_refill_stays_within_the_room_of_a_member_that_has_yet_to_merge_the_c
     fill(&mut cluster, 0, 0..6);
     assert!(cluster.replica(0).unwrap().neighbours_memory().unwrap().capacity <= 12 * VALUE);
 }
+
+#[test]
+fn mem_14_a_reader_leaves_its_node_room_for_rewrites() {
+    let mut cluster = Cluster::connected([config(true), config(false)]);
+    cluster.input(1, Input::ReadOnly(true));
+    for key in 0..20 {
+        let left = |values: u64| (values * VALUE).saturating_sub(held(&cluster, 1));
+        let room = MemoryRoom { growth: left(10), rewrites: left(20) };
+        set_rooms(&mut cluster, 1, room);
+        fill(&mut cluster, 0, key..key + 1);
+        cluster.run(SECOND);
+    }
+    assert_eq!(cluster.content(1).len(), 17);
+}
