@@ -11,7 +11,7 @@ use mosaik_proto::{
     eventual::{Change, Collection, Input, Report, State, WriteError, Written},
     groups::{Blocked, StoreFault},
     ids::GroupId,
-    internal::{EventualCollectionExt, EventualStateExt, sorted::SortedMap},
+    internal::{EventualCollectionExt, EventualStateExt, admission::Account, sorted::SortedMap},
     limits,
     node::NodeCore,
     time::Instant,
@@ -357,7 +357,12 @@ impl Running {
         space.set_evictable_tail(collection.evictable_tail());
         space.set_live(content.encoded_bytes());
         space.set_content(content.bytes());
-        let spare = collection.state().spare_bytes();
+        let mut spare = collection.state().spare_bytes();
+        let copied = collection.copied_bytes();
+        // An estimated use does not rise with the copy.
+        if copied > 0 && space.read(Account::own_memory).is_some_and(|own| own.is_measured) {
+            spare += copied;
+        }
         let held = collection.footprint();
         space.set_footprint_with_spare(held.bytes, held.entries, spare);
         space.change(|account| account.set_others_memory(collection.fullest_neighbour()));

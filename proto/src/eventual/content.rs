@@ -214,6 +214,10 @@ impl Content {
         self.spare.collect(old.keys, &self.keys);
     }
 
+    pub(super) fn copied_bytes(&self, original: &Self) -> u64 {
+        self.keys.copied_bytes(&original.keys)
+    }
+
     /// Returns the tree, for a change of `key`.
     fn keys_mut(&mut self, key: &Blob) -> &mut Tree<Blob, Slot> {
         self.spare.unshare(&mut self.keys, key);

@@ -8,6 +8,9 @@ use alloc::{sync::Arc, vec::Vec};
 
 use super::{Node, Tree, WIDTH, child_index};
 
+/// The entries from which the copied share of a tree is estimated.
+const SAMPLES: usize = 256;
+
 /// Empty leaves. They are not part of a value: a clone has none, and all are equal.
 pub(crate) struct SpareLeaves<K, V>(Vec<Arc<Node<K, V>>>);
 
@@ -61,6 +64,18 @@ impl<K: Ord + Clone, V: Clone> SpareLeaves<K, V> {
             copy.extend_from_slice(entries);
             *node = spare;
         }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> Tree<K, V> {
+    /// Estimates the memory of the leaves that this clone of `original` no longer shares with it,
+    /// without the entries by which it is larger.
+    pub(crate) fn copied_bytes(&self, original: &Self) -> u64 {
+        let stride = self.len.div_ceil(SAMPLES).max(WIDTH);
+        let samples = (0..self.len).step_by(stride).filter_map(|index| self.nth(index));
+        let is_shared = |key: &K| core::ptr::eq(self.leaf_of(key).1, original.leaf_of(key).1);
+        let shared = samples.filter(|(key, _)| is_shared(key)).count() * stride;
+        (self.len.min(original.len).saturating_sub(shared) * size_of::<(K, V)>()) as u64
     }
 }
 

@@ -162,6 +162,10 @@ pub trait EventualCollectionExt {
     #[must_use]
     fn footprint(&self) -> Footprint;
 
+    /// MEM-02: returns how much of the reserved copy of the tree an unfinished delta has allocated.
+    #[must_use]
+    fn copied_bytes(&self) -> u64;
+
     /// MEM-14: returns true while this replica lacks writes that did not fit in its memory.
     #[must_use]
     fn is_behind(&self) -> bool;
@@ -183,6 +187,14 @@ impl EventualCollectionExt for Collection {
             entries: self.content().len() as u64 + unfinished.entries,
             snapshot: 0,
         }
+    }
+
+    fn copied_bytes(&self) -> u64 {
+        if self.memory.is_none() {
+            return 0;
+        }
+        let copies = self.transfers().map(|it| it.state.copied_bytes(&self.replica.state));
+        copies.max().unwrap_or(0).min(self.content().len() as u64 * limits::EVENTUAL_ENTRY_COST)
     }
 
     fn is_behind(&self) -> bool {

@@ -2,7 +2,10 @@
 
 use super::Collection;
 use crate::{
-    eventual::channel::{Channel, CloneRoom},
+    eventual::{
+        channel::{Channel, CloneRoom},
+        transfer::Transfer,
+    },
     ids::PeerId,
     limits,
 };
@@ -39,10 +42,13 @@ impl Collection {
     /// Returns true if another delta like the unfinished ones, with its copy of the tree, may not fit.
     pub(super) fn is_short_of_memory(&self) -> bool {
         let Some(memory) = self.memory else { return false };
-        let staged = self.replica.staged.as_ref().map(|staged| &staged.transfer);
-        let transfers = self.channels.values().filter_map(|channel| channel.transfer.as_ref());
-        let unfinished: u64 = transfers.chain(staged).map(|transfer| transfer.added).sum();
+        let unfinished: u64 = self.transfers().map(|transfer| transfer.added).sum();
         let tree = self.content().len() as u64 * limits::EVENTUAL_ENTRY_COST;
         memory.room.rewrites < tree + unfinished
+    }
+
+    pub(super) fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        let staged = self.replica.staged.as_ref().map(|staged| &staged.transfer);
+        self.channels.values().filter_map(|channel| channel.transfer.as_ref()).chain(staged)
     }
 }

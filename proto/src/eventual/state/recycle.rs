@@ -24,6 +24,13 @@ impl State {
         next
     }
 
+    /// Estimates the leaves that this successor of `original` has copied, or has taken for that.
+    pub(in crate::eventual) fn copied_bytes(&self, original: &Self) -> u64 {
+        self.live.copied_bytes(&original.live)
+            + self.content.copied_bytes(&original.content)
+            + self.spare_bytes()
+    }
+
     /// Returns the index of live dots, for a change of `dot`.
     pub(super) fn live_mut(&mut self, dot: Dot) -> &mut Tree<Dot, Blob> {
         self.spare.unshare(&mut self.live, &dot);

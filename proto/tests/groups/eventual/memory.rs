@@ -153,6 +153,8 @@ fn mem_09_an_interrupted_delta_leaves_its_copy_of_the_tree_to_the_next() {
     }
     assert_ne!(cluster.content(1), cluster.content(0));
     assert_eq!(state(&cluster, 1).spare_bytes(), 0);
+    let copied = cluster.replica(1).unwrap().copied_bytes();
+    assert!((100_000..1_500_000).contains(&copied), "MEM-02: {copied} bytes");
     cluster.cut(0, 1);
     assert!(state(&cluster, 1).spare_bytes() > 100_000);
 }
