@@ -27,6 +27,8 @@ const RETRY_CHANGED: Backoff =
 /// The first delay of a retry when nothing has changed, in seconds, and the factor to the next. The
 /// program may have needed the memory only during the last attempt.
 const RETRY_UNCHANGED: u32 = 8;
+/// The number of failures after which that delay stops growing.
+const RETRY_UNCHANGED_STEPS: u32 = 3;
 
 /// The refusals of a replica. It is *behind* while there is one.
 #[derive(Debug, Default)]
@@ -46,6 +48,9 @@ struct Refusal {
     expiry: Option<Instant>,
     pending: Option<Retry>,
     failed_retries: u32,
+    /// When the last attempt other than a probe failed, and how many such retries have.
+    full_attempt_at: Instant,
+    failed_full_retries: u32,
     /// For each method, the highest slack with which it has failed.
     failed_slack: [Option<i128>; 2],
 }
@@ -55,8 +60,20 @@ struct Refusal {
 pub(super) struct Retry {
     pub(super) at: Instant,
     pub(super) method: Method,
+    pub(super) reason: Reason,
     /// Rises with this replica's room, and with the neighbour's removals.
     slack: i128,
+}
+
+/// Why a retry may succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// There is more room, or less to merge, than in any failed retry.
+    Improved,
+    /// The neighbour has further writes, which may be removals. The retry gets only a part of the room.
+    Probe,
+    /// Time has passed.
+    Periodic,
 }
 
 impl Behind {
@@ -83,6 +100,11 @@ impl Behind {
         let refusal = self.refusals.entry(channel.peer).or_default();
         refusal.goal = channel.has.clone();
         refusal.at = now;
+        if refusal.pending.is_none_or(|retry| retry.reason != Reason::Probe) {
+            refusal.full_attempt_at = now;
+            let failed = refusal.failed_full_retries + u32::from(refusal.pending.is_some());
+            refusal.failed_full_retries = failed.min(RETRY_UNCHANGED_STEPS);
+        }
         if let Some(retry) = refusal.pending.take() {
             refusal.failed_retries = refusal.failed_retries.saturating_add(1);
             let failed = &mut refusal.failed_slack[retry.method as usize];
@@ -138,13 +160,15 @@ impl Refusal {
         let has_changed = has.fingerprint() != self.goal.fingerprint()
             && estimate.is_none_or(|it| it.peak <= limits::EVENTUAL_RECEIVE_LEAST);
         let only_removes = estimate.is_some_and(|it| it.backlog.missing.entries == 0);
-        let delay = if has_improved || only_removes {
-            limits::EVENTUAL_BACKLOG
-        } else if has_changed {
-            RETRY_CHANGED.delay(self.failed_retries)
+        let probe_at = self.at + RETRY_CHANGED.delay(self.failed_retries);
+        let period = Duration::from_secs(RETRY_UNCHANGED.pow(self.failed_full_retries).into());
+        let (at, reason) = if has_improved || only_removes {
+            (self.at + limits::EVENTUAL_BACKLOG, Reason::Improved)
+        } else if has_changed && probe_at < self.full_attempt_at + period {
+            (probe_at, Reason::Probe)
         } else {
-            Duration::from_secs(RETRY_UNCHANGED.saturating_pow(self.failed_retries).into())
+            (self.full_attempt_at + period, Reason::Periodic)
         };
-        Retry { at: self.at + delay, method, slack }
+        Retry { at, method, reason, slack }
     }
 }

@@ -56,6 +56,8 @@ pub(super) struct Channel {
     /// True if the peer sends `BACKLOG` on request, and what follows from the latest since the last pull.
     pub(super) reports_backlog: bool,
     pub(super) estimate: Option<Estimate>,
+    /// The memory that the catch-up may take, if the last pull was a probe (MEM-16).
+    pub(super) probe_room: Option<u64>,
     pub(super) transfer: Option<Transfer>,
     /// The unanswered pull: a write that the answer must contain, and when it counts as stalled.
     pub(super) pull: Option<(Dot, Instant)>,
@@ -140,6 +142,7 @@ impl Channel {
             reports_backlog: cx
                 .both_have(&peer, Abilities::EVENTUAL_RESUME.and(Abilities::EVENTUAL_BACKLOG)),
             estimate: None,
+            probe_room: None,
             has: Vector::default(),
             persisted: Vector::default(),
             flags: None,
@@ -428,6 +431,9 @@ impl Channel {
                 self.sender.theirs.raise(dot);
             };
             if self.is_staging {
+                if self.probe_room.is_some_and(|room| host.replica.staged_size().memory() > room) {
+                    return Err(MergeError::NoMemory.into());
+                }
                 host.replica.merge_staged(part, host.others, row)?;
             } else {
                 host.replica.merge(part, &mut self.transfer, host.room, host.others, row)?;

@@ -7,10 +7,16 @@ use bytes::Bytes;
 use super::Collection;
 use crate::{
     eventual::{
-        behind::Retry, channel::Channel, context::Cx, estimate::Method, frames, state::Size,
+        behind::{Reason, Retry},
+        channel::{Channel, CloneRoom},
+        context::Cx,
+        estimate::Method,
+        frames,
+        state::Size,
         vector::Dot,
     },
     ids::PeerId,
+    limits,
     time::Instant,
     wire::CloseCode,
 };
@@ -39,6 +45,9 @@ impl Collection {
             return;
         }
         channel.estimate = None;
+        let probed = self.memory.filter(|_| retry.is_some_and(|it| it.reason == Reason::Probe));
+        channel.probe_room =
+            probed.map(|own| (own.room.growth / 2).max(limits::EVENTUAL_RECEIVE_LEAST));
         if let Some(retry) = retry {
             self.behind.on_retry(&peer, retry);
             // MEM-16: resuming an empty catch-up keeps the peer from sending its tail.
@@ -81,6 +90,11 @@ impl Collection {
                     return Some(Pull { at, peer, missing, retry: None });
                 }
                 let retry = self.behind.retry(channel, self.replica.room(Size::default()))?;
+                // MEM-13: the retry would stage a further clone.
+                let needs_clone = retry.method == Method::CatchUp && !self.can_resume(channel);
+                if needs_clone && self.clone_room(&peer) == CloneRoom::Taken {
+                    return None;
+                }
                 Some(Pull { at: at.max(retry.at), peer, missing, retry: Some(retry) })
             });
         let pull = pulls.min_by_key(|pull| pull.at)?;

@@ -357,3 +357,21 @@ fn mem_14_a_reader_leaves_its_node_room_for_rewrites() {
     }
     assert_eq!(cluster.content(1).len(), 17);
 }
+
+#[test]
+fn mem_16_a_busy_older_neighbour_is_probed_with_a_part_of_the_room() {
+    let mut cluster = Cluster::new(0, vec![config(true); 2]);
+    downgrade(&mut cluster, 0);
+    fill(&mut cluster, 0, 0..40);
+    restart(&mut cluster, 0);
+    set_room(&mut cluster, 1, 30 * VALUE);
+    cluster.link(0, 1);
+    cluster.run(120 * SECOND);
+    let before = cluster.status(1).counters.bytes_received;
+    remove(&mut cluster, 0, 0..15);
+    cluster.run(60 * SECOND);
+    let received = cluster.status(1).counters.bytes_received - before;
+    assert!((15 * VALUE..20 * VALUE).contains(&received), "{received} bytes");
+    cluster.run(512 * SECOND);
+    assert_eq!(cluster.content(1), cluster.content(0));
+}
