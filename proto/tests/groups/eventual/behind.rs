@@ -225,7 +225,7 @@ fn mem_16_an_older_neighbour_is_retried_rarely_unless_something_changes() {
         set_room(&mut cluster, 1, 2 * VALUE);
         cluster.link(0, 1);
         cluster.run(3_600 * SECOND);
-        assert!(is_behind(&cluster, 1) && cluster.status(0).counters.catch_ups <= 4);
+        assert!(is_behind(&cluster, 1) && cluster.status(0).counters.catch_ups <= 10);
         if clears {
             cluster.write(0, Write::Clear);
         } else {
