@@ -81,6 +81,11 @@ impl Behind {
         !self.refusals.is_empty()
     }
 
+    /// Returns true if the replica has been behind for more than a moment.
+    pub(super) const fn has_lasted(&self) -> bool {
+        self.is_behind() && self.warn_at.is_none()
+    }
+
     pub(super) fn has_refused(&self, peer: &PeerId) -> bool {
         self.refusals.contains_key(peer)
     }

@@ -201,9 +201,13 @@ impl Channel {
     }
 
     /// Sends this replica's flags if they have changed. They precede its first announcement.
-    pub(super) fn send_flags(&mut self, flags: Flags, cx: &mut Cx<'_>) {
+    pub(super) fn send_flags(&mut self, flags: Flags, needs_substitute: bool, cx: &mut Cx<'_>) {
         let flags = flags.with(Flags::SAW_LEAVING, self.says(Flags::LEAVING));
-        let flags = if self.reports_backlog { flags } else { flags.for_older_version() };
+        let flags = if self.reports_backlog {
+            flags
+        } else {
+            flags.for_older_version(needs_substitute || self.was_told(Flags::LEAVING))
+        };
         let can_send = self.sender.upgraded && self.is_open() && self.sender.has_room();
         if can_send && self.sent_flags.replace(flags) != Some(flags) {
             self.sender.send(frames::FLAGS, wire::encode(&flags), cx);
