@@ -36,6 +36,8 @@ pub(super) struct Behind {
     /// At most one for each peer that has had a channel within `EVENTUAL_ABSENT`.
     refusals: SortedMap<PeerId, Refusal>,
     warn_at: Option<Instant>,
+    /// The refused neighbour for whose content the replica has dropped its own (MEM-35).
+    reloads_from: Option<PeerId>,
 }
 
 /// The latest refusal of one neighbour's delta.
@@ -117,6 +119,21 @@ impl Behind {
         }
     }
 
+    /// Records that the replica was dropped for the content of this neighbour.
+    pub(super) fn on_dropped(&mut self, channel: &Channel, now: Instant) {
+        self.refusals = SortedMap::new();
+        self.refusals.insert(
+            channel.peer,
+            Refusal { goal: channel.has.clone(), at: now, ..Refusal::default() },
+        );
+        self.reloads_from = Some(channel.peer);
+    }
+
+    /// Returns false if the peer might refill a dropped replica with the entries that were removed.
+    pub(super) fn may_pull_from(&self, peer: &PeerId) -> bool {
+        self.reloads_from.is_none_or(|source| source == *peer)
+    }
+
     pub(super) fn on_retry(&mut self, peer: &PeerId, retry: Retry) {
         if let Some(refusal) = self.refusals.get_mut(peer) {
             refusal.pending = Some(retry);
@@ -132,6 +149,8 @@ impl Behind {
         let estimate = channel.estimate?;
         let methods = [Method::CatchUp, Method::Replay].into_iter();
         methods
+            // The tail would take a dropped replica through states that it has left.
+            .filter(|method| *method == Method::CatchUp || self.reloads_from.is_none())
             .filter(|method| estimate.may_fit(*method, room))
             .map(|method| refusal.retry(method, room, Some(estimate), &channel.has))
             .min_by_key(|retry| retry.at)
@@ -149,6 +168,7 @@ impl Behind {
             };
             is_offered && !seen.covers(&refusal.goal)
         });
+        self.reloads_from.take_if(|source| !self.refusals.contains_key(source));
         if self.is_behind() && self.warn_at.take_if(|at| *at <= now).is_some() {
             tracing::warn!(collection = %Short(cx.id), "{BEHIND_FOR_MEMORY}");
         }

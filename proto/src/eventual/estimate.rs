@@ -14,13 +14,17 @@ pub(super) struct Estimate {
     pub(super) peak: u64,
     growth: u64,
     pub(super) backlog: Backlog,
+    /// The hash of the local vector, if the neighbour had all its writes.
+    covered: Option<u64>,
 }
 
 impl Estimate {
     /// Applies the backlog of a neighbour that `has` these writes to the local state.
     pub(super) fn new(backlog: Backlog, has: &Vector, state: &State) -> Self {
+        let seen = state.content().seen();
+        let covered = has.covers(seen).then(|| seen.fingerprint());
         // If each lacks writes of the other, they may together have removed all common entries.
-        let result = if has.covers(state.content().seen()) {
+        let result = if covered.is_some() {
             backlog.content
         } else {
             backlog.missing.plus(state.size_above(has))
@@ -34,7 +38,17 @@ impl Estimate {
             peak: least(Size { entries, ..backlog.missing }),
             growth: growth.min(least(result).saturating_sub(least(own))),
             backlog,
+            covered,
         }
+    }
+
+    /// MEM-35: returns true if the neighbour has all writes of `state`, and programs have removed at
+    /// least half of its keys. Overwrites never lower the number of keys.
+    pub(super) fn has_removed_most_of(self, state: &State) -> bool {
+        let content = state.content();
+        self.covered == Some(content.seen().fingerprint())
+            && !content.is_empty()
+            && self.backlog.content.entries <= content.len() as u64 / 2
     }
 
     /// Returns false if a transfer is not worth trying. The room is known only to an eighth (MEM-04).

@@ -236,6 +236,12 @@ impl Replica {
         self.end_delta();
     }
 
+    /// MEM-35: forgets all writes, as a restart without storage does.
+    pub(super) fn reset(&mut self) {
+        self.writer = None;
+        self.replace_state(State::default());
+    }
+
     /// Adopts a later state whose effects are unknown. Nothing that depends on effects can follow.
     fn replace_state(&mut self, state: State) {
         let (before, seen) = (self.state.content().seen(), state.content().seen());

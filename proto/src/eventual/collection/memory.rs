@@ -5,9 +5,16 @@ use alloc::vec::Vec;
 use super::Collection;
 use crate::{
     admission::{Footprint, MemberRoom, kept_tail_bytes},
-    eventual::{channel::Channel, context::Cx, frames::Flags, state::Size},
+    eventual::{
+        behind::Reason,
+        channel::Channel,
+        context::Cx,
+        frames::{Backlog, Flags},
+        state::Size,
+    },
     ids::PeerId,
     limits,
+    support::fmt::Short,
     time::Instant,
     wire::CloseCode,
 };
@@ -109,6 +116,7 @@ impl Collection {
         if !self.is_behind() {
             return;
         }
+        self.drop_obsolete_replica(cx);
         self.behind.update(self.replica.state.content().seen(), &self.channels, cx);
         if !self.is_behind() && self.close_by.is_none() {
             // MEM-17: confirmations are not numbered, so a handover could rely on an outdated one.
@@ -116,6 +124,41 @@ impl Collection {
             self.cancel(told.map(|channel| channel.peer).collect(), cx);
             self.review_soon(cx);
         }
+    }
+
+    /// MEM-35: empties a reader whose removed entries take the room that the current ones need.
+    fn drop_obsolete_replica(&mut self, cx: &mut Cx<'_>) {
+        let is_pulling = self.channels.values().any(|channel| channel.pull.is_some());
+        if !self.is_diskless_reader() || self.close_by.is_some() || is_pulling {
+            return;
+        }
+        let Some(source) = self.channels.values().find(|it| self.should_reload_from(it)) else {
+            return;
+        };
+        tracing::info!(
+            collection = %Short(cx.id),
+            peer = %source.peer,
+            "most entries of this reader have been removed; it is empty until it has loaded the rest"
+        );
+        self.behind.on_dropped(source, cx.now());
+        // A vector cannot shrink within a channel.
+        self.cancel(self.channels.keys().copied().collect(), cx);
+        self.replica.reset();
+        self.commit(false, cx);
+    }
+
+    fn should_reload_from(&self, channel: &Channel) -> bool {
+        let Some(estimate) = channel.estimate else { return false };
+        let Backlog { missing, content, .. } = estimate.backlog;
+        let retry = self.behind.retry(channel, self.replica.room(Size::default()));
+        // An entry that both have must not end with the neighbour's process.
+        let is_safe = channel.says(Flags::DURABLE) || missing.entries == content.entries;
+        self.behind.has_refused(&channel.peer)
+            && retry.is_none_or(|retry| retry.reason != Reason::Improved)
+            && estimate.has_removed_most_of(&self.replica.state)
+            && self.replica.ceiling.is_some_and(|ceiling| content.memory() <= ceiling)
+            && is_safe
+            && !channel.says(Flags::LEAVING)
     }
 
     fn cancel(&mut self, peers: Vec<PeerId>, cx: &mut Cx<'_>) {

@@ -82,7 +82,9 @@ impl Collection {
             later.chain(self.channels.range(..=self.pulled)).filter_map(|(&peer, channel)| {
                 let idle =
                     channel.is_ready() && channel.pull.is_none() && channel.sender.has_room();
-                let missing = channel.missing(self.content().seen()).filter(|_| idle)?;
+                let missing = channel
+                    .missing(self.content().seen())
+                    .filter(|_| idle && self.behind.may_pull_from(&peer))?;
                 let reserved = self.replica.staged.as_ref().filter(|_| !self.can_resume(channel));
                 let at =
                     reserved.map_or(Instant::ZERO, |staged| staged.reserved_until(channel.since));

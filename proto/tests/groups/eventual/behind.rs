@@ -375,3 +375,51 @@ fn mem_16_a_busy_older_neighbour_is_probed_with_a_part_of_the_room() {
     cluster.run(512 * SECOND);
     assert_eq!(cluster.content(1), cluster.content(0));
 }
+
+#[test]
+fn mem_35_only_a_reader_without_storage_drops_a_replica_that_was_mostly_removed() {
+    for (is_durable, is_read_only) in [(false, true), (false, false), (true, true)] {
+        let mut cluster = behind_with_30_of_60(is_durable, 0);
+        cluster.input(1, Input::ReadOnly(is_read_only));
+        remove(&mut cluster, 0, 1..46);
+        cluster.run(3 * SECOND);
+        assert_eq!(cluster.content(0).len(), 15);
+        if is_durable || !is_read_only {
+            assert_eq!(cluster.content(1).len(), 30);
+        } else {
+            cluster.settle();
+        }
+    }
+}
+
+#[test]
+fn mem_35_a_reader_keeps_values_that_were_overwritten() {
+    let mut cluster = behind_with_30_of_60(false, 0);
+    let before = cluster.content(1).clone();
+    fill(&mut cluster, 0, 0..16);
+    remove(&mut cluster, 0, 16..60);
+    cluster.run(60 * SECOND);
+    assert_eq!(cluster.content(1), &before);
+}
+
+#[test]
+fn mem_35_a_dropped_replica_is_not_refilled_by_an_outdated_member() {
+    let mut cluster = Cluster::connected([config(true), config(false), config(true)]);
+    cluster.input(1, Input::ReadOnly(true));
+    fill(&mut cluster, 0, 0..30);
+    cluster.run(SECOND);
+    set_room(&mut cluster, 1, 0);
+    cluster.write(0, Write::Clear);
+    fill(&mut cluster, 0, 30..45);
+    restart(&mut cluster, 0);
+    cluster.link(0, 1);
+    for _ in 0..5_000 {
+        if !cluster.content(1).is_empty() {
+            step(&mut cluster, |_| true);
+        }
+    }
+    cluster.run_only(3 * SECOND, |to| to != 0);
+    assert!(cluster.content(1).is_empty() && !cluster.status(1).synced);
+    cluster.check_watched(1);
+    cluster.settle();
+}

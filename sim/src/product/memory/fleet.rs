@@ -239,8 +239,15 @@ impl Fleet {
         for (at, member) in self.members.iter_mut().enumerate() {
             let Some(keys) = member.replica.as_ref().map(Replica::keys) else { continue };
             let fail = |what: String| Err(Failure::Safety(format!("memory: member {at} {what}")));
+            // MEM-35: such a reader may start again once half of its keys have been removed.
+            let may_drop = self.kind == Kind::Eventual
+                && matches!(
+                    member.profile,
+                    Profile { is_durable: false, writes: false, limit: Some(_) }
+                )
+                && 2 * member.keys.intersection(&self.removed).count() >= member.keys.len();
             let mut gone = member.keys.difference(&keys);
-            if let Some(key) = gone.find(|key| !self.removed.contains(key)) {
+            if let Some(key) = gone.find(|key| !may_drop && !self.removed.contains(key)) {
                 return fail(format!("has lost key {key}, which no program has removed"));
             }
             let bytes = keys.len() as u64 * VALUE_BYTES;
