@@ -63,11 +63,18 @@ impl<'a> Session<'a> {
             }
             return Ok((self.target.select(self.target.stored()?)?, Addresses::new()));
         };
-        let Response { mut groups, addresses, .. } = {
+        let Response { mut groups, addresses, replicas, .. } = {
             let _waiting = self.console.waiting("the node");
             node.call(Vec::new()).await?
         };
-        let stored = self.readable_except(&groups).await?;
+        let mut stored = self.readable_except(&groups).await?;
+        for replica in replicas {
+            if let Some(group) = stored.iter_mut().find(|group| group.id == replica.id) {
+                group.warning = replica.warning;
+                group.full_members = replica.full_members;
+                group.behind_for_memory = replica.behind_for_memory;
+            }
+        }
         groups.extend(stored);
         Ok((self.target.select(groups)?, addresses))
     }

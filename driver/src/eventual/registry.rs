@@ -32,6 +32,7 @@ use crate::{
     groups::{
         self, GroupFuture, OperatorError,
         audit::{Eventual, OpenGroup},
+        control::ReplicaState,
     },
     shared::{
         Lifecycle, Shared,
@@ -295,6 +296,18 @@ impl Eventual for Registry {
             is_blank: member.read(|view| view.is_online() && view.content.seen().is_empty()),
         });
         groups.collect()
+    }
+
+    fn states(&self) -> Vec<ReplicaState> {
+        let state = |member: Arc<Member>| {
+            member.read(|view| ReplicaState {
+                id: member.settings.id,
+                warning: view.warning(),
+                full_members: view.status.full_members.clone(),
+                behind_for_memory: view.status.behind_for_memory.clone(),
+            })
+        };
+        self.running().into_iter().map(state).collect()
     }
 
     fn replicated(&self, id: &GroupId) -> GroupFuture<()> {

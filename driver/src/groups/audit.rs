@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 pub use self::elsewhere::Elsewhere;
 pub(crate) use self::elsewhere::Peers;
 use super::{
+    control::ReplicaState,
     member::problem::list,
     noop::NoOp,
     persist::{closed_store, stored_groups},
@@ -54,6 +55,9 @@ pub struct DataAtRisk {
 pub(crate) trait Eventual: Send + Sync {
     /// Returns the collections that are open.
     fn list(&self) -> Vec<OpenGroup>;
+
+    /// Returns the problems of the collections that are open.
+    fn states(&self) -> Vec<ReplicaState>;
 
     /// Resolves when another member has on its disk all that this replica has now.
     fn replicated(&self, id: &GroupId) -> GroupFuture<()>;

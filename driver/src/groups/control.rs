@@ -30,7 +30,9 @@ mod transfer;
 pub(super) use self::server::spawn;
 pub use self::{
     client::Client,
-    message::{Addresses, Condition, Findings, GroupState, MemberState, Operation, Response},
+    message::{
+        Addresses, Condition, Findings, GroupState, MemberState, Operation, ReplicaState, Response,
+    },
     responder::Responder,
 };
 pub use super::audit::Elsewhere;

@@ -6,7 +6,7 @@ use mosaik::{Bytes, collections::eventual, driver::Network};
 use mosaik_sim::{Cluster, HostId, Role};
 
 use super::{KB, pass, value};
-use crate::common::simulated_nodes::modelled;
+use crate::{collections::closed::listed_groups, common::simulated_nodes::modelled};
 
 /// Writes end at 20 values, and merges at 30.
 const LIMIT: u64 = 4_000_000;
@@ -49,6 +49,22 @@ fn a_small_reader_falls_behind_and_limits_nobody() {
     assert_eq!(reader.len(), 5);
 }
 
+/// MEM-35
+#[test]
+fn a_full_reader_catches_up_after_its_entries_were_removed() {
+    let mut nodes = modelled(1);
+    let (_, server) = start(&mut nodes, Role::Server, u64::MAX);
+    let (_, client) = start(&mut nodes, Role::Client, LIMIT);
+    let map = Map::new(&server, "map");
+    let reader = Map::reader(&client, "map");
+    nodes.wait(reader.when().synced());
+    fill(&mut nodes, &map, 0..50);
+    nodes.wait(map.remove_many(0..38)).expect("removed");
+    pass(&mut nodes, 5);
+    assert!(reader.keys().eq(38..50));
+    nodes.wait(reader.when().synced());
+}
+
 /// MEM-04
 #[test]
 fn a_writer_without_storage_limits_others_only_while_it_has_the_content() {
@@ -83,6 +99,9 @@ fn a_healed_partition_stays_within_the_limits_until_a_clear() {
     nodes.wait_until(|| left.status().behind_for_memory.len() == 2);
     pass(&mut nodes, 30);
     assert_eq!([left.len(), right.len()], [17; 2]);
+    let listed = listed_groups(&mut nodes, host).remove(0);
+    assert_eq!(listed.behind_for_memory, left.status().behind_for_memory);
+    assert!(listed.warning.is_some_and(|text| text.contains("is behind")));
 
     nodes.crash(host);
     let left = Map::new(&nodes.start(host), "map");

@@ -114,6 +114,23 @@ pub struct Response {
     /// What quorums have confirmed for [`Operation::Sync`], which an older node does not report.
     #[serde(default)]
     pub confirmations: Option<Vec<Confirmation>>,
+    /// The eventual collections that are open. An older node reports none.
+    #[serde(default)]
+    pub replicas: Vec<ReplicaState>,
+}
+
+/// What the files of an open eventual collection do not show.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaState {
+    /// The id of the collection.
+    pub id: GroupId,
+    /// See [`GroupState::warning`].
+    pub warning: Option<String>,
+    /// See [`GroupState::full_members`].
+    pub full_members: Vec<PeerId>,
+    /// See [`GroupState::behind_for_memory`].
+    pub behind_for_memory: Vec<PeerId>,
 }
 
 /// A member's view of its group.

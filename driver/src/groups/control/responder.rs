@@ -89,7 +89,14 @@ impl Responder {
         }
         let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
         let groups = join_all(groups).await;
-        Response { results, addresses: self.addresses(&groups), groups, findings, confirmations }
+        Response {
+            results,
+            addresses: self.addresses(&groups),
+            groups,
+            findings,
+            confirmations,
+            replicas: self.eventual.states(),
+        }
     }
 
     /// Resolves when the node begins to shut down.
