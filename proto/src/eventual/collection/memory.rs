@@ -6,7 +6,7 @@ use super::Collection;
 use crate::{
     admission::{Footprint, MemberRoom, kept_tail_bytes},
     eventual::{
-        behind::Reason,
+        behind::{Behind, Reason},
         channel::Channel,
         context::Cx,
         frames::{Backlog, Flags},
@@ -115,6 +115,9 @@ impl Collection {
     pub(super) fn update_behind(&mut self, cx: &mut Cx<'_>) {
         if !self.is_behind() {
             return;
+        }
+        if self.memory.is_none() {
+            self.behind = Behind::default();
         }
         self.drop_obsolete_replica(cx);
         self.behind.update(self.replica.state.content().seen(), &self.channels, cx);
