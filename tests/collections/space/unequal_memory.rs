@@ -155,9 +155,9 @@ fn mem_20_a_small_worker_falls_behind_alone_until_entries_are_removed() {
         assert!(is_refused(nodes.wait(worker.map.insert(0, value(1)))));
         assert!(nodes.wait(worker.store.sync()).is_err());
         assert!(nodes.now().since(start) < Duration::from_secs(1));
-        nodes.wait(server.store.lock("lock").lock()).expect("the lock has moved on");
+        let _guard = nodes.wait(server.store.lock("lock").lock()).expect("the lock has moved on");
         let jobs = nodes.wait(server.store.queue::<u8>("jobs")).expect("opened");
-        nodes.wait(jobs.worker(1).next()).expect("so has the job");
+        let _job = nodes.wait(jobs.worker(1).next()).expect("so has the job");
         assert!(nodes.now().since(start) < Duration::from_secs(20));
 
         nodes.wait(server.map.remove_many(2..KEYS.end)).expect("removed");
