@@ -172,7 +172,7 @@ fn role() {
 }
 
 fn builder(seeds: &str) -> mosaik::network::NetworkBuilder {
-    Network::builder("memory").with_bootstrap(Vec::from_iter(seeds.split(',')))
+    Network::builder(format!("memory {seeds}")).with_bootstrap(Vec::from_iter(seeds.split(',')))
 }
 
 /// The writer, and the keys of its acknowledged entries.
