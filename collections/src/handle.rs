@@ -5,7 +5,7 @@ use std::{ops::RangeBounds, sync::Arc};
 use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
-    groups::{self, Admin, Blocked, Group, GroupFuture, Index, SyncError},
+    groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
     internal::{AdminExt, AdminSessions, GroupExt, GroupUpgrade, UnsentWrite, WriteScope},
 };
 use mosaik_proto::{
@@ -283,6 +283,14 @@ impl<C: Content> Handle<C> {
             Location::Standalone(group) => group.admin(),
             Location::Store(group, ..) => group.admin(),
         }
+    }
+
+    /// MEM-20: returns the reason for refusing a command that hands an item to its caller. A member
+    /// that applies nothing could remove the item, but would not receive it.
+    pub(crate) fn refusal_of_take(&self) -> Option<Rejection> {
+        let admin = self.admin();
+        let is_behind = !admin.is_online() && admin.status().blocked == Some(Blocked::MemoryFull);
+        is_behind.then_some(Rejection::MemoryFull)
     }
 
     /// Queues a command immediately. If the write fails, the error contains `input`.

@@ -413,6 +413,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     }
 
     fn pop(&self, command: Command) -> WriteFuture<(), Taken<Entry<P, K, V>>> {
+        if let Some(why) = self.0.refusal_of_take() {
+            return self.0.refuse(Error::Refused((), why));
+        }
         self.0.call((), Ok(command), |version, outcome, ()| {
             let taken = if let Came::Popped(taken) = outcome { taken } else { None };
             let item = taken.as_ref().map(decoded).transpose();

@@ -336,6 +336,9 @@ impl<T: Value> Vec<T, true> {
         input: I,
         command: Command,
     ) -> WriteFuture<I, Taken<T>> {
+        if let Some(why) = self.0.refusal_of_take() {
+            return self.0.refuse(Error::Refused(input, why));
+        }
         self.0.call(input, Ok(command), |version, outcome, _| {
             let taken = if let Came::Out(taken) = outcome { taken } else { None };
             let item = taken.map(|bytes| Entry::of(&bytes).value()).transpose();

@@ -167,6 +167,21 @@ fn mem_20_a_small_worker_falls_behind_alone_until_entries_are_removed() {
     }
 }
 
+#[test]
+fn mem_20_a_member_that_is_behind_pops_no_item_that_it_cannot_receive() {
+    let (mut nodes, [server, _other, _third]) = voters(1, [NO_LIMIT; 3]);
+    let worker = Member::start(&mut nodes, Role::Client, SMALL, voting().non_voting());
+    let list = worker.store.vec::<u8>("list");
+    nodes.wait(list.push_back(1)).expect("pushed");
+    server.insert(&mut nodes, KEYS);
+    nodes.wait_until(|| worker.is_behind());
+
+    let popped = nodes.wait(list.pop_front());
+    assert!(matches!(popped, Err(Error::Refused((), Rejection::MemoryFull))));
+    pass(&mut nodes, 1);
+    assert_eq!(server.store.vec::<u8>("list").len(), 1);
+}
+
 /// MEM-06
 #[test]
 fn mem_21_a_returning_voter_keeps_its_replica_until_its_limit_is_raised() {
