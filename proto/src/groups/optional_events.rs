@@ -422,7 +422,6 @@ pub enum Report {
         through: LogIndex,
     },
     /// MEM-28: the memory of the applied entries that a member with a memory limit could free.
-    #[doc(hidden)]
     EvictableTail {
         /// The id of the group.
         group: GroupId,
