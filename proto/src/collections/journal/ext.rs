@@ -97,7 +97,7 @@ impl<C> JournalExt<C> for Journal<C> {
         while self.memory() > keep && (purpose == Purpose::Reader || self.purpose() == purpose) {
             self.pop_oldest();
         }
-        // Nobody can read the rest of a command, or what only a lapsed claim has kept.
+        // No watcher can read the rest of a command, or what only a lapsed claim has kept.
         while self.changes.front().is_some_and(|(at, ..)| *at == self.from) {
             self.pop_oldest();
         }

@@ -91,7 +91,7 @@ impl Eligibility {
         }
     }
 
-    /// MEM-23: judges the learners that have a memory limit again, because that depends on this leader too.
+    /// MEM-23: checks the learners that have a memory limit again, because that depends on this leader too.
     pub(super) fn review_learners(member: &mut LocalMember, cx: &mut Cx<'_>) {
         let bonds = &member.bonds;
         if member.cluster.leads()

@@ -317,9 +317,10 @@ impl Halting {
             self.need.is_needed && (lacks_entries || Self::needs_shorter_log(member))
         } else if let Some((last, size)) = catch_up.snapshot {
             let known = member.snapshots.oversized().filter(|(refused, _)| *refused == last);
-            last >= next && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
-// The buffers of a fetch may take the room that has admitted it.
-&& (known.is_none() || self.may_request(cx.now()))
+            // The buffers of a fetch may take the room that has admitted it, so a repetition backs off.
+            last >= next
+                && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
+                && (known.is_none() || self.may_request(cx.now()))
         } else {
             // An older leader tells the size of its snapshot only when asked.
             catch_up.content.is_none() && self.may_request(cx.now())
