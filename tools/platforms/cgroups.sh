@@ -16,7 +16,7 @@ cd "$work/mount"
 bash "$scripts/cgroups-guest.sh" "$MOSAIK_BIN" && echo "all limits hold"
 END
 # The kernel aborts when init exits, so only its console tells the result.
-TMPDIR=$work isolated setsid --wait "$tools/root/usr/bin/linux.uml" quiet mem=768M \
+TIME_FACTOR=2 TMPDIR=$work isolated setsid --wait "$tools/root/usr/bin/linux.uml" quiet mem=768M \
   "uml_dir=$work" "ubda=$work/volume" rootfstype=hostfs ro "init=$work/init" \
-  con0=null,fd:1 con=null ssl=null </dev/null 2>&1 | sed '/Kernel panic/,$d' | tee "$work/console" || true
+  con0=null,fd:1 con=null ssl=null </dev/null 2>&1 | sed -u '/Kernel panic/,$d' | tee "$work/console" || true
 grep -q "all limits hold" "$work/console"
