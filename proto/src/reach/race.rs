@@ -4,7 +4,7 @@
 use alloc::{collections::VecDeque, vec::Vec};
 use core::time::Duration;
 
-use crate::{limits, links::DialError, time::Instant};
+use crate::{limits, links::DialError, time::Instant, wire::CloseCode};
 
 /// The timeout of a dial, for all addresses together.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -123,6 +123,11 @@ impl<A: Clone> Race<A> {
     pub fn on_failed(&mut self, error: DialError) {
         self.running = self.running.saturating_sub(1);
         self.released += 1;
+        // The path works, so more handshakes would only add to the peer's load (LINK-47).
+        if error == DialError::Closed(CloseCode::BUSY) {
+            self.restart = None;
+            self.fallback = None;
+        }
         self.failure = more_informative(error, self.failure);
     }
 
@@ -150,7 +155,6 @@ fn more_informative(error: DialError, earlier: DialError) -> DialError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::CloseCode;
 
     /// Runs a dial in which address `n` fails at once with `errors[n]`, or else never responds.
     /// Returns each attempt with its start in milliseconds, and the dial's error with its time.
@@ -193,6 +197,7 @@ mod tests {
         };
         assert_eq!(attempts(&[0], None), [(0, 0), (1, 750)]);
         assert_eq!(attempts(&[0], Some(DialError::Transport)), [(0, 0), (1, 0)]);
+        assert_eq!(attempts(&[0], Some(DialError::Closed(CloseCode::BUSY))), [(0, 0)]);
         assert_eq!(attempts(&[], None), [(1, 0)]);
     }
 

@@ -35,6 +35,10 @@ impl IncomingHandshakes {
     #[cold]
     fn accept_next(&mut self, engine: &mut Engine, now: Instant) -> bool {
         let handshakes = &self.local.handshakes;
+        while let Some(attempt) = engine.next_stale_attempt(now) {
+            handshakes.report_refused(CloseCode::BUSY);
+            engine.refuse(attempt);
+        }
         let Some(attempt) = engine.next_attempt() else { return false };
         let (ip, over_tcp) = (attempt.remote().ip(), engine.is_over_tcp(&attempt));
         match handshakes.take(ip, over_tcp || attempt.validated()) {

@@ -27,6 +27,7 @@ mod connection;
 mod endpoint;
 mod invariants;
 mod keep_alive;
+mod overload;
 mod parallel;
 mod recv_buffers;
 mod stale_packets;
@@ -110,6 +111,7 @@ pub(super) struct Engine {
 pub(super) struct Attempt {
     port: usize,
     incoming: Incoming,
+    arrived: Instant,
 }
 
 impl Attempt {
@@ -347,7 +349,7 @@ impl Engine {
         match port.endpoint.retry(attempt.incoming, &mut self.reply) {
             Ok(transmit) => port.reply(&transmit, &self.reply),
             Err(error) => {
-                self.refuse(Attempt { port: attempt.port, incoming: error.into_incoming() });
+                self.refuse(Attempt { incoming: error.into_incoming(), ..attempt });
             }
         }
     }
@@ -556,7 +558,7 @@ impl Engine {
                 }
             }
             Some(DatagramEvent::NewConnection(incoming)) => {
-                self.attempts.push_back(Attempt { port: at, incoming });
+                self.attempts.push_back(Attempt { port: at, incoming, arrived: now });
             }
             Some(DatagramEvent::Response(transmit)) => port.reply(&transmit, &self.reply),
             None => {}
@@ -607,7 +609,7 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        for Attempt { port, incoming } in self.attempts.drain(..) {
+        for Attempt { port, incoming, .. } in self.attempts.drain(..) {
             self.ports[port].endpoint.ignore(incoming);
         }
     }

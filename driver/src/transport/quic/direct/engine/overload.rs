@@ -1,0 +1,21 @@
+//! The handshakes of a node that is short of processor time.
+
+use mosaik_proto::{limits, time::Instant};
+
+use super::{Attempt, Engine};
+
+impl Engine {
+    /// Returns the next connection attempt that has waited too long (LINK-47). Serving all in order
+    /// would spend the node's time on diallers that have given up.
+    pub(in crate::transport::quic::direct) fn next_stale_attempt(
+        &mut self,
+        now: Instant,
+    ) -> Option<Attempt> {
+        let is_stale = now.since(self.attempts.front()?.arrived) > limits::ACCEPT_WAIT;
+        if is_stale && self.attempts.len() > limits::ACCEPT_BACKLOG {
+            self.attempts.pop_front()
+        } else {
+            None
+        }
+    }
+}
