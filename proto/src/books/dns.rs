@@ -7,6 +7,7 @@ pub(crate) mod ext;
 mod sampler;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
@@ -14,6 +15,7 @@ use core::{net::SocketAddr, time::Duration};
 use self::{
     ext::SeedFinderExt,
     sampler::{Doubt, HAIRPIN_WAIT, Probes, Sampler},
+    throttle::Throttle,
 };
 use crate::{
     core::{Core, Outbox},
@@ -26,6 +28,7 @@ use crate::{
         sorted::{SortedMap, SortedSet, sort_by_key},
     },
     time::Instant,
+    wire::CloseCode,
 };
 
 /// The initial interval between probes. Probes overlap, so with QUIC's retransmissions a packet is
@@ -137,6 +140,8 @@ pub struct SeedFinder {
     resolving: bool,
     /// The number of running probes of each address that has any.
     probes: SortedMap<SocketAddr, usize>,
+    /// Ends with the join: a seed that restarts empty listens only briefly for its peers (DISC-57).
+    throttle: Option<Throttle>,
     /// The doubt that was last logged.
     doubt: Option<Doubt>,
     /// The current search, while a peer is missing.
@@ -167,6 +172,7 @@ impl SeedFinder {
             has_new_flows: false,
             resolving: false,
             probes: SortedMap::new(),
+            throttle: Some(Throttle::new()),
             doubt: None,
             search: None,
             logged: SortedSet::new(),
@@ -187,6 +193,7 @@ impl SeedFinder {
         };
         let answered = self.seed.addrs.iter().flatten().filter_map(|(_, answer)| answer.peer());
         self.present = answered.filter(is_present).collect();
+        self.throttle.take_if(|_| self.present.iter().any(|peer| *peer != peers.local().id));
         let complete = self.seed.pinned.is_some()
             || self.seed.missing(|peer| self.present.contains(peer)).is_empty();
         if complete && !alone && !self.present.is_empty() {
@@ -280,6 +287,10 @@ impl SeedFinder {
                 if self.answer(addr) == Some(me) || peers.is_local(self.address(addr)) {
                     continue;
                 }
+            }
+            let has_others = self.probes.contains_key(&addr);
+            if self.throttle.as_ref().is_some_and(|it| !it.allows(addr, has_others, now)) {
+                continue;
             }
             self.probe(addr, out);
             let new_flows = match self.samplers.get_mut(&addr) {
@@ -437,6 +448,7 @@ impl SeedFinder {
                      {family} listen address and an {family} route"
                 )
             }
+            (Err(DialError::Closed(CloseCode::BUSY)), _) => "is too busy to admit this node".into(),
             (Err(_), _) if self.address(addr).is_tcp() => {
                 "does not respond: check that a node accepts TCP there (`--listen-tcp`, \
                  `with_tcp_address`) and that its port is reachable"
@@ -498,6 +510,9 @@ impl Core for SeedFinder {
     type Action = Operation;
 
     fn handle(&mut self, (now, peers): Self::Env<'_>, event: Event, out: &mut Outbox<Operation>) {
+        if let Some(throttle) = self.throttle.as_mut().filter(|_| self.search.is_some()) {
+            throttle.on_step(self.next_check, now);
+        }
         match event {
             Event::Changed => {}
             Event::Moved => self.search = None,
@@ -505,6 +520,10 @@ impl Core for SeedFinder {
             Event::Identified(addr, result) => {
                 self.on_identified(now, addr, result, peers, out);
                 self.on_probe_ended(addr, result, peers);
+                let is_shared = self.samplers.get(&addr).is_some_and(Sampler::is_shared);
+                if let Some(throttle) = self.throttle.as_mut().filter(|_| !is_shared) {
+                    throttle.on_result(addr, result, self.probes.contains_key(&addr), now);
+                }
             }
         }
         let next_attempt = self.check(now, peers, out);

@@ -70,7 +70,7 @@ pub const DIALS: usize = 128;
 /// reconnects to known ones.
 pub const STRANGER_DIALS: usize = 96;
 /// A timer that fires later than this indicates that the node is short of processor time.
-pub(crate) const LAG_MIN: Duration = Duration::from_millis(100);
+pub const LAG_MIN: Duration = Duration::from_millis(100);
 /// The longest pause between two dials of such a node.
 pub(crate) const DIAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The most that these pauses add up to if each wanted peer is dialled once.

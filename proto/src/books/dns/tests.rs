@@ -194,3 +194,34 @@ fn each_problem_is_logged_once_with_its_cause() {
     assert!(matches!(&host.warnings()[..], [text] if text.contains("is expected")));
     assert!(!host.peers.linked);
 }
+
+#[test]
+fn disc_79_a_busy_seed_is_probed_rarely_until_the_node_has_joined() {
+    let busy = Err(DialError::Closed(CloseCode::BUSY));
+    let mut host = Host::new("10.0.0.1:1", busy);
+    assert_eq!(host.count(Event::Changed).1, 12);
+    host.probe_result = Ok(SEED);
+    host.minute(Event::Changed);
+    host.peers.linked = false;
+    host.probe_result = busy;
+    assert_eq!(host.count(Event::Changed).1, 60);
+}
+
+#[test]
+fn disc_79_the_probes_of_a_lagging_node_do_not_overlap() {
+    for (lag, expected) in [(limits::LAG_MIN, 4), (2 * limits::LAG_MIN, 1)] {
+        let Host { mut finder, peers, mut now, resolves_to, .. } =
+            Host::new("10.0.0.1:1", Ok(SEED));
+        let mut out = Outbox::new();
+        let mut probes = 0;
+        for _ in 0..4 {
+            finder.handle((now, &peers), Event::Changed, &mut out);
+            if finder.resolving {
+                finder.handle((now, &peers), Event::Resolved(Ok(vec![resolves_to])), &mut out);
+            }
+            probes += out.drain().filter(|it| matches!(it, Operation::Identify(_))).count();
+            now = finder.deadline().expect("a deadline") + lag;
+        }
+        assert_eq!(probes, expected);
+    }
+}
