@@ -77,6 +77,7 @@ mod keep_alive;
 mod lifecycle;
 mod link_limits;
 mod nat_traversal;
+mod overload;
 mod own_record;
 mod pacing;
 mod policy;
@@ -576,7 +577,7 @@ impl Core for LinksCore {
             Input::Steer(steer) => self.on_steer(env, steer, out),
             Input::Role(link, role) => self.on_role(env, link, role, out),
             Input::AwaitedSeeds(seeds) => self.awaited_seeds = seeds,
-            Input::Lag(lag) => self.dialing.on_lag(lag, env.now.mono),
+            Input::Lag(lag) => self.on_lag(lag, env.now.mono),
             Input::Shutdown => self.on_shutdown(env, out),
         }
         self.review_refusals(out);

@@ -71,6 +71,8 @@ pub const DIALS: usize = 128;
 pub const STRANGER_DIALS: usize = 96;
 /// A timer that fires later than this indicates that the node is short of processor time.
 pub const LAG_MIN: Duration = Duration::from_millis(100);
+/// The answered outgoing handshakes at which such a node starts no further dial.
+pub(crate) const PACED_HANDSHAKES: usize = 2;
 /// The longest pause between two dials of such a node.
 pub(crate) const DIAL_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// The most that these pauses add up to if each wanted peer is dialled once.

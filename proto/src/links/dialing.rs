@@ -239,9 +239,8 @@ impl Dialing {
         self.paced_until(now).is_some() && !self.has_failed(peer)
     }
 
-    /// See [`Pacer::on_lag`].
-    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
-        self.pacer.on_lag(lag, now);
+    pub(super) const fn pacer(&mut self) -> &mut Pacer {
+        &mut self.pacer
     }
 
     /// Removes a dial from the queue and reschedules it for `until`.

@@ -33,12 +33,23 @@ impl Pacer {
         Self { pause: Duration::ZERO, late_at: Instant::ZERO, last_dial: None }
     }
 
-    /// Lengthens the pause, because a timer has fired `lag` after its deadline.
-    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
+    /// Lengthens the pause, because a timer has fired `lag` after its deadline. Returns the part
+    /// of the lag that no other timer has reported.
+    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) -> Duration {
+        let lag = lag.min(now.since(self.late_at));
+        if lag <= limits::LAG_MIN {
+            return Duration::ZERO;
+        }
         let pause = self.pause_after(now.since(self.late_at).saturating_sub(lag));
         let most = lag.saturating_mul(STEPS_PER_HANDSHAKE).min(limits::DIAL_PAUSE_MAX);
         self.pause = (pause + INCREASE).min(most).max(pause);
         self.late_at = now;
+        lag
+    }
+
+    /// Returns when the pause ends without further lag.
+    pub(super) fn recovers_at(&self) -> Instant {
+        self.late_at + self.pause * RECOVERY
     }
 
     pub(super) const fn on_dial(&mut self, now: Instant) {

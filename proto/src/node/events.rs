@@ -63,6 +63,9 @@ pub enum Event {
         /// The round-trip time without a queue.
         rtt: Duration,
     },
+    /// A timer of the transport has fired this long after its deadline. Reporting it is optional,
+    /// and helps an overloaded node to finish its handshakes.
+    Lag(Duration),
     /// A link has not answered a ping in time, or has received a packet again. Only transports that
     /// follow [`Output::KeepAlive`] report this.
     LinkSilent {

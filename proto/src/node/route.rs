@@ -79,6 +79,7 @@ impl Router {
             Event::Reach(request) => Reach(reach::Input::Request(request)),
             Event::LinkRtt { link, rtt } => Links(L::LinkRtt { link, rtt }),
             Event::LinkMinRtt { link, rtt } => Links(L::MinRtt { link, rtt }),
+            Event::Lag(lag) => Links(L::Lag(lag)),
             Event::LinkSilent { link, silent } => {
                 self.queue.extend((!silent).then_some(Functions(functions::Input::Packet(link))));
                 Discovery(D::Silent(link, silent))

@@ -19,6 +19,18 @@ const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of addresses at which an urgent dial restarts its handshakes.
 const RESTART_ADDRS: usize = 4;
 
+/// The multiple of its lag for which a node waits for a response before it tries another address.
+const LAGS_PER_RESPONSE: u32 = 4;
+
+/// Returns the part of a timer's lag that does not count towards the timeout of a handshake.
+///
+/// Each lag counts a little, so that every timeout ends. A long one counts in full, because the peer
+/// has given up meanwhile.
+#[must_use]
+pub fn lost_time(lag: Duration) -> Duration {
+    if lag < TIMEOUT { lag.saturating_sub(limits::LAG_MIN) } else { Duration::ZERO }
+}
+
 /// How a dial spaces its connection attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -47,6 +59,7 @@ pub struct Race<A> {
     /// The number of waiting addresses that start without delay, because an attempt failed.
     released: usize,
     stagger: Duration,
+    last_start: Instant,
     next_start: Instant,
     expires: Instant,
     /// When an urgent dial next restarts its handshakes, and at which addresses.
@@ -73,6 +86,7 @@ impl<A: Clone> Race<A> {
             running: 0,
             released: 0,
             stagger,
+            last_start: now,
             next_start: now,
             expires: now + timeout,
             restart,
@@ -115,6 +129,7 @@ impl<A: Clone> Race<A> {
         };
         self.running += 1;
         self.released = self.released.saturating_sub(1);
+        self.last_start = now;
         self.next_start = now + self.stagger;
         Ok(Some(addr))
     }
@@ -129,6 +144,25 @@ impl<A: Clone> Race<A> {
             self.fallback = None;
         }
         self.failure = more_informative(error, self.failure);
+    }
+
+    /// Records that a timer of the transport has fired `lag` after its deadline. The missing response
+    /// then says little about the path, so further attempts wait (LINK-48). Call it before `poll`.
+    pub fn on_lag(&mut self, lag: Duration, now: Instant) {
+        let lost = lost_time(lag);
+        if lost.is_zero() || self.stagger.is_zero() {
+            return;
+        }
+        self.expires = self.expires + lost;
+        let response = now + lag * LAGS_PER_RESPONSE;
+        // Each remaining address keeps its share of the time.
+        let left = self.waiting.len() + self.fallback.as_ref().map_or(0, |(_, addrs)| addrs.len());
+        self.last_start = self.last_start + lost;
+        let share = self.expires.since(self.last_start) / (left as u32 + 1);
+        self.next_start = self.next_start.max(response.min(self.last_start + share));
+        if let Some((at, _)) = &mut self.restart {
+            *at = response.max(*at);
+        }
     }
 
     /// Returns the time at which [`poll`](Self::poll) must be called again.
@@ -218,6 +252,23 @@ mod tests {
         assert_eq!(starts(0), [0, 2_000, 4_000]);
         assert_eq!(starts(3), [300, 2_300, 4_300]);
         assert_eq!(starts(4), [400]);
+    }
+
+    #[test]
+    fn link_48_a_lagging_dial_tries_each_address_once_and_far_apart() {
+        let lag = Duration::from_millis(500);
+        let mut now = Instant::ZERO;
+        let mut race =
+            Race::new((0..4).collect(), Pace::Urgent, now).with_fallback([4].into(), now);
+        let mut attempts = Vec::new();
+        while let Ok(addr) = race.poll(now) {
+            attempts.extend(addr.map(|addr| (addr, now)));
+            now = now + lag;
+            race.on_lag(lag, now);
+        }
+        assert!(attempts.iter().map(|it| it.0).eq(0..5), "{attempts:?}");
+        assert!(attempts.windows(2).all(|pair| pair[1].1.since(pair[0].1) >= 4 * lag));
+        assert_eq!(now.as_millis(), 25_000);
     }
 
     #[test]

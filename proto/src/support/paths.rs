@@ -68,6 +68,8 @@ pub struct Paths {
     redirected: BTreeSet<PeerId>,
     /// When each dial that has not been answered yet began.
     dials: SortedMap<PeerId, Instant>,
+    /// Until when this node counts as short of processor time.
+    lags_until: Instant,
     pub(crate) refused: RefusedPeers,
 }
 
@@ -211,6 +213,19 @@ impl Paths {
     /// Returns when the running dial to a peer began, unless it has been answered.
     pub(crate) fn dialling_since(&self, peer: &PeerId) -> Option<Instant> {
         self.dials.get(peer).copied()
+    }
+
+    /// Returns true if silence may be this node's own fault, because its timers fire late.
+    pub(crate) fn is_lagging(&self, now: Instant) -> bool {
+        now < self.lags_until
+    }
+
+    /// Takes the time that this node has `lost` off the age of its dials (LINK-48).
+    pub(crate) fn on_lag(&mut self, lost: Duration, until: Instant, now: Instant) {
+        self.lags_until = until;
+        for since in self.dials.values_mut() {
+            *since = now.min(*since + lost);
+        }
     }
 
     pub(crate) fn set_dialling(&mut self, peer: PeerId, since: Option<Instant>) {

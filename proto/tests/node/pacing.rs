@@ -6,7 +6,7 @@ use mosaik_proto::{
     Core as _, Outbox, PeerId,
     crypto::SecretKey,
     discovery::{Command, EndpointAddr},
-    ids::RequestId,
+    ids::{LinkId, RequestId, Side},
     links::DialError,
     node::{Action, Config, Event, NodeCore, Output},
     reach::race,
@@ -22,13 +22,14 @@ struct Dialler {
     core: NodeCore,
     now: Instant,
     dials: Vec<(PeerId, Instant)>,
+    closed: usize,
 }
 
 impl Dialler {
     fn wanting(peers: usize) -> Self {
         let now = Instant::ZERO;
         let core = NodeCore::new(Config::default(), network(), id("m"), [1; 32], clock(now));
-        let mut node = Self { core, now, dials: Vec::new() };
+        let mut node = Self { core, now, dials: Vec::new(), closed: 0 };
         node.step(Event::LocalEntry(entry("m")));
         let addrs = [([127, 0, 0, 1], 9).into()];
         for peer in 0..peers {
@@ -48,10 +49,25 @@ impl Dialler {
         let mut out = Outbox::new();
         self.core.handle(clock(self.now), event, &mut out);
         for output in out.drain() {
+            self.closed += usize::from(matches!(output, Output::Action(Action::CloseLink { .. })));
             if let Output::Action(Action::Dial { peer, .. }) = output {
                 self.dials.push((peer, self.now));
             }
         }
+    }
+
+    /// Completes the transport's handshake of a dial. The peer sends no hello.
+    fn answer(&mut self, dial: usize) {
+        let link = LinkId(dial as u64);
+        let peer = self.dials[dial].0;
+        self.step(Event::LinkUp { link, peer, side: Side::Dialer, rtt: LAG, binding: [0; 32] });
+    }
+
+    /// Runs the node once after it was kept from running for `LAG`.
+    fn run_late(&mut self) {
+        self.now = self.now + LAG;
+        self.step(Event::Lag(LAG));
+        self.step(Event::Timeout);
     }
 
     fn fire_timer(&mut self, lag: Duration) {
@@ -110,4 +126,20 @@ fn link_42_redials_do_not_starve_peers_of_low_priority() {
         node.run_until(dial + 2, LAG);
     }
     assert!(node.dials.iter().any(|(peer, _)| *peer == id("x")));
+}
+
+#[test]
+fn link_48_a_lagging_node_runs_two_handshakes_and_gives_them_their_time() {
+    let mut node = Dialler::wanting(31);
+    node.run_until(2, LAG);
+    node.answer(0);
+    node.answer(1);
+    // Each lag counts for 100 ms of the 5 s.
+    for _ in 0..49 {
+        node.run_late();
+    }
+    assert_eq!((node.dials.len(), node.closed), (2, 0));
+    node.run_late();
+    node.run_late();
+    assert_eq!((node.dials.len(), node.closed), (3, 2));
 }

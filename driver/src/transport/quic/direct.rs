@@ -57,6 +57,7 @@ use mosaik_proto::{
     discovery::SearchEvent,
     ids::{ChannelId, LinkId, Side},
     internal::sorted::SortedMap,
+    limits,
     links::{DialError, DownReason},
     node::Event,
     reach::Request,
@@ -153,6 +154,9 @@ impl PolledDriver {
     /// Receives packets, and handles timers and dial requests. Returns true if it should be called
     /// again immediately.
     pub(crate) fn receive(&mut self, now: Instant) -> bool {
+        if now > self.now + limits::LAG_MIN {
+            self.check_lag(now);
+        }
         self.now = now;
         let mut more = self.engine.receive(now);
         if !self.engine.should_defer_timers() {
@@ -222,6 +226,18 @@ impl PolledDriver {
             self.bulk.timers.next(),
         ];
         earliest(all)
+    }
+
+    /// Keeps the time in which this node was not run from counting against handshakes (LINK-48).
+    #[cold]
+    fn check_lag(&mut self, now: Instant) {
+        let Some(deadline) = self.deadline() else { return };
+        let lag = now.since(deadline.max(self.now));
+        if lag > limits::LAG_MIN {
+            self.dials.on_lag(lag, now);
+            self.engine.on_lag(lag, now);
+            self.events.push_back(Event::Lag(lag));
+        }
     }
 
     fn report_rtts(&mut self) {

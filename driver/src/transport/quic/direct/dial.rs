@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeSet, VecDeque},
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 
 use mosaik_proto::{
@@ -195,6 +196,13 @@ impl Dials {
             }
         }
         None
+    }
+
+    /// See [`Race::on_lag`]. Timers that now fire early are set again.
+    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
+        for dial in self.dials.values_mut() {
+            dial.race.on_lag(lag, now);
+        }
     }
 
     /// Returns the time at which [`next_due`](Self::next_due) must be called.

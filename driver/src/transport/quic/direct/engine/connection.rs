@@ -172,6 +172,14 @@ impl Conn {
         }
     }
 
+    /// Moves the deadline of the handshake, and keeps the keep-alive timer from ending it sooner.
+    pub(super) fn extend_handshake(&mut self, time: Duration, now: Instant) {
+        self.by = self.by.map(|by| by + time);
+        if let Some(timer) = &mut self.keep_alive {
+            timer.on_received(now);
+        }
+    }
+
     /// Holds back QUIC's timers until the new path has had its turn to send.
     pub(super) fn on_path_changed(&mut self) {
         self.sent_before_path = Some(self.inner.stats().path.sent_packets);

@@ -1,10 +1,19 @@
 //! The handshakes of a node that is short of processor time.
 
-use mosaik_proto::{limits, time::Instant};
+use std::time::Duration;
+
+use mosaik_proto::{limits, reach::race, time::Instant};
 
 use super::{Attempt, Engine};
 
 impl Engine {
+    /// Gives handshakes back the time that a late timer has cost them (LINK-48).
+    pub(in crate::transport::quic::direct) fn on_lag(&mut self, lag: Duration, now: Instant) {
+        for conn in self.conns.values_mut().filter(|conn| conn.inner.is_handshaking()) {
+            conn.extend_handshake(race::lost_time(lag), now);
+        }
+    }
+
     /// Returns the next connection attempt that has waited too long (LINK-47). Serving all in order
     /// would spend the node's time on diallers that have given up.
     pub(in crate::transport::quic::direct) fn next_stale_attempt(

@@ -1,0 +1,36 @@
+//! The handshakes of a node whose timers fire late (LINK-42, LINK-48).
+
+use core::time::Duration;
+
+use super::{LinksCore, Phase, Timer};
+use crate::{ids::Side, limits, reach::race, time::Instant};
+
+/// The interval at which a paced dial checks whether the handshakes before it have ended.
+const HANDSHAKE_POLL: Duration = Duration::from_millis(250);
+
+impl LinksCore {
+    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
+        let pacer = self.dialing.pacer();
+        let lost = race::lost_time(pacer.on_lag(lag, now));
+        self.paths.on_lag(lost, pacer.recovers_at(), now);
+        // A trial measures its path, and a working connection stays if it fails.
+        for (link, _) in self.links.iter().filter(|(_, it)| !matches!(it.phase, Phase::Trial)) {
+            let timer = Timer::Handshake(*link);
+            if let Some(at) = self.timers.at(&timer) {
+                self.timers.set(timer, Some((at + lost).min(now + self.limits.handshake_timeout)));
+            }
+        }
+    }
+
+    /// Returns when to look again, if the next dial has to wait.
+    pub(super) fn dials_wait_until(&self, now: Instant) -> Option<Instant> {
+        let paced_until = self.dialing.paced_until(now)?;
+        if paced_until > now {
+            return Some(paced_until);
+        }
+        // Incoming ones do not count, or strangers could block our dials.
+        let handshakes =
+            self.links.values().filter(|it| it.side == Side::Dialer && it.admitted_at.is_none());
+        (handshakes.count() >= limits::PACED_HANDSHAKES).then(|| now + HANDSHAKE_POLL)
+    }
+}
