@@ -93,7 +93,8 @@ impl Detector {
         let Some(queue) = cx.connections.queue_mut(link) else { return };
         queue.silent = silent;
         let peer = queue.peer;
-        if silent && !topology.is_small(cx) {
+        // A lagging node reports the peer only if the connection times out too (DISC-80).
+        if silent && !topology.is_small(cx) && !cx.paths.is_lagging(cx.now.mono) {
             self.report_silence(peer, topology, cx);
         }
     }
@@ -153,7 +154,10 @@ impl Detector {
             return;
         }
         let link = cx.connections.link(&peer).and_then(|link| cx.connections.queue(link));
-        let silent = link.map_or_else(|| self.liveness.is_reported(&peer), |queue| queue.silent);
+        let silent = link.map_or_else(
+            || self.liveness.is_reported(&peer),
+            |queue| queue.silent && !cx.paths.is_lagging(cx.now.mono),
+        );
         let checking = link.is_some() || self.liveness.is_silent(&peer);
         if checking && topology.is_small(cx) {
             return;

@@ -23,6 +23,8 @@ const STORM_WINDOW: Duration = Duration::from_secs(5);
 const STORM_LIFE: Duration = Duration::from_secs(30);
 /// How long a peer may be unreachable before the suspicion is gossiped.
 const SUSPECT_DELAY: Duration = Duration::from_secs(1);
+/// The same on a lagging node, unless a dial fails.
+const LAGGING_DELAY: Duration = Duration::from_secs(30);
 /// How many times the check of a gossiped suspicion is extended while its dial is still pending.
 const CHECK_ROUNDS: u8 = 4;
 /// How many times the check of an alarm waits [`SUSPECT_DELAY`] for its dial to start.
@@ -161,6 +163,8 @@ impl Liveness {
             Some(SUSPECT_DELAY)
         } else if let Some(alarm) = reports.alarm(&peer, silent.version) {
             silent.after_alarm(alarm, cx.paths.dialling_since(&peer), now)
+        } else if cx.paths.is_lagging(now) && silent.may_delay_report(now) {
+            Some(SUSPECT_DELAY)
         } else if !silent.told {
             silent.told = true;
             let deadline = silent.since + limits::SILENCE_MAX;
@@ -224,6 +228,12 @@ impl Liveness {
 }
 
 impl Suspect {
+    /// Returns true if a lagging node waits for its dial. A false report would make every node dial,
+    /// which adds to the overload that caused it (DISC-80).
+    fn may_delay_report(&self, now: Instant) -> bool {
+        !self.told && self.evidence < Evidence::Failed && now.since(self.since) < LAGGING_DELAY
+    }
+
     /// Returns how much longer to wait after an alarm, or `None` to decide now. `dial` is the start
     /// of this node's unanswered dial, which counts as failed after [`limits::CHECK_TIMEOUT`].
     fn after_alarm(
