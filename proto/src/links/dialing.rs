@@ -4,7 +4,7 @@ use alloc::{
     collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
-use core::{net::SocketAddr, time::Duration};
+use core::net::SocketAddr;
 
 use super::pacing::Pacer;
 use crate::{

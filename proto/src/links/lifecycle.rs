@@ -147,7 +147,7 @@ impl LinksCore {
                 self.arm_dial(peer);
                 continue;
             }
-            if let Some(at) = self.dials_wait_until(env.now.mono) {
+            if let Some(at) = self.dial_waits_until(&peer, env.now.mono) {
                 return self.timers.set(Timer::Pace, Some(at));
             }
             let known = env.catalog.get(&peer).map(|entry| &entry.address().addrs);

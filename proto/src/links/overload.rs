@@ -3,7 +3,12 @@
 use core::time::Duration;
 
 use super::{LinksCore, Phase, Timer};
-use crate::{ids::Side, limits, reach::race, time::Instant};
+use crate::{
+    ids::{PeerId, Side},
+    limits,
+    reach::race,
+    time::Instant,
+};
 
 /// The interval at which a paced dial checks whether the handshakes before it have ended.
 const HANDSHAKE_POLL: Duration = Duration::from_millis(250);
@@ -22,15 +27,17 @@ impl LinksCore {
         }
     }
 
-    /// Returns when to look again, if the next dial has to wait.
-    pub(super) fn dials_wait_until(&self, now: Instant) -> Option<Instant> {
+    /// Returns when to look again, if the dial to `peer` has to wait.
+    pub(super) fn dial_waits_until(&self, peer: &PeerId, now: Instant) -> Option<Instant> {
         let paced_until = self.dialing.paced_until(now)?;
         if paced_until > now {
             return Some(paced_until);
         }
         // Incoming ones do not count, or strangers could block our dials.
-        let handshakes =
-            self.links.values().filter(|it| it.side == Side::Dialer && it.admitted_at.is_none());
-        (handshakes.count() >= limits::PACED_HANDSHAKES).then(|| now + HANDSHAKE_POLL)
+        let handshakes = self.links.values().filter(|it| {
+            it.side == Side::Dialer && matches!(it.phase, Phase::AwaitProof | Phase::AwaitHello)
+        });
+        (handshakes.count() >= limits::PACED_HANDSHAKES && !self.is_missing_member(peer))
+            .then(|| now + HANDSHAKE_POLL)
     }
 }

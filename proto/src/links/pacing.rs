@@ -4,7 +4,7 @@
 //! start again, and the overload sustains itself. A dial that waits costs nothing and has no
 //! timeout.
 //!
-//! The signal is local, and limits a rate instead of the dials in progress, so that slow or dead
+//! The signal is local, and limits a rate instead of the dials in progress, so that dead
 //! peers neither cause pacing nor hold up the queue until their dials time out.
 
 use core::time::Duration;

@@ -160,7 +160,8 @@ impl<A: Clone> Race<A> {
         self.last_start = self.last_start + lost;
         let share = self.expires.since(self.last_start) / (left as u32 + 1);
         self.next_start = self.next_start.max(response.min(self.last_start + share));
-        if let Some((at, _)) = &mut self.restart {
+        // A restart would take the time of the addresses that are left.
+        if let Some((at, _)) = self.restart.as_mut().filter(|_| left > 0) {
             *at = response.max(*at);
         }
     }
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn link_48_a_lagging_dial_tries_each_address_once_and_far_apart() {
+    fn link_48_a_lagging_dial_tries_all_addresses_far_apart() {
         let lag = Duration::from_millis(500);
         let mut now = Instant::ZERO;
         let mut race =
@@ -266,8 +267,8 @@ mod tests {
             now = now + lag;
             race.on_lag(lag, now);
         }
-        assert!(attempts.iter().map(|it| it.0).eq(0..5), "{attempts:?}");
-        assert!(attempts.windows(2).all(|pair| pair[1].1.since(pair[0].1) >= 4 * lag));
+        assert!(attempts.iter().map(|it| it.0).take(6).eq([0, 1, 2, 3, 4, 0]), "{attempts:?}");
+        assert!(attempts[..5].windows(2).all(|pair| pair[1].1.since(pair[0].1) >= 4 * lag));
         assert_eq!(now.as_millis(), 25_000);
     }
 
