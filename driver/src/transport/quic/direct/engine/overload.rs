@@ -14,16 +14,18 @@ impl Engine {
         }
     }
 
-    /// Returns the next connection attempt that has waited too long (LINK-47). Serving all in order
-    /// would spend the node's time on diallers that have given up.
+    /// Returns the next connection attempt that has waited too long (LINK-47). If the rest have too,
+    /// moves the newest to the front: the diallers of the oldest may have given up.
     pub(in crate::transport::quic::direct) fn next_stale_attempt(
         &mut self,
         now: Instant,
     ) -> Option<Attempt> {
-        let is_stale = now.since(self.attempts.front()?.arrived) > limits::ACCEPT_WAIT;
-        if is_stale && self.attempts.len() > limits::ACCEPT_BACKLOG {
+        if now.since(self.attempts.front()?.arrived) <= limits::ACCEPT_WAIT {
+            None
+        } else if self.attempts.len() > limits::ACCEPT_BACKLOG {
             self.attempts.pop_front()
         } else {
+            self.attempts.rotate_right(1);
             None
         }
     }
