@@ -275,6 +275,8 @@ impl SeedFinder {
             return;
         }
         let me = peers.local().id;
+        // A few nodes that have met without the seed may have data, and cannot overload it.
+        let is_small = !peers.is_alone() && peers.count() <= limits::SMALL_NETWORK_PEERS;
         let attempts = self.search.map_or(1, |search| search.attempts);
         let is_missing =
             |answer: &SeedAnswer| answer.peer().is_none_or(|it| !self.present.contains(&it));
@@ -289,7 +291,11 @@ impl SeedFinder {
                 }
             }
             let has_others = self.probes.contains_key(&addr);
-            if self.throttle.as_ref().is_some_and(|it| !it.allows(addr, has_others, now)) {
+            if self
+                .throttle
+                .as_ref()
+                .is_some_and(|it| !is_small && !it.allows(addr, has_others, now))
+            {
                 continue;
             }
             self.probe(addr, out);
@@ -448,7 +454,7 @@ impl SeedFinder {
                      {family} listen address and an {family} route"
                 )
             }
-            (Err(DialError::Closed(CloseCode::BUSY)), _) => "is too busy to admit this node".into(),
+            (Err(DialError::Closed(CloseCode::BUSY)), _) => "is busy or shutting down".into(),
             (Err(_), _) if self.address(addr).is_tcp() => {
                 "does not respond: check that a node accepts TCP there (`--listen-tcp`, \
                  `with_tcp_address`) and that its port is reachable"

@@ -196,15 +196,23 @@ fn each_problem_is_logged_once_with_its_cause() {
 }
 
 #[test]
-fn disc_79_a_busy_seed_is_probed_rarely_until_the_node_has_joined() {
+fn disc_79_only_a_slow_answer_pauses_the_probes() {
+    let seed = addr("10.0.0.1:1");
     let busy = Err(DialError::Closed(CloseCode::BUSY));
-    let mut host = Host::new("10.0.0.1:1", busy);
-    assert_eq!(host.count(Event::Changed).1, 12);
-    host.probe_result = Ok(SEED);
-    host.minute(Event::Changed);
-    host.peers.linked = false;
-    host.probe_result = busy;
-    assert_eq!(host.count(Event::Changed).1, 60);
+    for (result, has_others, pauses) in [
+        (busy, true, true),
+        (Ok(SEED), true, true),
+        (busy, false, false),
+        (Err(DialError::Timeout), true, false),
+    ] {
+        let mut throttle = Throttle::new();
+        throttle.on_result(seed, result, has_others, Instant::ZERO);
+        for (now, allows) in [(4_999, !pauses), (5_000, true)] {
+            let now = Instant::from_millis(now);
+            throttle.on_step(now, now);
+            assert_eq!(throttle.allows(seed, false, now), allows, "{result:?} at {now:?}");
+        }
+    }
 }
 
 #[test]

@@ -41,12 +41,9 @@ impl Throttle {
         has_others: bool,
         now: Instant,
     ) {
-        let is_busy = match result {
-            // The dial that follows needs the seed's time more than another probe does.
-            Ok(_) => !self.allows_overlap(now) || has_others,
-            Err(error) => error == DialError::Closed(CloseCode::BUSY),
-        };
-        if is_busy {
+        // After a slow answer, the dial needs the seed's time more than another probe does.
+        let is_answer = matches!(result, Ok(_) | Err(DialError::Closed(CloseCode::BUSY)));
+        if is_answer && (has_others || !self.allows_overlap(now)) {
             self.busy.insert(addr, now + race::TIMEOUT);
         }
     }
