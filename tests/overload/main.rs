@@ -19,7 +19,6 @@ use crate::{
     support::child_role,
 };
 
-const NODES: usize = 32;
 /// A collapse first fills the catalogs too, and removes peers once their dials have timed out.
 const STABLE_FOR: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(150);
@@ -27,13 +26,19 @@ const TIMEOUT: Duration = Duration::from_secs(150);
 #[test]
 #[ignore = "long: `cargo xtask stress` runs it"]
 fn thirty_two_nodes_keep_seeing_each_other_on_a_tenth_of_a_core() {
-    run_throttled("catalog", 10);
+    run_throttled("catalog", 32, 10);
 }
 
 #[test]
 #[ignore = "long: `cargo xtask stress` runs it"]
 fn thirty_two_nodes_share_a_map_on_a_fifth_of_a_core() {
-    run_throttled("map", 20);
+    run_throttled("map", 32, 20);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask stress` runs it"]
+fn ten_nodes_keep_seeing_each_other_on_a_fiftieth_of_a_core() {
+    run_throttled("catalog", 10, 2);
 }
 
 /// The entry point of this test's child processes.
@@ -42,10 +47,10 @@ fn role() {
     child_role::run(|runtime, words, _told| {
         runtime.block_on(async {
             let start = Instant::now();
-            let all = join_through_one_seed().await;
+            let all = join_through_one_seed(words[1].parse().expect("a number")).await;
             until(|| all_discovered(&all)).await;
             println!("all see each other after {:.1?}", start.elapsed());
-            if words == ["map"] {
+            if words[0] == "map" {
                 share_a_map(&all, start).await;
             } else {
                 let end = Instant::now() + STABLE_FOR;
@@ -57,9 +62,9 @@ fn role() {
 }
 
 /// Runs a role, and stops its process whenever that has used more than its share.
-fn run_throttled(role: &str, percent: u32) {
+fn run_throttled(role: &str, nodes: usize, percent: u32) {
     let percent = env::var("CPU_PERCENT").map_or(percent, |it| it.parse().expect("a number"));
-    let mut child = child_role::start(module_path!(), None, role);
+    let mut child = child_role::start(module_path!(), None, &format!("{role} {nodes}"));
     let start = Instant::now();
     while child.status().is_none() {
         assert!(start.elapsed() < TIMEOUT, "no convergence: {:?}", child.lines());
@@ -72,7 +77,7 @@ fn run_throttled(role: &str, percent: u32) {
     }
     assert!(child.exited().success(), "{}", child.log());
     for line in child.lines().iter().filter(|line| line.starts_with("all ")) {
-        println!("{NODES} nodes on {percent} % of a core: {line}");
+        println!("{nodes} nodes on {percent} % of a core: {line}");
     }
 }
 
@@ -84,11 +89,11 @@ fn cpu_time(process: &Process) -> Duration {
     Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
-async fn join_through_one_seed() -> Vec<Network> {
+async fn join_through_one_seed(nodes: usize) -> Vec<Network> {
     let id = NetworkId::random();
     let mut all = vec![node(id, no_auto_bootstrap()).await];
     let seed = all[0].local().addr();
-    let joining = (1..NODES).map(|_| node(id, no_auto_bootstrap().with_bootstrap(seed.clone())));
+    let joining = (1..nodes).map(|_| node(id, no_auto_bootstrap().with_bootstrap(seed.clone())));
     all.extend(join_all(joining).await);
     all
 }
@@ -100,7 +105,7 @@ async fn share_a_map(all: &[Network], start: Instant) {
     }
     println!("all have been online after {:.1?}", start.elapsed());
     // A write has an unknown outcome if its member loses the leader meanwhile.
-    while maps[NODES - 1].insert(1, 1).await.is_err() {
+    while maps[maps.len() - 1].insert(1, 1).await.is_err() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     until(|| maps.iter().all(|map| map.len() == 1)).await;
@@ -108,7 +113,7 @@ async fn share_a_map(all: &[Network], start: Instant) {
 }
 
 fn all_discovered(all: &[Network]) -> bool {
-    all.iter().all(|node| node.discovery().catalog().peers_count() == NODES - 1)
+    all.iter().all(|node| node.discovery().catalog().peers_count() == all.len() - 1)
 }
 
 /// Polls rarely, because that uses the nodes' share. The parent process has the timeout.
