@@ -77,6 +77,7 @@ mod access;
 mod address;
 mod alarms;
 mod announce;
+mod candidate;
 mod catalog;
 mod clocks;
 mod compat;
@@ -126,6 +127,7 @@ pub(crate) use self::validate::Verifier;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
+    candidate::{Candidate, CandidateSource},
     catalog::Catalog,
     config::Config,
     entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry, UnverifiedEntry},

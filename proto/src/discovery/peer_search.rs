@@ -2,11 +2,11 @@
 //! might already have it? (DISC-55 to DISC-57) A node that stays alone has its driver search the
 //! address sources (DISC-51).
 
-use alloc::{boxed::Box, collections::BTreeSet};
+use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    Catalog, Config, Output,
+    Candidate, CandidateSource, Catalog, Config, Output,
     context::Cx,
     entry::PeerEntryExt,
     liveness::Liveness,
@@ -36,6 +36,12 @@ pub enum SearchEvent {
     Stray(SocketAddr),
     /// Groups always wait for a majority of the seeds, unless [`Solo`](Self::Solo) is reported too.
     Majority,
+    /// The current candidates of an address source, which replace its earlier ones. The node
+    /// chooses among them, and dials them with backoff (DISC-65).
+    Candidates(CandidateSource, Vec<Candidate>),
+    /// The DHT is enabled and has never answered (false), or has answered a lookup (true). Report
+    /// the former before the first group is joined, and the latter after the lookup's candidates.
+    DhtAnswered(bool),
 }
 
 /// The state of the search.
@@ -163,6 +169,7 @@ impl Search {
             SearchEvent::Start => self.seek(cx),
             SearchEvent::Reading(true) => self.sources = Sources::Reading,
             SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
+            SearchEvent::Candidates(..) | SearchEvent::DhtAnswered(_) => {}
             SearchEvent::Solo => self.solo = true,
             SearchEvent::Majority => self.seeds.require_majority(),
             SearchEvent::FixedPort => self.fixed_port = true,

@@ -67,6 +67,8 @@ pub const DHT_SOUGHT: usize = 32;
 pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 /// The maximum peers from address sources that are dialled at once.
 pub const HINTS: usize = 256;
+/// The maximum candidates that a node keeps of one address source. It draws them from a larger set.
+pub const CANDIDATES: usize = 512;
 /// The maximum peers that the application may ask the node to stay connected to.
 pub const DIALED_PEERS: usize = 4_096;
 /// The maximum catalog records per second that one connection may make the node scan by starting
