@@ -5,6 +5,7 @@ pub mod address_book;
 #[cfg(feature = "dht")]
 pub(crate) mod dht;
 pub(crate) mod dns;
+mod listed_peers;
 pub(crate) mod loop_handler;
 pub(crate) mod saved_members;
 pub(crate) mod seed;

@@ -129,7 +129,7 @@ struct PendingInput {
     found: Vec<EndpointAddr>,
     /// The latest DNS and connection state of each seed host whose state changed.
     seeds: SortedMap<String, NamedSeed>,
-    /// The other events of the initial peer search, each of which happens only once.
+    /// The other events of the peer search: one for each setting, source or probe.
     search: Vec<SearchEvent>,
     /// Pending queries from the application.
     queries: Vec<NodeQuery>,
@@ -522,6 +522,15 @@ impl Shared {
     pub(crate) fn report_search(&self, event: SearchEvent) {
         self.post(|input| match event {
             SearchEvent::Seed(seed) => drop(input.seeds.insert(seed.name.clone(), seed)),
+            SearchEvent::Candidates(source, _) => {
+                // In its place, because the end of the source's scan may follow it.
+                let is_outdated =
+                    |it: &&mut _| matches!(it, SearchEvent::Candidates(of, _) if *of == source);
+                match input.search.iter_mut().find(is_outdated) {
+                    Some(outdated) => *outdated = event,
+                    None => input.search.push(event),
+                }
+            }
             event => input.search.push(event),
         });
     }

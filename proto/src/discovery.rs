@@ -41,7 +41,7 @@
 //!
 //! The links core reports connections, disconnections and failed dials, and carries the frames.
 //! Discovery tells it which peers to connect to. The driver signs the local record (`Raise`,
-//! answered by `Local`), searches its address sources (`Seek`, answered by `Found`) and mirrors the
+//! answered by `Local`), searches its address sources (`Seek`, answered by `Search`) and mirrors the
 //! catalog for the application (`Publish`). The other cores receive `Changed` and read the catalog.
 //! `sync_with` completes when the other side has merged.
 //!
@@ -87,6 +87,7 @@ mod connections;
 mod context;
 mod departure;
 mod detector;
+mod dial_loop;
 mod dials;
 pub(crate) mod entry;
 mod events;
@@ -100,6 +101,7 @@ mod local_record;
 mod location;
 mod merge;
 pub(crate) mod monitoring_clients;
+mod obstacles;
 mod overlay;
 mod parts;
 mod peer_info;
@@ -110,6 +112,7 @@ mod redials;
 pub(crate) mod rejection;
 mod repair;
 mod requests;
+mod saved_peers;
 mod seeds;
 mod send_queue;
 mod stored_group;
@@ -127,7 +130,7 @@ pub(crate) use self::validate::Verifier;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
-    candidate::{Candidate, CandidateSource},
+    candidate::{Candidate, CandidateSource, Probe},
     catalog::Catalog,
     config::Config,
     entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry, UnverifiedEntry},
@@ -135,6 +138,7 @@ pub use self::{
     extensions::Abilities,
     local_record::{Draft, EntryError, LocalEntry},
     location::{InvalidLocation, Location},
+    obstacles::SearchObstacles,
     peer_info::PeerInfo,
     peer_search::{SearchEvent, SearchStatus},
     rejection::Refused,
@@ -231,6 +235,10 @@ impl DiscoveryCore {
     #[must_use]
     pub fn clock_ahead(&self) -> i64 {
         self.parts.clocks.ahead_of_most()
+    }
+
+    pub(crate) const fn saved_peers(&self) -> &saved_peers::SavedPeers {
+        &self.parts.saved
     }
 
     pub(crate) const fn with_verifier(mut self, verify: Verifier) -> Self {

@@ -147,6 +147,7 @@ use self::{
 };
 use crate::{
     core::{Core, Outbox},
+    discovery::SearchObstacles,
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
     rng::Rng,
@@ -304,6 +305,7 @@ impl GroupsCore {
                 self.shared.seeds = seeds;
                 self.on_search(env, out);
             }
+            Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
             Fact::Refusals => self.on_search(env, out),
             Fact::Process(process) => self.shared.process = Some(process),
             Fact::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
@@ -378,6 +380,11 @@ impl GroupsCore {
 
     fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         self.with_all(env, out, |group, _| group.on_search());
+    }
+
+    fn on_obstacles(&mut self, env: Env<'_>, now: SearchObstacles, out: &mut Outbox<CoreOutput>) {
+        self.shared.obstacles = now;
+        self.on_search(env, out);
     }
 
     fn with_all(

@@ -394,6 +394,7 @@ impl LinksCore {
         }
         self.steering.answered(&state.peer, link);
         let peer = state.peer;
+        self.record_failure(&state, reason, env.now);
         let is_outdated = state.is_outdated_refusal(reason);
         if !is_outdated && let Some(code) = state.refusal(reason) {
             self.refused(peer, By::Them, code, env.now.mono);

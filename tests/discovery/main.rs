@@ -2,6 +2,7 @@
 
 mod admission;
 mod bootstrap;
+mod candidates;
 mod catalog_sync;
 mod corridors;
 mod departure;

@@ -79,6 +79,13 @@ pub type Found = Arc<dyn Fn(Vec<EndpointAddr>) + Send + Sync>;
 /// not block.
 pub type Looked = Box<dyn FnOnce() + Send>;
 
+/// Whether a subscription reports a peer that is no longer listed, as one without addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Departures {
+    Omitted,
+    Reported,
+}
+
 /// A discovery source in which nodes publish their addresses and look up those of other nodes. See
 /// the [module documentation](self) for the requirements.
 pub trait AddressBook: fmt::Debug + Send + Sync {
@@ -205,6 +212,10 @@ impl Books {
     pub fn without_lan(mut self) -> Self {
         self.lan = None;
         self
+    }
+
+    pub(super) const fn process_book(&self) -> &ProcessBook {
+        &self.process
     }
 
     /// Returns the book in the runtime directory.

@@ -4,8 +4,9 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry, internal::sorted::SortedMap};
 
-use super::address_book::{
-    AddressBook, Books, Found, Look, Looked, Publication, Record, countdown,
+use super::{
+    address_book::{AddressBook, Books, Departures, Look, Looked, Publication, Record, countdown},
+    listed_peers::{Book, ListedPeers},
 };
 use crate::shared::Shared;
 
@@ -14,7 +15,7 @@ pub(crate) struct Handler {
     shared: Arc<Shared>,
     books: Books,
     record: Record,
-    is_tcp_only: bool,
+    listed: Arc<ListedPeers>,
     /// The UDP addresses of a node for TCP only. Its entry has none, but they work on this host.
     host_addrs: Option<BTreeSet<SocketAddr>>,
     /// The node's publication on this host, or `None` once the node has stopped.
@@ -36,7 +37,7 @@ impl Handler {
             shared: Arc::clone(shared),
             books,
             record,
-            is_tcp_only,
+            listed: ListedPeers::new(shared, is_tcp_only),
             host_addrs: None,
             look: None,
             lan: SortedMap::new(),
@@ -125,30 +126,26 @@ impl Handler {
     /// Searches this host for the network, and uses mDNS under exactly these discovery ids. Calls
     /// `looked` after the first scan of all new subscriptions.
     fn subscribe(&mut self, ids: BTreeSet<NetworkId>, looked: Looked) {
-        let (shared, me) = (Arc::downgrade(&self.shared), self.shared.me);
-        let is_tcp_only = self.is_tcp_only;
-        let found: Found = Arc::new(move |mut peers| {
-            // A dial looks these addresses up again. If discovery had them, a seed that responds
-            // at the same address over TCP would be no news, and would wait for the backoff.
-            if is_tcp_only {
-                for peer in &mut peers {
-                    peer.addrs.clear();
-                }
-            }
-            if let Some(shared) = shared.upgrade() {
-                shared.found(peers);
-            }
-        });
+        let Shared { network, me, .. } = *self.shared;
+        self.look = None;
+        self.lan.retain(|id, _| ids.contains(id));
+        self.listed.keep_only_lan(&ids);
+        let found = |book| self.listed.callback(book);
+        let departures = Departures::Reported;
         let new = ids.iter().filter(|id| !self.lan.contains_key(id));
         let new: Vec<_> = new.filter_map(|id| Some((*id, self.books.lan()?))).collect();
-        let scanned = countdown(1 + new.len(), looked);
-        let local = self.books.clone().without_lan();
-        let look = local.look_through(self.shared.network, me, found.clone(), scanned());
+        let host = self.books.host_book();
+        let scanned = countdown(1 + usize::from(host.is_some()) + new.len(), looked);
+        let process =
+            self.books.process_book().subscribe(network, me, found(Book::Process), departures);
+        scanned()();
+        let host =
+            host.map(|it| it.subscribe(network, me, found(Book::Host), departures, scanned()));
         for (id, book) in new {
             let publication = book.publish(Record { network: Some(id), ..self.record.clone() });
-            self.lan.insert(id, (publication, book.look_through(id, me, found.clone(), scanned())));
+            let look = book.subscribe(id, me, found(Book::Lan(id)), departures, scanned());
+            self.lan.insert(id, (publication, look));
         }
-        self.lan.retain(|id, _| ids.contains(id));
-        self.look = Some((ids, look));
+        self.look = Some((ids, Look::new((process, host))));
     }
 }

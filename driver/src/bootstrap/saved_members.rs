@@ -1,5 +1,5 @@
-//! The addresses of group members, saved in the data directory so that a restarted node finds its
-//! voters without a seed (DISC-59).
+//! The addresses of group members and other peers, saved in the data directory so that a restarted
+//! node needs no seed (DISC-59, DISC-70).
 
 mod file;
 mod origin;
@@ -8,22 +8,16 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, Weak},
-    time::Duration,
+    sync::Arc,
 };
 
-use futures_util::{
-    StreamExt as _,
-    future::{Either, select},
-    stream::FuturesUnordered,
-};
+use futures_util::future::select;
 use mosaik_proto::{
     PeerId,
-    discovery::EndpointAddr,
-    internal::{NodeCoreExt, PeerEntryExt, address::Address, sorted::SortedMap},
+    discovery::{Candidate, CandidateSource, EndpointAddr, SearchEvent},
+    internal::{NodeCoreExt, address::Address},
     limits,
     node::NodeCore,
-    time::Instant,
 };
 
 use self::file::Member;
@@ -31,24 +25,15 @@ pub(crate) use self::origin::SeedAddresses;
 use crate::{
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
-    transport::{Endpoint, Flow},
 };
 
 /// The name of the file in the data directory.
 const FILE: &str = "peers";
-/// Shortest interval between two attempts to reach a saved member.
-const RETRY: Duration = Duration::from_millis(1_500);
 
 /// The event loop's handle to the task that reads and writes the saved member addresses.
 pub(crate) struct SavedMembers {
-    requests: Arc<Watched<Requests>>,
+    requests: Arc<Watched<Vec<Member>>>,
     version: u64,
-}
-
-#[derive(Default)]
-struct Requests {
-    save: Vec<Member>,
-    locate: Vec<PeerId>,
 }
 
 impl SavedMembers {
@@ -56,7 +41,6 @@ impl SavedMembers {
     /// has no data directory.
     pub(crate) fn new(
         shared: &Arc<Shared>,
-        transport: Weak<Endpoint>,
         seeds: SeedAddresses,
     ) -> Option<(Self, impl Future<Output = ()> + Send + use<>)> {
         let path = shared.data_dir.as_ref()?.dir().join(FILE);
@@ -66,25 +50,22 @@ impl SavedMembers {
             let stopped = shared
                 .lifecycle
                 .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()));
-            select(pin!(stopped), pin!(serve(&shared, &transport, &requests, path, seeds))).await;
+            select(pin!(stopped), pin!(serve(&shared, &requests, path, seeds))).await;
         }))
     }
 
-    /// Saves the node's members if their addresses have changed.
+    /// Saves the node's members and peers if their addresses have changed.
     pub(crate) fn follow(&mut self, node: &NodeCore) {
-        if std::mem::replace(&mut self.version, node.members_version()) != self.version {
-            let members = node.members().map(|member| member.id);
-            let members = members
-                .map(|id| Member { id, addrs: BTreeSet::from_iter(node.last_addresses(&id)) });
-            let members = members.filter(|member| !member.addrs.is_empty());
-            self.requests.change(|it| it.save = members.take(limits::SAVED_MEMBERS).collect());
+        if std::mem::replace(&mut self.version, node.saved_version()) != self.version {
+            let saved = |id, in_group| {
+                let addrs = BTreeSet::from_iter(node.last_addresses(&id));
+                (!addrs.is_empty()).then_some(Member { id, addrs, in_group })
+            };
+            let members = node.members().filter_map(|member| saved(member.id, true));
+            let others = node.peers_to_save().into_iter().filter_map(|id| saved(id, false));
+            let current = members.take(limits::SAVED_MEMBERS).chain(others).collect();
+            self.requests.change(|pending| *pending = merge(current, pending));
         }
-    }
-
-    /// Tries the saved addresses of a peer that is dialled without any.
-    pub(crate) fn locate(&self, peer: PeerId) {
-        self.requests
-            .change(|it| it.locate.extend((it.locate.len() < limits::DIALS).then_some(peer)));
     }
 }
 
@@ -98,8 +79,7 @@ pub fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
 
 async fn serve(
     shared: &Shared,
-    transport: &Weak<Endpoint>,
-    requests: &Watched<Requests>,
+    requests: &Watched<Vec<Member>>,
     path: PathBuf,
     seeds: SeedAddresses,
 ) {
@@ -111,49 +91,42 @@ async fn serve(
         file::read(&source).unwrap_or_default()
     };
     let mut saved = shared.background.run_and_wait(read).await;
-    let (mut retry_at, mut probes) = (SortedMap::<PeerId, Instant>::new(), FuturesUnordered::new());
+    supply(shared, &saved);
+    shared.on_source_scanned();
     loop {
-        let next = pin!(requests.until(|it| {
-            (!it.save.is_empty() || !it.locate.is_empty()).then(|| std::mem::take(it))
-        }));
-        let Requests { save, locate } = match select(next, probes.by_ref().count()).await {
-            Either::Left((requests, _)) => requests,
-            Either::Right((_, next)) => next.await,
-        };
-        let now = shared.background.now();
-        retry_at.retain(|_, at| *at > now);
-        for member in saved.iter().filter(|member| locate.contains(&member.id)) {
-            retry_at.entry(member.id).or_insert_with(|| {
-                let addrs = member.addrs.iter().take(2 * limits::ADDRS_PER_PEER);
-                probes.extend(addrs.map(|addr| probe(shared, transport, member.clone(), *addr)));
-                now + RETRY
-            });
+        let current = requests.until(|it| (!it.is_empty()).then(|| std::mem::take(it))).await;
+        let merged = merge(current, &saved);
+        if merged.iter().all(|member| saved.contains(member)) {
+            continue;
         }
-        if !save.iter().all(|member| saved.contains(member)) {
-            saved.retain(|old| save.iter().all(|new| new.id != old.id));
-            saved.splice(0..0, save);
-            saved.truncate(limits::SAVED_MEMBERS);
-            let (target, members) = (path.clone(), saved.clone());
-            let write = move || file::write(&target, &members);
-            if let Err(error) = shared.background.run_and_wait(write).await {
-                tracing::info!(?path, %error, "cannot save member addresses; a restart will need a seed");
-            }
+        saved.clone_from(&merged);
+        supply(shared, &saved);
+        let target = path.clone();
+        let write = move || file::write(&target, &merged);
+        if let Err(error) = shared.background.run_and_wait(write).await {
+            tracing::info!(?path, %error, "cannot save member addresses; a restart will need a seed");
         }
     }
 }
 
-/// Reports an address only once the peer answers there: a dial to a stale address would delay the
-/// dial to the current one.
-async fn probe(shared: &Shared, transport: &Weak<Endpoint>, member: Member, addr: Address) {
-    let Some(transport) = transport.upgrade() else { return };
-    let is_ours = shared.me().addresses().any(|ours| ours == addr);
-    if is_ours || transport.identify(addr, Flow::Usual).await != Ok(member.id) {
-        return;
+/// Puts the current peers ahead of the earlier ones. A member stays one, because its group may only
+/// be closed.
+fn merge(current: Vec<Member>, earlier: &[Member]) -> Vec<Member> {
+    let mut merged: Vec<Member> = Vec::new();
+    for member in current.into_iter().chain(earlier.iter().cloned()) {
+        match merged.iter_mut().find(|newer| newer.id == member.id) {
+            Some(newer) => newer.in_group |= member.in_group,
+            None => merged.push(member),
+        }
     }
-    // The transport adds a TCP address that has answered to the dial, after the head start of UDP.
-    let udp: Vec<_> = match addr {
-        Address::Udp(addr) => vec![addr],
-        Address::Tcp(_) => member.addrs.iter().filter_map(|addr| addr.udp()).collect(),
-    };
-    shared.found(vec![EndpointAddr::new(member.id, udp)]);
+    file::truncate(&mut merged);
+    merged
+}
+
+fn supply(shared: &Shared, saved: &[Member]) {
+    let candidates = saved.iter().map(|Member { id, addrs, .. }| {
+        let udp = EndpointAddr::new(*id, addrs.iter().filter_map(|addr| addr.udp()));
+        Candidate::peer(udp).with_tcp(&Vec::from_iter(addrs.iter().filter_map(|addr| addr.tcp())))
+    });
+    shared.report_search(SearchEvent::Candidates(CandidateSource::Saved, candidates.collect()));
 }

@@ -82,6 +82,7 @@ impl EventLoop {
                     polled.set_keep_alive(link, mode);
                 }
             }
+            Output::Identify(probe) => self.links.identify(probe),
             other => debug_assert!(false, "unhandled output: {other:?}"),
         }
     }
@@ -133,10 +134,9 @@ impl EventLoop {
     }
 
     fn dial(&mut self, peer: PeerId, addrs: Vec<SocketAddr>) {
+        #[cfg(feature = "dht")]
         if addrs.is_empty() {
-            #[cfg(feature = "dht")]
             crate::bootstrap::dht::request_lookup(self.reach.state(), peer);
-            self.members.iter().for_each(|members| members.locate(peer));
         }
         let urgent = self.node.is_missing_member(&peer);
         // The released action carries only UDP addresses.

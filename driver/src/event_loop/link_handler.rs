@@ -1,11 +1,13 @@
 //! The event loop's handler for connections and channels: produces their events and executes the
 //! core's actions.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, pin::pin, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
+    discovery::{Probe, SearchEvent},
     ids::{ChannelId, LinkId},
     internal::{Transports, address::Address},
     links::{Counter, LinkLimits},
@@ -16,9 +18,9 @@ use mosaik_proto::{
 use super::task_links::TaskLinks;
 use crate::{
     runtime::{DynRuntime, Runtime},
-    shared::Shared,
+    shared::{Lifecycle, Shared},
     transport::{
-        Endpoint,
+        Endpoint, Flow,
         links::registry::Registry,
         quic::{PolledDriver, Sockets},
     },
@@ -110,6 +112,24 @@ impl LinkHandler {
             let Some(transport) = transport.upgrade() else { return };
             if let Err(reason) = transport.dial(&registry, peer, addrs, urgent, transports).await {
                 shared.dial_failed(Event::DialFailed { peer, reason });
+            }
+        });
+    }
+
+    /// Asks which key listens at the address of a candidate, and reports the answer to the node.
+    pub(crate) fn identify(&self, probe: Probe) {
+        let transport = Arc::downgrade(&self.transport);
+        let shared = Arc::clone(&self.shared);
+        let addr =
+            if probe.is_tcp() { Address::Tcp(probe.addr()) } else { Address::Udp(probe.addr()) };
+        self.runtime.spawn(async move {
+            let Some(transport) = transport.upgrade() else { return };
+            // A silent address must not keep a stopped node's port bound.
+            let stopped = shared.lifecycle.until(|it| (*it != Lifecycle::Running).then_some(()));
+            let answer = pin!(transport.identify(addr, Flow::Usual));
+            if let Either::Right((answer, _)) = select(pin!(stopped), answer).await {
+                tracing::debug!(%addr, ?answer, "probed the address of a candidate");
+                shared.report_search(SearchEvent::Identified(probe, answer.ok()));
             }
         });
     }

@@ -138,7 +138,9 @@ fn prepare_search(
     peer_sources: &BootstrapConfig,
     has_fixed_port: bool,
 ) {
-    let sources = usize::from(!discovery.no_automatic_bootstrap);
+    // The address books, and the saved peers.
+    let sources = 1 + usize::from(shared.data_dir.is_some());
+    let sources = if discovery.no_automatic_bootstrap { 0 } else { sources };
     #[cfg(feature = "dht")]
     let sources = sources + usize::from(peer_sources.dht.is_some());
     // Without sources and seeds the program introduces peers itself, and gets the full bootstrap
@@ -330,7 +332,7 @@ impl PendingLoop {
         // A loop that is never polled is stalled too.
         shared.monitor.on_round(clock.now.mono, clock.uptime, || ());
         let searches = !core.discovery.no_automatic_bootstrap;
-        let saved = SavedMembers::new(&shared, Arc::downgrade(&transport), self.seeds);
+        let saved = SavedMembers::new(&shared, self.seeds);
         let (members, task) = saved.filter(|_| searches).unzip();
         if let Some(task) = task {
             runtime.spawn(task);

@@ -25,6 +25,13 @@ impl Candidate {
     pub fn address(addr: SocketAddr) -> Self {
         Self { peer: None, addrs: [Address::Udp(addr)].into() }
     }
+
+    /// Adds the TCP addresses of a saved peer.
+    #[must_use]
+    pub fn with_tcp(mut self, addrs: &[SocketAddr]) -> Self {
+        self.addrs.extend(addrs.iter().copied().map(Address::Tcp));
+        self
+    }
 }
 
 /// An address source that supplies [`Candidate`]s.
@@ -37,4 +44,27 @@ pub enum CandidateSource {
     Saved,
     /// The Mainline DHT.
     Dht,
+}
+
+impl CandidateSource {
+    pub(super) const ALL: [Self; 3] = [Self::Books, Self::Saved, Self::Dht];
+}
+
+/// A request to find out which key listens at an address, without keeping a connection. The driver
+/// answers with [`SearchEvent::Identified`](super::SearchEvent::Identified).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Probe(pub(super) Address);
+
+impl Probe {
+    /// Returns the address to connect to.
+    #[must_use]
+    pub const fn addr(&self) -> SocketAddr {
+        self.0.socket()
+    }
+
+    /// Returns true if that is a TCP address.
+    #[must_use]
+    pub const fn is_tcp(&self) -> bool {
+        self.0.is_tcp()
+    }
 }

@@ -20,7 +20,7 @@ pub(super) enum ConnectReason {
     Check = 8,
     /// The peer is marked down and is being redialled.
     Revive = 16,
-    /// The peer was found in an address source.
+    /// The peer was reported as `Found`.
     Hint = 32,
     /// The peer shares a zone with this node.
     Zone = 64,
@@ -28,6 +28,8 @@ pub(super) enum ConnectReason {
     Seed = 128,
     /// The peer has redirected this node's join, which has not completed.
     Join = 256,
+    /// The dial loop is trying the peer.
+    Candidate = 512,
 }
 
 /// The reasons for connecting to each peer. The links core is told when a peer gains its first

@@ -1,4 +1,5 @@
-//! Dials of the peers that the application names, and of those found in address sources.
+//! Dials of the peers that the application names, and of those that the driver reports as `Found`,
+//! such as seeds. Their retries are up to the driver.
 
 use alloc::vec::Vec;
 

@@ -264,6 +264,11 @@ impl PeerEntry {
         &self.0.tickets
     }
 
+    /// Returns true if this record has a ticket that the other lacks.
+    pub(crate) fn has_ticket_beyond(&self, other: &Self) -> bool {
+        self.tickets().keys().any(|id| !other.tickets().contains_key(id))
+    }
+
     /// Returns the peer's tickets of one class.
     pub fn tickets_of(&self, class: TicketClass) -> impl Iterator<Item = &Ticket> {
         self.0.tickets.values().filter(move |ticket| ticket.class == class)

@@ -125,14 +125,18 @@ pub(super) fn redirect(
 
 /// Returns those contacts of a redirect that this node may dial.
 pub(super) fn usable_contacts(mut contacts: Vec<EndpointAddr>, cx: &Cx<'_>) -> Vec<EndpointAddr> {
-    // A relay-only node must not reveal its address to contacts (REACH-13).
-    let hides = |ours: &SignedPeerEntry| ours.address().addrs.is_empty() && ours.access().closed;
-    if cx.catalog.local().is_some_and(hides) {
+    if hides_address(cx) {
         return Vec::new();
     }
     contacts.retain(|contact| contact.id != cx.me);
     contacts.truncate(limits::RANDOM_LINKS);
     contacts
+}
+
+/// Returns true for a relay-only node, which must not reveal its address by a dial (REACH-13).
+pub(super) fn hides_address(cx: &Cx<'_>) -> bool {
+    let hides = |ours: &SignedPeerEntry| ours.address().addrs.is_empty() && ours.access().closed;
+    cx.catalog.local().is_some_and(hides)
 }
 
 /// Returns a peer's address if a new node can probably dial it and pull from it.

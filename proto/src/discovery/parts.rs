@@ -13,7 +13,9 @@
 //! | [`Topology`] | the overlay neighbours and the seeds |
 //! | [`Detector`] | suspicions, which the parts above may read, and the reports of other nodes |
 //! | [`Search`] | what groups wait for before they bootstrap |
-//! | [`Dials`] | the peers that the application or an address source has named |
+//! | [`Dials`] | the peers that the application or the driver has named |
+//! | [`DialLoop`] | the candidates of the address sources |
+//! | [`SavedPeers`] | the peers to save for the next start |
 //! | [`Pulls`], [`Forwarder`] | the items that were announced to this node, and by it |
 //! | [`Requests`], [`Rounds`] | the `sync_with` calls, and the sync rounds that this node started |
 //! | [`Join`] | a redirected join |
@@ -25,13 +27,14 @@
 use alloc::vec::Vec;
 
 use super::{
-    Change, Command, Config, EndpointAddr, Input, News, Output, SignedPeerEntry, Tombstone,
-    announce,
+    Change, Command, Config, EndpointAddr, Input, News, Output, SearchEvent, SignedPeerEntry,
+    Tombstone, announce,
     catalog::Merged,
     clocks::Clocks,
     context::Cx,
     departure::Departure,
     detector::Detector,
+    dial_loop::DialLoop,
     dials::Dials,
     forward::{Delivery, Forwarder},
     frames::{self, Item, ListedVersion, Message, Range},
@@ -44,6 +47,7 @@ use super::{
     rejection::Refused,
     repair,
     requests::Requests,
+    saved_peers::SavedPeers,
     send_queue::{Gossip, SendQueue, SyncFrame},
     sync::{self, Rounds},
     timer::Timer,
@@ -54,7 +58,7 @@ use super::{
 use crate::{
     ids::{LinkId, PeerId, RequestId, Side},
     limits,
-    support::paths::DownReason,
+    support::paths::{DownReason, HandshakeFailure},
     time::Instant,
     wire::CloseCode,
 };
@@ -71,6 +75,8 @@ pub(super) struct Parts {
     detector: Detector,
     search: Search,
     dials: Dials,
+    dial_loop: DialLoop,
+    pub(super) saved: SavedPeers,
     pulls: Pulls,
     forwarder: Forwarder,
     requests: Requests,
@@ -98,6 +104,8 @@ impl Parts {
             detector: Detector::new(now),
             search: Search::new(config, now),
             dials: Dials::default(),
+            dial_loop: DialLoop::default(),
+            saved: SavedPeers::default(),
             pulls: Pulls::default(),
             forwarder: Forwarder::default(),
             requests: Requests::default(),
@@ -135,6 +143,8 @@ impl Parts {
             }
             // The end of a round can revive peers, whose records then join this batch.
             self.forwarder.announce_batch(cx);
+            // After the rounds, so that no peer is dialled whose record they have brought.
+            self.dial_loop.advance(&mut self.search, cx);
         }
         // The parts have only queued their frames, so the updates of one step coalesce.
         cx.connections.flush(cx.catalog, cx.now, self.clocks.dated(cx.now), cx.out);
@@ -167,6 +177,10 @@ impl Parts {
             }
             Input::Local(entry) => {
                 debug_assert_eq!(entry.id(), cx.me);
+                if cx.catalog.local().is_some_and(|earlier| entry.has_ticket_beyond(earlier)) {
+                    self.search.on_new_ticket(cx.now.mono);
+                    self.dial_loop.restart(false, cx);
+                }
                 if cx.catalog.set_local(entry) {
                     self.relay(cx.me, None, cx);
                 }
@@ -203,10 +217,38 @@ impl Parts {
                 self.detector.on_silence(link, silent, &self.topology, cx);
             }
             Input::Suspended(_) => {}
-            Input::Retry => self.redials.retry(cx),
+            Input::Retry => {
+                self.redials.retry(cx);
+                self.dial_loop.restart(false, cx);
+            }
             Input::Zones(ours) => self.zones.enter(ours, cx),
-            Input::Search(event) => self.search.on_event(event, cx),
+            Input::Search(event) => self.on_search(event, cx),
             Input::ReviewSearch => self.search.review(self.detector.liveness(), cx),
+        }
+    }
+
+    fn on_search(&mut self, event: SearchEvent, cx: &mut Cx<'_>) {
+        let Self { dial_loop, search, .. } = self;
+        match event {
+            SearchEvent::Candidates(source, all) => dial_loop.supply(source, all, search, cx),
+            SearchEvent::Identified(probe, peer) => {
+                dial_loop.on_identified(probe, peer, search, cx)
+            }
+            SearchEvent::Unlocated(peer) => dial_loop.locate(peer, search, cx),
+            SearchEvent::PolicyChanged => dial_loop.restart(false, cx),
+            SearchEvent::Refusals => {
+                if let Some((peer, failure)) = search.take_failure(cx) {
+                    dial_loop.on_failed(peer, Some(failure), search, cx);
+                }
+            }
+            event => {
+                let was_reading = search.is_reading();
+                search.on_event(event, cx);
+                // A further search must not rely on the failures of an earlier one.
+                if search.is_reading() && !was_reading {
+                    dial_loop.restart(true, cx);
+                }
+            }
         }
     }
 
@@ -218,6 +260,7 @@ impl Parts {
             Timer::Clocks => self.settle_clocks(cx),
             Timer::Seek => self.search.seek(cx),
             Timer::Search => self.search.on_timeout(),
+            Timer::Candidates => self.dial_loop.on_timeout(),
             Timer::Overlay => self.choose_neighbours(cx),
             Timer::Request(request) => self.requests.on_timeout(request, cx),
             Timer::Round(link) => {
@@ -248,6 +291,7 @@ impl Parts {
             Timer::Budget => self.redials.refill_budget(cx),
             Timer::Forget(peer) => {
                 self.redials.forget(peer, self.topology.is_configured(&peer, cx), cx);
+                self.dial_loop.on_peer_lost(cx);
             }
             Timer::Redial(peer) => self.redials.redial(peer, cx),
             Timer::Redialled(peer) => self.redials.redialled(peer, cx),
@@ -395,6 +439,7 @@ impl Parts {
         let Some(queue) = self.remove_queue(link, cx) else { return };
         if cx.connections.unbind(&peer, link) {
             self.search.forget(&peer);
+            self.dial_loop.on_peer_lost(cx);
             self.detector.on_link_lost(peer, reason, &self.topology, cx);
         }
         self.search.on_peers_changed(cx);
@@ -411,6 +456,8 @@ impl Parts {
         if !cx.connections.is_linked(&peer) {
             self.search.forget(&peer);
         }
+        let failure = foreign.then_some(HandshakeFailure::Foreign);
+        self.dial_loop.on_failed(peer, failure, &mut self.search, cx);
         self.detector.on_dial_failed(peer, &self.topology, cx);
         self.redials.on_dial_failed(peer, cx);
     }
@@ -698,6 +745,7 @@ impl Parts {
 
     /// Handles a record that has left the catalog: by a tombstone, a purge (DISC-37) or eviction.
     fn on_record_removed(&mut self, peer: PeerId, was_visible: bool, cx: &mut Cx<'_>) {
+        self.dial_loop.on_peer_lost(cx);
         cx.timers.cancel(&Timer::Purge(peer));
         self.detector.stop_watching(peer, cx);
         self.redials.end(peer, cx);
@@ -741,11 +789,13 @@ impl Parts {
     fn hide(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.topology.set_visible(peer, false, self.detector.liveness(), cx);
         cx.out.push(Output::Publish(Change::Gone { peer, departed: true }));
+        self.dial_loop.on_peer_lost(cx);
         self.on_peer_changed(peer, cx);
     }
 
     fn on_peer_changed(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         cx.out.push(Output::Changed(peer));
+        self.saved.on_peer_changed(peer, cx);
         self.zones.check_member(peer, cx);
         self.search.on_peers_changed(cx);
     }

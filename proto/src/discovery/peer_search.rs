@@ -6,14 +6,21 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::net::SocketAddr;
 
 use super::{
-    Candidate, CandidateSource, Catalog, Config, Output,
+    Candidate, CandidateSource, Catalog, Config, Output, Probe, SearchObstacles,
     context::Cx,
     entry::PeerEntryExt,
     liveness::Liveness,
+    obstacles::Obstacles,
     seeds::{Contact, MissingSeeds, NamedSeed, Seeds},
     timer::Timer,
 };
-use crate::{core::Outbox, ids::PeerId, limits, time::Instant};
+use crate::{
+    core::Outbox,
+    ids::PeerId,
+    limits,
+    support::{address::Address, paths::HandshakeFailure},
+    time::{Instant, earliest},
+};
 
 /// An optional event for the peer search that precedes the bootstrap of a group.
 #[derive(Clone, Debug)]
@@ -42,6 +49,14 @@ pub enum SearchEvent {
     /// The DHT is enabled and has never answered (false), or has answered a lookup (true). Report
     /// the former before the first group is joined, and the latter after the lookup's candidates.
     DhtAnswered(bool),
+    /// This peer has answered a probe, or none has.
+    Identified(Probe, Option<PeerId>),
+    /// A peer is being dialled without an address. A node reports this to itself.
+    Unlocated(PeerId),
+    /// The admission policy has changed. A node reports this to itself.
+    PolicyChanged,
+    /// The links core has recorded a refusal. A node reports this to itself.
+    Refusals,
 }
 
 /// The state of the search.
@@ -56,6 +71,13 @@ pub(super) struct Search {
     /// Connected peers whose catalogs have been merged into ours.
     synced: BTreeSet<PeerId>,
     strays: BTreeSet<SocketAddr>,
+    /// True while the dial loop has not tried the candidates that the search has found.
+    awaits_candidates: bool,
+    /// The probes of the dial loop's attempts, until the next status carries them.
+    probes: Vec<Probe>,
+    obstacles: Obstacles,
+    /// The number of the last failed handshake that was handled.
+    last_failure: u64,
     started: Instant,
     solo: bool,
     fixed_port: bool,
@@ -87,6 +109,10 @@ pub struct SearchStatus {
     pub awaited: Option<BTreeSet<PeerId>>,
     /// While the record of any seed is missing: until when eventual collections wait for it.
     pub seeds_until: Option<Instant>,
+    /// What may hide a cluster from the search.
+    pub obstacles: SearchObstacles,
+    /// The probes that the driver has to start now. Each is listed once.
+    pub probes: Vec<Probe>,
 }
 
 impl Search {
@@ -98,6 +124,10 @@ impl Search {
             pending: BTreeSet::new(),
             synced: BTreeSet::new(),
             strays: BTreeSet::new(),
+            awaits_candidates: false,
+            probes: Vec::new(),
+            obstacles: Obstacles::default(),
+            last_failure: 0,
             started: now,
             solo: false,
             fixed_port: false,
@@ -109,6 +139,48 @@ impl Search {
 
     pub(super) fn is_seed(&self, peer: &PeerId) -> bool {
         self.seeds.contains(peer)
+    }
+
+    pub(super) const fn is_reading(&self) -> bool {
+        matches!(self.sources, Sources::Reading)
+    }
+
+    pub(super) fn is_waiting_for(&self, peer: &PeerId) -> bool {
+        self.pending.contains(peer)
+    }
+
+    /// Returns true if the search waits for the candidates that this source supplies now.
+    pub(super) fn awaits(&self, source: CandidateSource, now: Instant) -> bool {
+        match (self.sources, source) {
+            (Sources::Reading, _) => true,
+            (Sources::Read(at), CandidateSource::Books) => now < at + limits::SEARCH_TIMEOUT,
+            (Sources::Read(_), CandidateSource::Dht) => self.obstacles.is_dht_silent(),
+            (Sources::Read(_), CandidateSource::Saved) | (Sources::Unreported, _) => false,
+        }
+    }
+
+    pub(super) const fn await_candidates(&mut self, awaits: bool) {
+        self.stale |= core::mem::replace(&mut self.awaits_candidates, awaits) != awaits;
+    }
+
+    pub(super) fn probe(&mut self, addrs: &[Address]) {
+        self.stale = true;
+        self.probes.extend(addrs.iter().copied().map(Probe));
+    }
+
+    pub(super) fn on_new_ticket(&mut self, now: Instant) {
+        self.stale = true;
+        self.obstacles.on_new_ticket(now);
+    }
+
+    /// Records and returns the handshake that has failed since the last call, if any.
+    pub(super) fn take_failure(&mut self, cx: &Cx<'_>) -> Option<(PeerId, HandshakeFailure)> {
+        let refused = &cx.paths.refused;
+        let last = core::mem::replace(&mut self.last_failure, refused.failures);
+        let (peer, failure) = refused.last_failure.filter(|_| last != refused.failures)?;
+        self.stale = true;
+        self.obstacles.on_failure(peer, failure, cx.now.mono);
+        Some((peer, failure))
     }
 
     /// Asks for a review, once, if the status may be out of date.
@@ -169,11 +241,17 @@ impl Search {
             SearchEvent::Start => self.seek(cx),
             SearchEvent::Reading(true) => self.sources = Sources::Reading,
             SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
-            SearchEvent::Candidates(..) | SearchEvent::DhtAnswered(_) => {}
             SearchEvent::Solo => self.solo = true,
             SearchEvent::Majority => self.seeds.require_majority(),
             SearchEvent::FixedPort => self.fixed_port = true,
             SearchEvent::Seed(seed) => self.seeds.update(seed),
+            SearchEvent::DhtAnswered(yes) => self.obstacles.on_dht(yes, cx.now.mono),
+            // These are for the dial loop.
+            SearchEvent::Candidates(..)
+            | SearchEvent::Identified(..)
+            | SearchEvent::Unlocated(_)
+            | SearchEvent::PolicyChanged
+            | SearchEvent::Refusals => {}
             SearchEvent::Stray(addr) => {
                 self.strays.extend((self.strays.len() < limits::STRAYS).then_some(addr));
             }
@@ -208,20 +286,29 @@ impl Search {
         let dialling = self.seeds.lacks_any(cx.me, is_unknown) && !self.solo;
         let seeds_until = dialling.then(|| self.started + limits::EVENTUAL_ABSENT);
         let seeds = self.seeds.review(cx.me, connected, contact).filter(|_| !self.solo);
+        let obstacles = self.obstacles.review(|peer| connected && !is_unknown(peer), now);
+        let obstacles = if self.solo { SearchObstacles::NONE } else { obstacles };
+        let mut until = None;
         let looking = match self.sources {
             Sources::Unreported => None,
             Sources::Reading => Some(true),
             Sources::Read(at) => {
                 let syncing = (!self.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
-                let until = syncing.max(self.listen_until(connected, cx)).filter(|at| *at > now);
-                cx.timers.set(Timer::Search, until);
-                Some(until.is_some() || self.seeds.is_sampling() && !self.solo)
+                until = syncing.max(self.listen_until(connected, cx)).filter(|at| *at > now);
+                Some(
+                    until.is_some()
+                        || self.awaits_candidates
+                        || self.seeds.is_sampling() && !self.solo,
+                )
             }
         };
+        cx.timers.set(Timer::Search, earliest([until, self.obstacles.deadline()]));
         let awaited = seeds.as_ref().map(|_| self.seeds.ids().collect());
-        let status = SearchStatus { looking, seeds, awaited, seeds_until };
+        let probes = core::mem::take(&mut self.probes);
+        let status = SearchStatus { looking, seeds, awaited, seeds_until, obstacles, probes };
         if self.status != status {
             self.status.clone_from(&status);
+            self.status.probes.clear();
             cx.out.push(Output::Search(Box::new(status)));
         }
     }

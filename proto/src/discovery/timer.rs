@@ -65,4 +65,6 @@ pub(super) enum Timer {
     Tombstone(PeerId),
     /// Recheck a peer's zone tickets, which may have become valid.
     Member(PeerId),
+    /// Review the candidates of the address sources.
+    Candidates,
 }

@@ -26,11 +26,12 @@ pub(super) const DIAL_DELAY: Duration = Duration::from_secs(1);
 /// The other gossip connections that a node needs before it releases its seeds.
 const RELEASE_LINKS: usize = 2;
 /// The reasons for which a connection is synced and carries gossip in a large network (DISC-25).
-const GOSSIP_REASONS: [ConnectReason; 5] = [
+const GOSSIP_REASONS: [ConnectReason; 6] = [
     ConnectReason::Named,
     ConnectReason::Seed,
     ConnectReason::Overlay,
     ConnectReason::Hint,
+    ConnectReason::Candidate,
     ConnectReason::Revive,
 ];
 

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Short,
     core::Outbox,
-    discovery::{Abilities, PeerEntry, StoredGroup},
+    discovery::{Abilities, PeerEntry, SearchObstacles, StoredGroup},
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     rng::Rng,
@@ -83,6 +83,7 @@ pub(super) struct Shared {
     pub(super) search: Search,
     /// The seeds that the node has to reach before a group bootstraps.
     pub(super) seeds: Option<MissingSeeds>,
+    pub(super) obstacles: SearchObstacles,
     /// True once a group of this node has entered a lineage that was restored or recovered.
     pub(super) is_rolled_back: bool,
     /// The id of this run of the node, if the driver can prove the end of others.
@@ -116,6 +117,7 @@ impl Shared {
             resources: Resources::unshared(0),
             search: Search::Unknown,
             seeds: None,
+            obstacles: SearchObstacles::NONE,
             is_rolled_back: false,
             process: None,
             leave_by: None,

@@ -296,6 +296,16 @@ pub enum Blocked {
          limit, or remove entries through another member. It then catches up by itself"
     )]
     MemoryFull,
+    /// With autopilot, the group does not bootstrap while the node's DHT has never answered.
+    #[error(
+        "waiting up to {timeout:?} for the DHT to answer before bootstrapping; check that UDP traffic \
+         reaches its bootstrap nodes, or the group then starts empty"
+    )]
+    #[non_exhaustive]
+    AwaitingDht {
+        /// How long after the node's start the wait ends: `dead_voter_timeout`.
+        timeout: core::time::Duration,
+    },
 }
 
 fn list(peers: &[PeerId]) -> String {

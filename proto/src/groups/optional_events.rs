@@ -12,7 +12,7 @@ pub use crate::discovery::MissingSeeds;
 use crate::{
     admission::{ContentSize, EntryCounter, MemberRoom, NodeRoom},
     collections::Session,
-    discovery::Abilities,
+    discovery::{Abilities, SearchObstacles},
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
     time::Instant,
@@ -32,6 +32,8 @@ pub enum Fact {
     AwaitingSeeds(Option<MissingSeeds>),
     /// A peer has begun or ceased to refuse this node, which may change a status (GRP-99).
     Refusals,
+    /// What may hide a cluster from the search. With autopilot, it delays a bootstrap (GRP-162).
+    Obstacles(SearchObstacles),
     /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
     Options {
         /// The id of the group.

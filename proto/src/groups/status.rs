@@ -71,6 +71,8 @@ pub(super) struct View<'a> {
     pub(super) faults: &'a Faults,
     pub(super) leaving: bool,
     pub(super) seeds: Option<&'a MissingSeeds>,
+    /// What may hide a cluster from this member (GRP-162).
+    pub(super) obstacle: Option<Blocked>,
     /// The next step of the life cycle, if this member has no leader or leads an empty log.
     pub(super) decision: Option<Decision>,
     pub(super) was_online: bool,
@@ -324,7 +326,10 @@ impl View<'_> {
             }
             // A member that is just connecting does not take an online leader offline.
             if self.cluster.is_blank()
-                && (self.seeds.is_some() || !self.was_online || self.waits_for(Blocker::Stores))
+                && (self.seeds.is_some()
+                    || self.obstacle.is_some()
+                    || !self.was_online
+                    || self.waits_for(Blocker::Stores))
                 && let Some(awaited) = self.awaited()
             {
                 return Some(awaited);
@@ -359,7 +364,7 @@ impl View<'_> {
         if !self.config.can_vote {
             None
         } else if self.waits_for(Blocker::Seeds) {
-            self.seeds.cloned().map(Blocked::AwaitingSeeds)
+            self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(|| self.obstacle.clone())
         } else if self.waits_for(Blocker::Stores) {
             let peers = self.bonds.awaited_stores().collect();
             Some(Blocked::AwaitingStores { peers, timeout: self.config.timing.dead_voter_timeout })

@@ -69,6 +69,18 @@ pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 pub const HINTS: usize = 256;
 /// The maximum candidates that a node keeps of one address source. It draws them from a larger set.
 pub const CANDIDATES: usize = 512;
+/// The untried candidates of a source that are dialled at once, and the retries of all sources.
+pub(crate) const CANDIDATE_DIALS: usize = 4;
+/// The number to which the former grows while none of them answers. It covers all saved peers.
+pub(crate) const CANDIDATE_DIALS_MAX: usize = 128;
+/// The longest backoff of a lone node that has few candidates.
+pub(crate) const CANDIDATE_RETRY: Duration = Duration::from_secs(15);
+/// How long the losses of peers are batched before the candidates are reviewed.
+pub(crate) const CANDIDATE_REVIEW: Duration = Duration::from_secs(1);
+/// The backoff of a candidate that has another network or secret.
+pub(crate) const FOREIGN_RETRY: Duration = Duration::from_secs(3600);
+/// How long a refusal of this node's ticket counts unless it is repeated, which a retry does sooner.
+pub(crate) const TICKET_REFUSAL_LIFE: Duration = Duration::from_secs(1200);
 /// The maximum peers that the application may ask the node to stay connected to.
 pub const DIALED_PEERS: usize = 4_096;
 /// The maximum catalog records per second that one connection may make the node scan by starting
@@ -103,6 +115,10 @@ pub const LISTEN_AS_SEED: Duration = Duration::from_millis(1_500);
 pub const STRAYS: usize = 16;
 /// The maximum group members whose addresses are saved in the data directory.
 pub const SAVED_MEMBERS: usize = 64;
+/// The maximum other peers whose addresses are saved there.
+pub const SAVED_PEERS: usize = 32;
+/// How long the search waits for a saved address to answer.
+pub(crate) const SAVED_WAIT: Duration = Duration::from_millis(250);
 /// The timeout of `sync_with`, from the call to its reply.
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for leave messages to be delivered before closing connections.

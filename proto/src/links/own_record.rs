@@ -1,25 +1,52 @@
-//! Changes of this node's own record, which its hellos carry.
+//! Changes of this node's own record, which its hellos carry, and the peers' refusals of it.
 
 use alloc::vec::Vec;
 
-use super::{DownReason, LinksCore};
+use super::{DownReason, Link, LinksCore, Phase};
 use crate::{
     discovery::{Abilities, SignedPeerEntry},
+    ids::Side,
+    support::paths::HandshakeFailure,
     tickets,
-    time::Instant,
+    time::{Instant, Now},
     wire::CloseCode,
 };
 
 impl LinksCore {
     pub(super) fn on_local_entry(&mut self, entry: SignedPeerEntry, now: Instant) {
         self.steering.on = entry.abilities().has(Abilities::REACH);
-        let has_new_ticket = self.local.as_ref().is_some_and(|earlier| {
-            entry.tickets().keys().any(|id| !earlier.tickets().contains_key(id))
-        });
+        let has_new_ticket = self.local.as_ref().is_some_and(|it| entry.has_ticket_beyond(it));
         self.local = Some(entry);
         if has_new_ticket {
             self.on_new_ticket(now);
         }
+    }
+
+    /// Records for discovery why a connection was refused (DISC-67, DISC-69).
+    pub(super) fn record_failure(&mut self, link: &Link, reason: DownReason, now: Now) {
+        let is_our_dial = link.side == Side::Dialer && link.admitted_at.is_none();
+        // Our hello is sent only to a peer that has proved the secret.
+        let has_our_hello = match link.phase {
+            Phase::Trial | Phase::AwaitProof => false,
+            Phase::AwaitHello => is_our_dial,
+            Phase::AwaitReady(_) | Phase::Admitted(_) => true,
+        };
+        let is_ticket = |code| tickets::Refusal::of(code).is_some();
+        let failure = match (link.refusal(reason), reason) {
+            (Some(code), _) if is_ticket(code) && has_our_hello => {
+                let fails_own_check = self.local.as_ref().is_some_and(|own| {
+                    let validators = self.policy.validators();
+                    tickets::validate_all(validators, own.as_authorized(), now.wall).is_err()
+                });
+                HandshakeFailure::Ticket { code, fails_own_check }
+            }
+            _ if !is_our_dial => return,
+            (Some(code), _) if code.is_about_secret() => HandshakeFailure::Foreign,
+            (Some(CloseCode::NOT_ADMITTED), _) => HandshakeFailure::Denied,
+            (_, DownReason::Local(code)) if is_ticket(code) => HandshakeFailure::TheirTicket,
+            _ => return,
+        };
+        self.paths.refused.record_failure(link.peer, failure);
     }
 
     /// TKT-09: a refusal says nothing about a ticket that the peer has not seen.

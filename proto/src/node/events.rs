@@ -118,7 +118,8 @@ pub enum Event {
     Admission(links::Policy),
     /// The connection limits changed. They apply to new connections.
     Limits(links::LinkLimits),
-    /// An address source, such as mDNS or DNS, found peers of this network.
+    /// An address source found peers of this network, which are dialled for a few seconds. To have
+    /// them retried, supply [candidates](discovery::SearchEvent::Candidates) instead.
     Found(Vec<EndpointAddr>),
     /// An event for the search that precedes the bootstrap of a group.
     Search(discovery::SearchEvent),
@@ -359,6 +360,9 @@ pub enum Output {
         /// The output.
         report: eventual::Report,
     },
+    /// Asks which key listens at the address of a [candidate](discovery::SearchEvent::Candidates)
+    /// that the host has supplied.
+    Identify(discovery::Probe),
 }
 
 impl From<Action> for Output {

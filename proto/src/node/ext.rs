@@ -15,6 +15,14 @@ pub trait NodeCoreExt {
     #[must_use]
     fn last_addresses(&self, peer: &PeerId) -> Vec<Address>;
 
+    /// Returns the peers to save besides the [members](NodeCore::members) (DISC-70).
+    #[must_use]
+    fn peers_to_save(&self) -> Vec<PeerId>;
+
+    /// Returns a counter that advances when those peers or the members have new addresses.
+    #[must_use]
+    fn saved_version(&self) -> u64;
+
     /// Returns the transports over which an [`Action::Dial`](super::Action::Dial) of this peer is to be made.
     #[must_use]
     fn transports(&self, peer: &PeerId) -> reach::transports::Transports;
@@ -32,6 +40,15 @@ impl NodeCoreExt for NodeCore {
             addrs.extend(self.links.members().get(peer).into_iter().flatten());
         }
         addrs
+    }
+
+    fn peers_to_save(&self) -> Vec<PeerId> {
+        self.discovery.saved_peers().ids()
+    }
+
+    #[inline]
+    fn saved_version(&self) -> u64 {
+        self.members_version() + self.discovery.saved_peers().version()
     }
 
     fn transports(&self, peer: &PeerId) -> reach::transports::Transports {

@@ -6,7 +6,7 @@
 //! | links | all | a connection was admitted or ended |
 //! | links | reach | dials, and its frames |
 //! | links | the channel's owner | channel up, data, drained, down (`channels.rs`) |
-//! | links | groups | a needed peer refuses this node |
+//! | links | discovery, groups | a needed peer refuses this node |
 //! | reach | links | the outcome of a dial, connections that replace others |
 //! | discovery | all | a peer's visible record changed |
 //! | all | links | want a peer, open a channel, write, close |
@@ -18,6 +18,7 @@
 //! | groups | discovery | every group has been left: the leave message may be sent |
 
 use alloc::{collections::VecDeque, vec::Vec};
+use core::net::SocketAddr;
 
 use bytes::Bytes;
 
@@ -93,7 +94,7 @@ impl Router {
             Event::Drained { channel, bytes } => Links(L::Drained { channel, bytes }),
             Event::ChannelDown { channel, reason } => Links(L::ChannelDown { channel, reason }),
             Event::LocalEntry(entry) => return self.on_local_entry(entry),
-            Event::Admission(policy) => Links(L::Policy(policy)),
+            Event::Admission(policy) => return self.on_policy(policy),
             Event::Limits(limits) => Links(L::Limits(limits)),
             Event::Found(peers) => Discovery(D::Found(peers)),
             Event::Zones(ours) => Discovery(D::Zones(ours)),
@@ -140,6 +141,11 @@ impl Router {
             self.queue.push_back(Streams(streams::Input::Request(request)));
         }
         Groups(groups::CoreInput::Fact(fact))
+    }
+
+    fn on_policy(&mut self, policy: links::Policy) {
+        self.queue.push_back(Links(links::Input::Policy(policy)));
+        self.queue.push_back(Discovery(discovery::Input::Search(SearchEvent::PolicyChanged)));
     }
 
     fn on_local_entry(&mut self, entry: discovery::SignedPeerEntry) {
@@ -191,7 +197,7 @@ impl Router {
         use {discovery::Input as D, links::Output as L};
         let input = match output {
             L::Dial { peer, addrs } if steered => Reach(reach::Input::Dial(peer, addrs)),
-            L::Dial { peer, addrs } => return out.push(Action::Dial { peer, addrs }.into()),
+            L::Dial { peer, addrs } => return self.dial(peer, addrs, out),
             L::OpenChannel { link, channel, protocol } => {
                 return out.push(Action::OpenChannel { link, channel, protocol }.into());
             }
@@ -210,9 +216,8 @@ impl Router {
             L::KeepAlive(..) if !self.controls_keep_alive => return,
             L::KeepAlive(link, mode) => return out.push(Output::KeepAlive { link, mode }),
             L::RefusalsChanged => {
-                return self
-                    .deferred
-                    .push_back(Groups(groups::CoreInput::Fact(groups::Fact::Refusals)));
+                self.deferred.push_back(Groups(groups::CoreInput::Fact(groups::Fact::Refusals)));
+                Discovery(D::Search(SearchEvent::Refusals))
             }
             L::Connected { peer, link, side, entry, binding } => {
                 self.queue.push_back(Reach(reach::Input::Connected(link, entry.entry().clone())));
@@ -248,6 +253,13 @@ impl Router {
         self.queue.push_back(input);
     }
 
+    fn dial(&mut self, peer: PeerId, addrs: Vec<SocketAddr>, out: &mut Outbox<Output>) {
+        if addrs.is_empty() {
+            self.queue.push_back(Discovery(discovery::Input::Search(SearchEvent::Unlocated(peer))));
+        }
+        out.push(Action::Dial { peer, addrs }.into());
+    }
+
     fn on_connected(&mut self, peer: PeerId, link: LinkId, binding: [u8; 32]) {
         self.queue.push_back(Streams(streams::Input::Connected { peer, link }));
         self.queue.push_back(Functions(functions::Input::Connected(peer)));
@@ -268,7 +280,7 @@ impl Router {
         use {links::Input as L, reach::Output as R};
         let input = match output {
             R::Report(report) => return out.push(Output::Reach(report)),
-            R::Dial(peer, addrs) => return out.push(Action::Dial { peer, addrs }.into()),
+            R::Dial(peer, addrs) => return self.dial(peer, addrs, out),
             R::DialFailed(peer, reason) => L::DialFailed { peer, reason },
             R::Steer(steer) => L::Steer(steer),
             R::Retry => {
@@ -305,7 +317,10 @@ impl Router {
             D::SearchDue => {
                 return self.deferred.push_back(Discovery(discovery::Input::ReviewSearch));
             }
-            D::Search(status) => return self.on_search(*status),
+            D::Search(mut status) => {
+                out.extend(status.probes.drain(..).map(Output::Identify));
+                return self.on_search(*status);
+            }
             D::Publish(change) => return out.push(Action::Catalog(change).into()),
             D::Reply { request, result } => {
                 return out.push(Action::Reply { request, result }.into());
@@ -327,7 +342,7 @@ impl Router {
         if now.awaited != before.awaited {
             self.queue.push_front(Links(links::Input::AwaitedSeeds(now.awaited)));
         }
-        let SearchStatus { looking, seeds, seeds_until, .. } = now;
+        let SearchStatus { looking, seeds, seeds_until, obstacles, .. } = now;
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
             let request = streams::Request::Searching(looking);
@@ -335,10 +350,19 @@ impl Router {
             self.queue.push_front(Eventual(eventual::Event::Search { looking, seeds_until }));
         }
         let awaits_seeds = seeds.is_some();
+        let is_looking = looking == Some(true);
+        let obstacles =
+            (obstacles != before.obstacles).then_some(groups::Fact::Obstacles(obstacles));
         let looking = looking.filter(|_| looking != before.looking).map(groups::Fact::Looking);
         let seeds = (seeds != before.seeds).then_some(groups::Fact::AwaitingSeeds(seeds));
         // A new reason to delay the bootstrap is delivered before an old one is lifted.
-        let facts = if awaits_seeds { [seeds, looking] } else { [looking, seeds] };
+        let facts = if awaits_seeds {
+            [seeds, obstacles, looking]
+        } else if is_looking {
+            [looking, obstacles, seeds]
+        } else {
+            [obstacles, looking, seeds]
+        };
         for fact in facts.into_iter().flatten().rev() {
             self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
         }

@@ -82,9 +82,32 @@ pub(crate) struct RefusedPeers {
     pub(crate) lockout: Option<PeerId>,
     /// True until the change has been reported.
     pub(crate) changed: bool,
+    /// The latest refusal that concerns discovery. An event of the transport causes at most one.
+    pub(crate) last_failure: Option<(PeerId, HandshakeFailure)>,
+    /// The number of such refusals so far.
+    pub(crate) failures: u64,
+}
+
+/// Why a peer that has answered is not connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HandshakeFailure {
+    /// The peer has another network or secret.
+    Foreign,
+    /// The peer has proved the secret, and refuses this node's ticket.
+    Ticket { code: CloseCode, fails_own_check: bool },
+    /// The peer's deny list or predicate refuses this node.
+    Denied,
+    /// The peer accepts this node, which refuses the peer's ticket.
+    TheirTicket,
 }
 
 impl RefusedPeers {
+    pub(crate) const fn record_failure(&mut self, peer: PeerId, failure: HandshakeFailure) {
+        self.last_failure = Some((peer, failure));
+        self.failures += 1;
+        self.changed = true;
+    }
+
     pub(crate) fn insert(&mut self, peer: PeerId, reason: DownReason) {
         if self.by_peer.len() >= limits::REFUSALS && !self.by_peer.contains_key(&peer) {
             self.by_peer.pop_first();

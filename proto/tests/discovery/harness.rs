@@ -9,7 +9,7 @@ use mosaik_proto::{
     Core, Outbox, PeerId,
     discovery::{
         Change, Command, CommandError, Config, DiscoveryCore, EndpointAddr, Env, Input, LocalEntry,
-        News, Output, Presence, SignedPeerEntry,
+        News, Output, Presence, Probe, SignedPeerEntry,
     },
     ids::{LinkId, RequestId, Side},
     links::{DownReason, Paths},
@@ -60,6 +60,8 @@ pub(crate) struct Node {
     /// The extra addresses that discovery last supplied for dialling each peer.
     pub(crate) sought: BTreeMap<PeerId, Vec<core::net::SocketAddr>>,
     pub(crate) bytes: usize,
+    pub(crate) probes: Vec<Probe>,
+    pub(crate) is_looking: bool,
 }
 
 /// The simulated nodes, their links, and the messages in flight.
@@ -144,6 +146,8 @@ impl World {
             wants: 0,
             sought: BTreeMap::new(),
             bytes: 0,
+            probes: Vec::new(),
+            is_looking: false,
         };
         if n < self.nodes.len() {
             self.nodes[n] = node;
@@ -348,7 +352,11 @@ impl World {
                 self.push(Duration::ZERO, Due::Event(n, Input::Local(entry)));
             }
             Output::Seek => node.seeks.push(self.now),
-            Output::Count(_) | Output::Role(..) | Output::SearchDue | Output::Search(_) => {}
+            Output::Search(status) => {
+                node.is_looking = status.looking == Some(true);
+                node.probes.extend(status.probes);
+            }
+            Output::Count(_) | Output::Role(..) | Output::SearchDue => {}
             Output::Departed => {
                 node.departed = true;
                 for link in self.net.links_of(n) {

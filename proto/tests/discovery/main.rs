@@ -1,6 +1,7 @@
 //! Tests the discovery core, on its own and in simulated networks.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod candidates;
 mod clock_skew;
 mod entry_validation;
 mod gossip;

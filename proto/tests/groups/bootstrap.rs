@@ -3,13 +3,18 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    groups::{Blocked, Fact, Input, MissingSeeds},
+    Core as _, Outbox,
+    discovery::{self, DiscoveryCore, SearchEvent, SearchObstacles},
+    groups::{Blocked, Fact, Input, MemberOptions, MissingSeeds},
     ids::RequestId,
+    links::Paths,
+    rng::Rng,
+    time::{Instant, Now, UnixMillis},
 };
 
 use crate::{
     SECOND,
-    cluster::{Cluster, config, peer},
+    cluster::{Cluster, config, group, peer},
     restarts::durable,
 };
 
@@ -75,4 +80,44 @@ fn grp_15_an_empty_member_joins_a_voter_that_has_no_leader() {
     cluster.run(20 * SECOND);
     assert!(!cluster.has_leader());
     assert_eq!(cluster.hosts[3].lineage(), cluster.hosts[0].lineage());
+}
+
+/// Returns what discovery reports while the DHT has not answered since the start.
+fn silent_dht() -> SearchObstacles {
+    let now = Now { mono: Instant::ZERO, wall: UnixMillis(1) };
+    let mut core = DiscoveryCore::new(
+        discovery::Config::default(),
+        "n".into(),
+        peer(0),
+        Rng::new([1; 32]),
+        now,
+    );
+    let mut out = Outbox::new();
+    for input in
+        [discovery::Input::Search(SearchEvent::DhtAnswered(false)), discovery::Input::ReviewSearch]
+    {
+        core.handle(discovery::Env { now, paths: &Paths::default() }, input, &mut out);
+    }
+    let Some(discovery::Output::Search(status)) = out.drain().last() else { panic!("no status") };
+    status.obstacles
+}
+
+#[test]
+fn grp_162_a_silent_dht_delays_a_bootstrap_with_the_preset_for_a_limited_time() {
+    let timeout = config().timing.dead_voter_timeout;
+    for (autopilot, answers) in [(false, false), (true, false), (true, true)] {
+        let mut cluster = Cluster::apart(1, 1, |_| config());
+        let mut options = MemberOptions::default();
+        options.autopilot = autopilot;
+        cluster.learn(0, Fact::Options { group: group(), options });
+        cluster.learn(0, Fact::Obstacles(silent_dht()));
+        cluster.learn(0, Fact::Looking(false));
+        cluster.run(if answers { timeout / 2 } else { timeout - SECOND });
+        let waits = matches!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingDht { .. }));
+        assert_eq!((waits, cluster.is_formed()), (autopilot, !autopilot));
+        if answers {
+            cluster.learn(0, Fact::Obstacles(SearchObstacles::default()));
+        }
+        cluster.until("it bootstraps", 2 * SECOND, Cluster::is_formed);
+    }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mosaik_driver::conformance::Tap;
 use mosaik_proto::{
-    discovery::Change,
+    discovery::{Change, SearchEvent},
     groups::Output,
     node::{Action, Event},
     time::Now,
@@ -39,6 +39,10 @@ impl Tap for Recorder {
             // The driver dialled an address to learn who listens there.
             if let Event::Found(peers) = event {
                 state.hosts[self.process.host.0].probes += peers.len() as u64;
+            }
+            // The probe of a candidate costs as much as a dial.
+            if let Event::Search(SearchEvent::Identified(..)) = event {
+                state.hosts[self.process.host.0].dials += 1;
             }
             if let Some(oracles) = &mut state.oracles {
                 oracles.signals.event(state.now, self.process.host, event);

@@ -26,11 +26,12 @@ pub(super) fn run(seed: u64, trace: bool) -> Result<(), Failure> {
     let rng = &mut seeded(seed, "memory");
     let kind = if rng.chance(500_000) { Kind::Eventual } else { Kind::Raft };
     let profiles = Profile::draw_all(rng);
-    if !includes(format_args!("memory: {kind:?} map on {profiles:?}")) {
+    let has_seeds = seeded(seed, "memory seeds").chance(500_000);
+    if !includes(format_args!("memory: {kind:?} map on {profiles:?}, seeds: {has_seeds}")) {
         return Ok(());
     }
     let world = production_world(seed, Options { trace, ..Options::default() });
-    let mut fleet = Fleet::start(Cluster::without_tokio(world), kind, &profiles)?;
+    let mut fleet = Fleet::start(Cluster::without_tokio(world), kind, &profiles, has_seeds)?;
     for _ in 0..STEPS {
         let step = Step::draw(rng, &profiles);
         if includes(format_args!("memory: {step:?}")) {

@@ -67,7 +67,9 @@ use self::{
     file::{Contents, LockedFile, Name, ReadOutcome},
     worker::Job,
 };
-use super::{AddressBook, Found, Look, Looked, Publication, Published, Record, lock, report};
+use super::{
+    AddressBook, Departures, Found, Look, Looked, Publication, Published, Record, lock, report,
+};
 
 /// The interval between directory scans while a subscription is new.
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -135,6 +137,7 @@ struct Subscription {
     network: NetworkId,
     me: PeerId,
     found: Found,
+    departures: Departures,
     since: Instant,
     /// The peers that were last reported to this subscription.
     known: Mutex<Arc<Listing>>,
@@ -218,10 +221,17 @@ impl HostBook {
         self.wake();
     }
 
-    fn subscribe(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
+    pub(in crate::bootstrap) fn subscribe(
+        &self,
+        network: NetworkId,
+        me: PeerId,
+        found: Found,
+        departures: Departures,
+        looked: Looked,
+    ) -> Look {
         let (since, looked) = (Instant::now(), Mutex::new(Some(looked)));
         let subscription =
-            Subscription { network, me, found, since, known: Mutex::default(), looked };
+            Subscription { network, me, found, departures, since, known: Mutex::default(), looked };
         let mut requests = lock(&self.0.requests);
         let token = requests.token();
         requests.subscriptions.insert(token, Arc::new(subscription));
@@ -259,11 +269,11 @@ impl AddressBook for HostBook {
     }
 
     fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        self.subscribe(network, me, found, Box::new(|| {}))
+        self.subscribe(network, me, found, Departures::Omitted, Box::new(|| {}))
     }
 
     fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        self.subscribe(network, me, found, looked)
+        self.subscribe(network, me, found, Departures::Omitted, looked)
     }
 }
 
@@ -483,7 +493,10 @@ impl Subscription {
             .iter()
             .filter(|(peer, addrs)| **peer != self.me && known.get(peer) != Some(*addrs))
             .map(|(peer, addrs)| EndpointAddr::new(*peer, addrs.iter().copied()));
-        report(&self.found, changed.collect());
+        let departed = known
+            .keys()
+            .filter(|peer| self.departures == Departures::Reported && !listing.contains_key(*peer));
+        report(&self.found, changed.chain(departed.copied().map(EndpointAddr::from)).collect());
     }
 }
 

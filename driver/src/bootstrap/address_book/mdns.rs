@@ -35,7 +35,9 @@ use mosaik_proto::{
     limits, time,
 };
 
-use super::{AddressBook, Found, Look, Looked, ProcessBook, Publication, Published, Record, lock};
+use super::{
+    AddressBook, Departures, Found, Look, Looked, ProcessBook, Publication, Published, Record, lock,
+};
 use crate::shared::env_flags::is_switched_off;
 
 /// The environment variable that disables mDNS.
@@ -103,6 +105,22 @@ impl LanBook {
         Self(Arc::new(Lan { discovered: ProcessBook::isolated(), state: Mutex::default() }))
     }
 
+    pub(in crate::bootstrap) fn subscribe(
+        &self,
+        network: NetworkId,
+        me: PeerId,
+        found: Found,
+        departures: Departures,
+        looked: Looked,
+    ) -> Look {
+        let discovered = self.0.discovered.subscribe(network, me, found, departures);
+        let complete_scan = lock(&self.0.state).search(&self.0, network, looked);
+        if let Some(looked) = complete_scan {
+            looked();
+        }
+        Look::new((discovered, SubscriptionGuard { lan: Arc::clone(&self.0), network }))
+    }
+
     fn enter(&self, record: Record) -> Publication {
         let token = {
             let state = &mut *lock(&self.0.state);
@@ -129,12 +147,7 @@ impl AddressBook for LanBook {
     }
 
     fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        let discovered = self.0.discovered.look(network, me, found);
-        let complete_scan = lock(&self.0.state).search(&self.0, network, looked);
-        if let Some(looked) = complete_scan {
-            looked();
-        }
-        Look::new((discovered, SubscriptionGuard { lan: Arc::clone(&self.0), network }))
+        self.subscribe(network, me, found, Departures::Omitted, looked)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, internal::sorted::SortedMap};
 
-use super::{AddressBook, Found, Look, Publication, Published, Record, lock, report};
+use super::{AddressBook, Departures, Found, Look, Publication, Published, Record, lock, report};
 
 /// An in-memory address book through which the nodes of one process find each other immediately.
 /// Clones share the same book.
@@ -33,6 +33,7 @@ struct Subscription {
     network: NetworkId,
     me: PeerId,
     found: Found,
+    departures: Departures,
     due: Mutex<Pending>,
 }
 
@@ -55,6 +56,25 @@ impl ProcessBook {
     #[must_use]
     pub fn isolated() -> Self {
         Self(Arc::default())
+    }
+
+    pub(in crate::bootstrap) fn subscribe(
+        &self,
+        network: NetworkId,
+        me: PeerId,
+        found: Found,
+        departures: Departures,
+    ) -> Look {
+        let subscription =
+            Arc::new(Subscription { network, me, found, departures, due: Mutex::default() });
+        let mut table = lock(&self.0);
+        let token = table.token();
+        table.subscriptions.insert((network, token), subscription.clone());
+        let listed = table.records.values().filter(|record| record.network == Some(network));
+        let peers: BTreeSet<_> = listed.map(|record| record.peer).collect();
+        drop(table);
+        self.notify(&subscription, peers);
+        Look::new(SubscriptionGuard { book: self.clone(), key: (network, token) })
     }
 
     fn enter(&self, token: u64, record: Record) -> Publication {
@@ -113,7 +133,8 @@ impl ProcessBook {
             let found =
                 peers.into_iter().filter(|peer| *peer != subscription.me).filter_map(|peer| {
                     let addrs = table.listing(&subscription.network, &peer);
-                    (!addrs.is_empty()).then(|| EndpointAddr::new(peer, addrs))
+                    (!addrs.is_empty() || subscription.departures == Departures::Reported)
+                        .then(|| EndpointAddr::new(peer, addrs))
                 });
             let found = found.collect();
             drop(table);
@@ -170,15 +191,7 @@ impl AddressBook for ProcessBook {
     }
 
     fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        let subscription = Arc::new(Subscription { network, me, found, due: Mutex::default() });
-        let mut table = lock(&self.0);
-        let token = table.token();
-        table.subscriptions.insert((network, token), subscription.clone());
-        let listed = table.records.values().filter(|record| record.network == Some(network));
-        let peers: BTreeSet<_> = listed.map(|record| record.peer).collect();
-        drop(table);
-        self.notify(&subscription, peers);
-        Look::new(SubscriptionGuard { book: self.clone(), key: (network, token) })
+        self.subscribe(network, me, found, Departures::Omitted)
     }
 }
 

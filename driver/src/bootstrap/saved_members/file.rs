@@ -1,4 +1,5 @@
-//! The file of saved members, with one `id@addr,addr` per line.
+//! The file of saved members, with one `id@addr,addr` per line. The line of a peer that has shared no
+//! group with this node starts with `peer `, so earlier releases skip it.
 //!
 //! TCP addresses have lines of their own at the end. Earlier releases skip a line that has one, and
 //! read only the start of the file, so they still find every UDP address.
@@ -14,13 +15,16 @@ use mosaik_proto::{PeerId, internal::address::Address, limits};
 use mosaik_storage::internal::kept_files;
 
 /// The maximum number of bytes read from the file.
-const FILE_BYTES: u64 = 2_048 * limits::SAVED_MEMBERS as u64;
+const FILE_BYTES: u64 = 2_048 * (limits::SAVED_MEMBERS + limits::SAVED_PEERS) as u64;
+const PEER_PREFIX: &str = "peer ";
 
-/// A group member and its last known addresses.
+/// A member of the network and its last known addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) id: PeerId,
     pub(super) addrs: BTreeSet<Address>,
+    /// True if it has shared a group with this node.
+    pub(super) in_group: bool,
 }
 
 pub(super) fn read(path: &Path) -> io::Result<Vec<Member>> {
@@ -33,6 +37,12 @@ pub(super) fn write(path: &Path, members: &[Member]) -> io::Result<()> {
     kept_files::replace(path, format(members).as_bytes())
 }
 
+/// Applies two separate limits, so that passing workers never displace a voter.
+pub(super) fn truncate(members: &mut Vec<Member>) {
+    let mut room = [limits::SAVED_PEERS, limits::SAVED_MEMBERS].map(|limit| 0..limit);
+    members.retain(|member| room[usize::from(member.in_group)].next().is_some());
+}
+
 /// Skips corrupt lines, because the file only holds hints.
 fn parse(text: &str) -> Vec<Member> {
     let mut members: Vec<Member> = Vec::new();
@@ -42,14 +52,15 @@ fn parse(text: &str) -> Vec<Member> {
             None => members.push(line),
         }
     }
-    members.truncate(limits::SAVED_MEMBERS);
+    truncate(&mut members);
     members
 }
 
 fn parse_line(line: &str) -> Option<Member> {
-    let (id, addrs) = line.trim().split_once('@')?;
+    let of_peer = line.strip_prefix(PEER_PREFIX);
+    let (id, addrs) = of_peer.unwrap_or(line).trim().split_once('@')?;
     let addrs = addrs.split(',').map(|addr| addr.trim().parse().ok()).collect::<Option<_>>()?;
-    Some(Member { id: id.parse().ok()?, addrs })
+    Some(Member { id: id.parse().ok()?, addrs, in_group: of_peer.is_none() })
 }
 
 fn format(members: &[Member]) -> String {
@@ -59,7 +70,8 @@ fn format(members: &[Member]) -> String {
             let addrs = member.addrs.iter().filter(|addr| addr.is_tcp() == is_tcp);
             let addrs: Vec<_> = addrs.map(Address::to_string).collect();
             if !addrs.is_empty() {
-                lines.push(format!("{}@{}\n", member.id, addrs.join(",")));
+                let prefix = if member.in_group { "" } else { PEER_PREFIX };
+                lines.push(format!("{prefix}{}@{}\n", member.id, addrs.join(",")));
             }
         }
     }
@@ -77,7 +89,7 @@ mod tests {
         let id = PeerId::from_bytes([1; 32]);
         let udp = "10.0.0.1:4400".parse().unwrap();
         let tcp = Address::Tcp("[::1]:443".parse().unwrap());
-        let members = [Member { id, addrs: [Address::Udp(udp), tcp].into() }];
+        let members = [Member { id, addrs: [Address::Udp(udp), tcp].into(), in_group: true }];
         let text = format(&members);
         assert_eq!(parse(&format!("corrupt\n{text}{id}@\n")), members);
 
@@ -85,7 +97,7 @@ mod tests {
         let released = EndpointAddr::new(id, [udp]);
         let kept: Vec<EndpointAddr> = text.lines().filter_map(|line| line.parse().ok()).collect();
         assert_eq!(kept, std::slice::from_ref(&released));
-        let upgraded = Member { id, addrs: [Address::Udp(udp)].into() };
+        let upgraded = Member { id, addrs: [Address::Udp(udp)].into(), in_group: true };
         assert_eq!(parse(&format!("{released}\n")), [upgraded]);
     }
 }

@@ -234,6 +234,7 @@ impl GroupState {
             Some(
                 Blocked::HistoryAway { .. }
                 | Blocked::AwaitingSeeds(_)
+                | Blocked::AwaitingDht { .. }
                 | Blocked::AwaitingStores { .. }
                 | Blocked::Copied { .. }
                 | Blocked::OutsideZone

@@ -94,7 +94,11 @@ impl Registry {
             Some(
                 Blocked::Conflict(_) | Blocked::Undecided { .. } | Blocked::AwaitingStores { .. },
             ) => return Ok(Flushed::Unconfirmed),
-            Some(Blocked::AwaitingSeeds(_) | Blocked::AwaitingMembers(_)) => None,
+            Some(
+                Blocked::AwaitingSeeds(_)
+                | Blocked::AwaitingDht { .. }
+                | Blocked::AwaitingMembers(_),
+            ) => None,
             _ => index,
         };
         Ok(match index {

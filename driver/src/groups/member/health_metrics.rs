@@ -130,6 +130,7 @@ fn reason(view: &View) -> &'static str {
         Blocked::Founders
         | Blocked::HistoryAway { .. }
         | Blocked::AwaitingSeeds(_)
+        | Blocked::AwaitingDht { .. }
         | Blocked::AwaitingMembers(_)
         | Blocked::AwaitingStores { .. }
         | Blocked::Copied { .. } => "waiting",

@@ -57,7 +57,9 @@ impl ClusterState {
         // A durable member's recovery needs a snapshot, which can fail.
         let rechecks =
             awaits_members || view.waits.stores || decision.step == Step::Start(Origin::OwnLog);
-        self.timer.recheck_at = rechecks.then(|| cx.now() + limits::MEETING);
+        let obstacle_ends = cx.shared.obstacles.deadline(timing.dead_voter_timeout, cx.now());
+        self.timer.recheck_at =
+            earliest([rechecks.then(|| cx.now() + limits::MEETING), obstacle_ends]);
         let wanted = decision.blockers().iter().find_map(|blocker| match blocker {
             Blocker::Delay(delay) => Some(*delay),
             _ => None,

@@ -87,6 +87,7 @@ impl Readiness {
         let is_undecided = cluster.leader().is_none() || cluster.leads() && cluster.is_blank();
         let view = View {
             seeds: seeds.as_ref(),
+            obstacle: if is_undecided { member.search_obstacle(cx) } else { None },
             was_online: self.published.is_online(),
             decision: is_undecided.then(|| member.decision(cx)),
             config: &member.config,

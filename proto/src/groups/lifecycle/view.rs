@@ -131,6 +131,7 @@ pub(in crate::groups) struct ReplicaState {
 pub(in crate::groups) struct Waits {
     /// The member has lost storage with commands, or has seen an established lineage.
     pub(in crate::groups) knows_cluster: bool,
+    /// Seeds are missing, or an obstacle may hide a cluster from the search (GRP-162).
     pub(in crate::groups) seeds: bool,
     pub(in crate::groups) search: bool,
     pub(in crate::groups) stores: bool,

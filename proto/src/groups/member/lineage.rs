@@ -4,7 +4,7 @@ use super::{LocalMember, write_time::WriteTime};
 use crate::{
     discovery::Abilities,
     groups::{
-        Index, Notice, Output,
+        Blocked, Index, Notice, Output,
         cluster::Replica,
         commit_point::CommitReports,
         context::Cx,
@@ -13,6 +13,7 @@ use crate::{
         precedence,
     },
     raft::{self, Lineage, Snapshot},
+    support::refusals::{By, Refusal},
 };
 
 impl LocalMember {
@@ -26,6 +27,16 @@ impl LocalMember {
     /// GRP-10: true if this member leads an empty log, and must not accept a command yet.
     pub(in crate::groups) fn delays_first_command(&self, cx: &Cx<'_>) -> bool {
         self.cluster.is_blank() && self.cluster.leads() && !self.decision(cx).allows_first_write()
+    }
+
+    /// GRP-162: returns what may hide a cluster from this member, which awaits it like a seed.
+    pub(in crate::groups) fn search_obstacle(&self, cx: &Cx<'_>) -> Option<Blocked> {
+        let obstacles = self.options.autopilot.then_some(&cx.shared.obstacles)?;
+        let timeout = self.config.timing.dead_voter_timeout;
+        if let Some((peer, code)) = obstacles.refusal(timeout, cx.now()) {
+            return Some(Blocked::Refused { peer, refusal: Refusal { by: By::Them, code } });
+        }
+        obstacles.awaits_dht(timeout, cx.now()).then_some(Blocked::AwaitingDht { timeout })
     }
 
     /// Takes the next step of the life cycle. Returns true if that is a recovery, which is left to
@@ -73,6 +84,7 @@ impl LocalMember {
     fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
         let mut view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
         view.replica.replaced_by = self.replaced_by;
+        view.waits.seeds |= self.search_obstacle(cx).is_some();
         let policy = Policy { autopilot: self.options.autopilot };
         (lifecycle::decide(&view, &policy), view)
     }

@@ -40,7 +40,12 @@ struct Member {
 
 impl Fleet {
     /// Starts the servers and every second other member. The rest may join a full map.
-    pub(super) fn start(mut cluster: Cluster, kind: Kind, profiles: &[Profile]) -> Flow<Self> {
+    pub(super) fn start(
+        mut cluster: Cluster,
+        kind: Kind,
+        profiles: &[Profile],
+        has_seeds: bool,
+    ) -> Flow<Self> {
         let seeds = Rc::new(RefCell::new(Vec::new()));
         let members = Vec::from_iter(profiles.iter().map(|&profile| {
             let role = if profile.is_durable { Role::Server } else { Role::Client };
@@ -52,7 +57,7 @@ impl Fleet {
             });
             Member { host, profile, id: None, replica: None, keys: BTreeSet::new() }
         }));
-        for server in &members[..SERVERS] {
+        for server in members[..SERVERS].iter().filter(|_| has_seeds) {
             seeds.borrow_mut().push(cluster.world().host(server.host).addr().to_string());
         }
         let mut fleet =
