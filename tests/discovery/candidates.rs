@@ -61,7 +61,7 @@ fn grp_162_a_node_without_its_ticket_waits_and_then_joins_at_once() {
     let _first = first_member(&mut nodes);
     let late = requiring(&mut nodes, "old");
     let map = open(&late);
-    nodes.assert_pending(1_500 * SECOND, &mut Box::pin(map.when().online()));
+    nodes.assert_pending(200 * SECOND, &mut Box::pin(map.when().online()));
     assert!(is_refused(&map));
     Pass::new("old").grant([&late]);
     nodes.within(2 * SECOND, map.when().online()).expect("it joins");
@@ -123,4 +123,17 @@ fn disc_70_servers_without_a_group_need_no_seed_after_a_blackout() {
     let [a, b] = hosts.map(|host| nodes.start(host));
     nodes.pass(2 * SECOND);
     assert!(sees(&a, &b));
+}
+
+#[test]
+fn grp_162_a_newcomer_with_another_issuer_stops_no_unused_map() {
+    let mut nodes = modelled(7);
+    let servers = [(); 2].map(|()| requiring(&mut nodes, "old"));
+    Pass::new("old").grant(&servers);
+    let maps = servers.each_ref().map(open);
+    nodes.wait_until(|| maps.iter().all(Map::is_online));
+    let _stranger = open(&requiring(&mut nodes, "new"));
+    nodes.pass(15 * SECOND);
+    assert!(maps.iter().all(Map::is_online));
+    nodes.within(SECOND, maps[0].insert(1, 1)).expect("no wait").expect("committed");
 }

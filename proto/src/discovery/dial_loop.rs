@@ -36,6 +36,17 @@ pub(super) struct DialLoop {
     is_stale: bool,
 }
 
+/// Why earlier failures no longer mean anything (DISC-68).
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Restart {
+    /// The node has a new ticket, secret or admission policy.
+    Admission,
+    /// The node's address has changed.
+    Moved,
+    /// A further search has begun.
+    Search,
+}
+
 #[derive(Debug)]
 struct Attempt {
     stage: Stage,
@@ -72,10 +83,10 @@ impl DialLoop {
         }
     }
 
-    /// DISC-68: makes all candidates untried, because earlier failures no longer mean anything.
-    pub(super) fn restart(&mut self, is_awaited: bool, cx: &Cx<'_>) {
+    /// Makes the candidates untried.
+    pub(super) fn restart(&mut self, cause: Restart, cx: &Cx<'_>) {
         self.is_stale = true;
-        self.table.restart(is_awaited, cx.now.mono);
+        self.table.restart(cause, cx);
     }
 
     pub(super) const fn on_timeout(&mut self) {
@@ -147,6 +158,9 @@ impl DialLoop {
                 }
                 _ => self.finish(key, search, cx),
             }
+            if failure.is_some() {
+                self.table.mark_refused(&key);
+            }
             if failure == Some(HandshakeFailure::Foreign) {
                 self.table.mark_foreign(&key, cx.now.mono);
             }
@@ -199,10 +213,7 @@ impl DialLoop {
             let widens = self.windows[source as usize].plan(source, untried.peek().is_some(), now);
             next = earliest([next, widens]);
             is_awaited |= untried.any(|key| self.table.is_awaited(key));
-        }
-        let retries = self.attempts.values().filter(|attempt| attempt.is_retry()).count();
-        for key in due.tried.iter().take(limits::CANDIDATE_DIALS.saturating_sub(retries)) {
-            self.start(*key, search, cx);
+            self.retry(source, &due.tried, search, cx);
         }
         for (key, attempt) in &self.attempts {
             let until = attempt.awaited_until(key.source).filter(|until| *until > now);
@@ -212,6 +223,26 @@ impl DialLoop {
         search.await_candidates(is_awaited);
         cx.timers.set(Timer::Candidates, next);
         self.is_stale = false;
+    }
+
+    fn retry(
+        &mut self,
+        source: CandidateSource,
+        due: &[Key],
+        search: &mut Search,
+        cx: &mut Cx<'_>,
+    ) {
+        let most = if source == CandidateSource::Dht {
+            limits::DHT_RETRIES
+        } else {
+            limits::CANDIDATE_DIALS
+        };
+        let running =
+            self.attempts.iter().filter(|(key, it)| key.source == source && it.is_retry());
+        let room = most.saturating_sub(running.count());
+        for key in due.iter().filter(|key| key.source == source).take(room) {
+            self.start(*key, search, cx);
+        }
     }
 
     fn start(&mut self, key: Key, search: &mut Search, cx: &mut Cx<'_>) {

@@ -34,7 +34,7 @@ use super::{
     context::Cx,
     departure::Departure,
     detector::Detector,
-    dial_loop::DialLoop,
+    dial_loop::{DialLoop, Restart},
     dials::Dials,
     forward::{Delivery, Forwarder},
     frames::{self, Item, ListedVersion, Message, Range},
@@ -179,7 +179,7 @@ impl Parts {
                 debug_assert_eq!(entry.id(), cx.me);
                 if cx.catalog.local().is_some_and(|earlier| entry.has_ticket_beyond(earlier)) {
                     self.search.on_new_ticket(cx.now.mono);
-                    self.dial_loop.restart(false, cx);
+                    self.dial_loop.restart(Restart::Admission, cx);
                 }
                 if cx.catalog.set_local(entry) {
                     self.relay(cx.me, None, cx);
@@ -219,7 +219,7 @@ impl Parts {
             Input::Suspended(_) => {}
             Input::Retry => {
                 self.redials.retry(cx);
-                self.dial_loop.restart(false, cx);
+                self.dial_loop.restart(Restart::Moved, cx);
             }
             Input::Zones(ours) => self.zones.enter(ours, cx),
             Input::Search(event) => self.on_search(event, cx),
@@ -235,7 +235,7 @@ impl Parts {
                 dial_loop.on_identified(probe, peer, search, cx)
             }
             SearchEvent::Unlocated(peer) => dial_loop.locate(peer, search, cx),
-            SearchEvent::PolicyChanged => dial_loop.restart(false, cx),
+            SearchEvent::PolicyChanged => dial_loop.restart(Restart::Admission, cx),
             SearchEvent::Refusals => {
                 if let Some((peer, failure)) = search.take_failure(cx) {
                     dial_loop.on_failed(peer, Some(failure), search, cx);
@@ -246,7 +246,7 @@ impl Parts {
                 search.on_event(event, cx);
                 // A further search must not rely on the failures of an earlier one.
                 if search.is_reading() && !was_reading {
-                    dial_loop.restart(true, cx);
+                    dial_loop.restart(Restart::Search, cx);
                 }
             }
         }

@@ -326,10 +326,7 @@ impl View<'_> {
             }
             // A member that is just connecting does not take an online leader offline.
             if self.cluster.is_blank()
-                && (self.seeds.is_some()
-                    || self.obstacle.is_some()
-                    || !self.was_online
-                    || self.waits_for(Blocker::Stores))
+                && (self.is_cut_off() || !self.was_online || self.waits_for(Blocker::Stores))
                 && let Some(awaited) = self.awaited()
             {
                 return Some(awaited);
@@ -349,6 +346,10 @@ impl View<'_> {
             Some(by) => Blocked::Undecided { lineage, by },
             None => Blocked::Conflict(lineage),
         })
+    }
+
+    const fn is_cut_off(&self) -> bool {
+        self.seeds.is_some() || self.obstacle.is_some()
     }
 
     fn waits_for(&self, blocker: Blocker) -> bool {

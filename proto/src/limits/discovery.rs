@@ -69,15 +69,17 @@ pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 pub const HINTS: usize = 256;
 /// The maximum candidates that a node keeps of one address source. It draws them from a larger set.
 pub const CANDIDATES: usize = 512;
-/// The untried candidates of a source that are dialled at once, and the retries of all sources.
+/// The untried candidates of a source that are dialled at once, and likewise its retries.
 pub(crate) const CANDIDATE_DIALS: usize = 4;
 /// The number to which the former grows while none of them answers. It covers all saved peers.
 pub(crate) const CANDIDATE_DIALS_MAX: usize = 128;
+/// The retries that run at once for the DHT, most of whose addresses may be behind NATs.
+pub(crate) const DHT_RETRIES: usize = 16;
 /// The longest backoff of a lone node that has few candidates.
 pub(crate) const CANDIDATE_RETRY: Duration = Duration::from_secs(15);
 /// How long the losses of peers are batched before the candidates are reviewed.
 pub(crate) const CANDIDATE_REVIEW: Duration = Duration::from_secs(1);
-/// The backoff of a candidate that has another network or secret.
+/// The backoff of a listed peer that has another network or secret.
 pub(crate) const FOREIGN_RETRY: Duration = Duration::from_secs(3600);
 /// How long a refusal of this node's ticket counts unless it is repeated, which a retry does sooner.
 pub(crate) const TICKET_REFUSAL_LIFE: Duration = Duration::from_secs(1200);

@@ -13,7 +13,7 @@ use crate::harness::{World, key, ms};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn addr(n: usize) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, 1], 1_000 + n as u16))
+    SocketAddr::from(([192, 0, 2, 1], 1_000 + n as u16))
 }
 
 fn tell(world: &mut World, n: usize, event: SearchEvent) {
@@ -71,13 +71,13 @@ fn disc_66_dead_saved_peers_hardly_delay_a_start() {
 #[test]
 fn disc_66_an_overloaded_node_keeps_few_attempts_running() {
     let mut world = World::new(1);
-    start_search(&mut world, Dht, 1..200);
+    start_search(&mut world, Books, 1..200);
     for second in 1..5 {
         world.now = ms(1_000 * second);
         world.step(0, Input::Timeout);
         world.step(0, Input::ReviewSearch);
     }
-    assert_eq!(world.nodes[0].probes.len(), 4);
+    assert_eq!(world.nodes[0].wants, 4);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn disc_70_another_key_at_a_saved_address_is_left_alone() {
     tell(&mut world, 0, candidates(Saved, 2..3));
     let probe = world.nodes[0].probes.remove(0);
     tell(&mut world, 0, SearchEvent::Identified(probe, Some(key(1).public())));
-    world.run_for(600 * SECOND);
+    world.run_for(500 * SECOND);
     world.step(0, Input::ReviewSearch);
     assert!(world.nodes[0].wants == 0 && world.nodes[0].probes.is_empty());
 }

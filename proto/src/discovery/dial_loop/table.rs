@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::{net::SocketAddr, time::Duration};
 
+use super::Restart;
 use crate::{
     discovery::{Candidate, CandidateSource, context::Cx, join, peer_search::Search},
     ids::PeerId,
@@ -18,7 +19,7 @@ use crate::{
 const NEWCOMER_SPACING_MS: u64 = 1_000;
 /// The shortest interval between the probes of a wanted peer's saved addresses.
 const LOCATE_INTERVAL: Duration = Duration::from_millis(1_500);
-/// The longest backoff of an address from the DHT that has answered before, or on a lone node.
+/// The longest backoff of an address from the DHT while none leads to a visible peer.
 const DHT_RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// At most [`limits::CANDIDATES`] candidates of each source.
@@ -27,6 +28,8 @@ pub(super) struct Table {
     entries: SortedMap<Key, Entry>,
     /// How many candidates of each source the node was looking for at the last review.
     sought: [usize; CandidateSource::ALL.len()],
+    /// True if an address from the DHT led to a visible peer at that review.
+    has_dht_peer: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +56,8 @@ struct Entry {
     due: Option<Instant>,
     /// True if the search before a bootstrap waits for the next attempt.
     is_awaited: bool,
+    /// True if the last attempt was refused by either side.
+    was_refused: bool,
 }
 
 /// The candidates that may be tried now, in that order.
@@ -113,7 +118,8 @@ impl Table {
                 new.push(key);
                 let ms = if defers { cx.rng.below(NEWCOMER_SPACING_MS * known as u64) } else { 0 };
                 let due = Some(now + Duration::from_millis(ms));
-                Entry { peer, addrs, tries: 0, tried: None, due, is_awaited }
+                let is_awaited = is_awaited && !is_covered(source, &addrs, cx);
+                Entry { peer, addrs, tries: 0, tried: None, due, is_awaited, was_refused: false }
             });
             current.insert(key, entry);
         }
@@ -122,11 +128,20 @@ impl Table {
         new
     }
 
-    pub(super) fn restart(&mut self, is_awaited: bool, now: Instant) {
-        for entry in self.entries.values_mut() {
+    pub(super) fn restart(&mut self, cause: Restart, cx: &Cx<'_>) {
+        let now = cx.now.mono;
+        let is_alone = cx.connections.peers().all(|peer| cx.catalog.is_guest(peer));
+        for (key, entry) in &mut self.entries {
+            let is_alive = entry.was_refused || key.source == CandidateSource::Books;
+            entry.is_awaited |= match cause {
+                // A routine renewal must not cause a burst of probes of dead addresses.
+                Restart::Admission if !is_alone && !is_alive => continue,
+                Restart::Admission => is_alone && entry.was_refused,
+                Restart::Search => !is_covered(key.source, &entry.addrs, cx),
+                Restart::Moved => false,
+            };
             entry.tries = 0;
             entry.due = Some(entry.tried.map_or(now, |at| now.max(at + limits::REDIAL_MIN)));
-            entry.is_awaited |= is_awaited;
         }
     }
 
@@ -134,6 +149,10 @@ impl Table {
     pub(super) fn review(&mut self, is_running: impl Fn(&Key) -> bool, cx: &mut Cx<'_>) -> Due {
         let mut due = Due::default();
         self.sought = Default::default();
+        let is_other = |peer: PeerId| peer != cx.me && is_known(&peer, cx);
+        let mut from_dht =
+            self.entries.iter().filter(|(key, _)| key.source == CandidateSource::Dht);
+        self.has_dht_peer = from_dht.any(|(_, entry)| entry.peer.is_some_and(is_other));
         for (key, entry) in &mut self.entries {
             if !entry.is_sought(key.source, cx) {
                 entry.tries = 1;
@@ -143,7 +162,10 @@ impl Table {
             }
             let sought = &mut self.sought[key.source as usize];
             *sought += 1;
-            let at = entry.due.unwrap_or_else(|| entry.retry_at(key.source, *sought, cx));
+            let longest = longest_backoff(key.source, self.has_dht_peer);
+            let at = entry.due.unwrap_or_else(|| entry.retry_at(*sought, longest, cx));
+            // The node may have lost its peer from the DHT during a longer backoff.
+            let at = if longest == DHT_RETRY_MAX { at.min(cx.now.mono + longest) } else { at };
             entry.due = Some(at);
             if is_running(key) {
                 due.is_later_awaited |= entry.is_awaited && key.source != CandidateSource::Saved;
@@ -159,10 +181,7 @@ impl Table {
         // Nodes that start together must not all choose the same peer.
         cx.rng.shuffle(&mut due.untried);
         sort_by_key(&mut due.untried, |key| !self.is_awaited(key));
-        // The peer of an address that has answered before is the most likely to be there.
-        sort_by_key(&mut due.tried, |key| {
-            self.entries.get(key).map(|it| (it.peer.is_none(), it.due))
-        });
+        sort_by_key(&mut due.tried, |key| self.entries.get(key).map(|entry| entry.due));
         due
     }
 
@@ -171,6 +190,7 @@ impl Table {
         let entry = self.entries.get_mut(key)?;
         entry.tries = entry.tries.saturating_add(1);
         entry.tried = Some(now);
+        entry.was_refused = false;
         entry.is_awaited = false;
         Some((entry.addrs.clone(), entry.tries == 1))
     }
@@ -193,15 +213,28 @@ impl Table {
     /// Plans the next attempt, unless a restart has done so since the last one began.
     pub(super) fn back_off(&mut self, key: &Key, cx: &mut Cx<'_>) {
         if let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.tries > 0) {
-            entry.due = Some(entry.retry_at(key.source, self.sought[key.source as usize], cx));
+            let longest = longest_backoff(key.source, self.has_dht_peer);
+            entry.due = Some(entry.retry_at(self.sought[key.source as usize], longest, cx));
         }
     }
 
-    /// Puts off a candidate at which a stranger answers. Both ends log a wrong secret, and a peer that
-    /// gets ours dials by itself.
+    pub(super) fn mark_refused(&mut self, key: &Key) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.was_refused = true;
+        }
+    }
+
+    /// Puts off a candidate at which a stranger answers, because both ends log a wrong secret.
     pub(super) fn mark_foreign(&mut self, key: &Key, now: Instant) {
+        let wait = match key.source {
+            // It dials by itself when it gets our secret.
+            CandidateSource::Books => limits::FOREIGN_RETRY,
+            CandidateSource::Saved => limits::REVIVE_MAX,
+            // It may be unable to, and a stranger's announcement expires.
+            CandidateSource::Dht => return,
+        };
         if let Some(entry) = self.entries.get_mut(key).filter(|entry| entry.tries > 0) {
-            entry.due = Some(now + limits::FOREIGN_RETRY);
+            entry.due = Some(now + wait);
         }
     }
 }
@@ -226,11 +259,9 @@ impl Entry {
 
     /// Returns the end of a backoff. It grows with the peers, which try the same candidates, and with
     /// the `sought` candidates of the source, so that many dead ones cost as much as a few.
-    fn retry_at(&self, source: CandidateSource, sought: usize, cx: &mut Cx<'_>) -> Instant {
+    fn retry_at(&self, sought: usize, longest: Duration, cx: &mut Cx<'_>) -> Instant {
         let known = cx.catalog.signed_count();
         let factor = (known + 1) * sought.div_ceil(limits::CANDIDATE_DIALS).max(1);
-        let is_urgent = source == CandidateSource::Dht && (self.peer.is_some() || known == 0);
-        let longest = if is_urgent { DHT_RETRY_MAX } else { limits::REVIVE_MAX };
         let backoff = Backoff { min: limits::REDIAL_MIN, max: limits::CANDIDATE_RETRY };
         let wait = backoff.delay(self.tries).saturating_mul(factor as u32).min(longest);
         cx.now.mono + cx.rng.jittered(wait, 2)
@@ -240,4 +271,16 @@ impl Entry {
 /// Returns true if the node needs no address source to find this peer.
 pub(super) fn is_known(peer: &PeerId, cx: &Cx<'_>) -> bool {
     *peer == cx.me || cx.catalog.signed(peer).is_some() || cx.connections.is_linked(peer)
+}
+
+/// Returns true for a saved peer on this host. If it ran a group, the host's book would list it.
+fn is_covered(source: CandidateSource, addrs: &[Address], cx: &Cx<'_>) -> bool {
+    let ours = || cx.catalog.local().into_iter().flat_map(|entry| &entry.address().addrs);
+    let mut ips = addrs.iter().map(|addr| addr.socket().ip());
+    source == CandidateSource::Saved
+        && ips.all(|ip| ip.is_loopback() || ours().any(|own| own.ip() == ip))
+}
+
+fn longest_backoff(source: CandidateSource, has_dht_peer: bool) -> Duration {
+    if source == CandidateSource::Dht && !has_dht_peer { DHT_RETRY_MAX } else { limits::REVIVE_MAX }
 }

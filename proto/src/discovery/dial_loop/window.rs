@@ -10,11 +10,15 @@ const LISTED_STEP: Duration = Duration::from_millis(250);
 const UNCERTAIN_STEP: Duration = Duration::from_millis(100);
 /// A timer that is later than this shows an overloaded host. Windows' timers tick every 16 ms.
 const LAG_MAX: Duration = Duration::from_millis(25);
+/// The step of such a host for the sources with dead candidates, which it has to get through.
+const OVERLOADED_STEP: Duration = Duration::from_secs(1);
 
 /// Widens while candidates are silent, unless an overload explains the silence.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     doublings: u32,
+    /// True if the timer of the last change was late.
+    is_overloaded: bool,
     /// The next change, while candidates wait for room.
     step_at: Option<Instant>,
 }
@@ -31,7 +35,8 @@ impl Window {
         let is_dialled = source == CandidateSource::Books;
         let widest = if is_dialled { limits::LAN_KNOWN } else { limits::CANDIDATE_DIALS_MAX };
         if let Some(at) = self.step_at.take_if(|at| *at <= now) {
-            if is_syncing || now.since(at) > LAG_MAX {
+            self.is_overloaded = now.since(at) > LAG_MAX;
+            if is_syncing || is_dialled && self.is_overloaded {
                 self.doublings = 0;
             } else if self.width() < widest {
                 self.doublings += 1;
@@ -48,7 +53,13 @@ impl Window {
         now: Instant,
     ) -> Option<Instant> {
         if has_waiting {
-            let step = if source == CandidateSource::Books { LISTED_STEP } else { UNCERTAIN_STEP };
+            let step = if source == CandidateSource::Books {
+                LISTED_STEP
+            } else if self.is_overloaded {
+                OVERLOADED_STEP
+            } else {
+                UNCERTAIN_STEP
+            };
             self.step_at.get_or_insert(now + step);
         } else {
             *self = Self::default();

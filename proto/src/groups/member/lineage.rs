@@ -32,6 +32,12 @@ impl LocalMember {
     /// GRP-162: returns what may hide a cluster from this member, which awaits it like a seed.
     pub(in crate::groups) fn search_obstacle(&self, cx: &Cx<'_>) -> Option<Blocked> {
         let obstacles = self.options.autopilot.then_some(&cx.shared.obstacles)?;
+        // One misconfigured newcomer must not stop a working cluster that has had no write yet.
+        if let Some(raft) = self.cluster.raft().filter(|raft| raft.leader().is_some())
+            && self.bonds.peers().any(|(_, peer)| peer.lineage == Some(raft.lineage()))
+        {
+            return None;
+        }
         let timeout = self.config.timing.dead_voter_timeout;
         if let Some((peer, code)) = obstacles.refusal(timeout, cx.now()) {
             return Some(Blocked::Refused { peer, refusal: Refusal { by: By::Them, code } });
