@@ -61,6 +61,10 @@ pub(crate) struct Serve {
     /// and a new cluster waits for a majority of --bootstrap; set it on all members
     #[arg(long, env = "MOSAIK_AUTOPILOT")]
     autopilot: bool,
+    /// Join the existing cluster, and never start an empty one while no node with data is reachable;
+    /// set it on all members after the first write
+    #[arg(long, env = "MOSAIK_EXISTING")]
+    existing: bool,
     /// The availability zone or rack of this host; the voters are spread over these
     #[arg(long, env = "MOSAIK_FAILURE_DOMAIN", value_name = "NAME")]
     failure_domain: Option<String>,
@@ -168,6 +172,9 @@ impl Serve {
         let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
         if self.autopilot {
             builder = builder.with_autopilot();
+        }
+        if self.existing {
+            builder = builder.with_existing_network();
         }
         if let Some(name) = &self.failure_domain {
             builder = builder.with_failure_domain(name);

@@ -96,6 +96,7 @@ mod forward;
 pub mod frames;
 mod invariants;
 mod join;
+pub(crate) mod known_data;
 mod liveness;
 mod local_record;
 mod location;

@@ -74,6 +74,7 @@ mod deleted_leases;
 mod diagnostics;
 mod dirty_flags;
 mod events;
+mod existing_network;
 mod faults;
 mod freshness;
 mod group;
@@ -81,6 +82,7 @@ mod health;
 mod index;
 mod index_floors;
 mod invariants;
+mod known_data;
 mod leader_probes;
 mod lifecycle;
 mod log_extent;
@@ -432,6 +434,7 @@ impl GroupsCore {
     }
 
     fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<CoreOutput>) {
+        self.note_data(env, peer, out);
         self.check_zones(env, out);
         if peer == self.me {
             return;

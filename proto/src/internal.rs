@@ -47,6 +47,8 @@ pub mod abilities {
     pub const DELEGATES: Abilities = Abilities::DELEGATES;
     /// The node tells a replica with a memory limit the size of the writes that it lacks.
     pub const EVENTUAL_BACKLOG: Abilities = Abilities::EVENTUAL_BACKLOG;
+    /// The node says in its record which data it has, and knows of.
+    pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The node reads the details of a member's announcement, and proofs of death.
@@ -61,6 +63,11 @@ pub mod abilities {
     pub const STREAM_EXCLUSION: Abilities = Abilities::STREAM_EXCLUSION;
     /// The node echoes the trial of a new path.
     pub const TRIALS: Abilities = Abilities::TRIALS;
+}
+
+/// What a node says in its record about its own data, and that of its peers.
+pub mod known_data {
+    pub use crate::discovery::known_data::*;
 }
 
 /// Socket addresses with their transport.

@@ -112,6 +112,7 @@ fn first_entry(
         let ours = Abilities::OURS
             .and(Abilities::DELETION)
             .and(abilities::STORE_LIST)
+            .and(abilities::KNOWN_DATA)
             .and(abilities::LOG_ENDS);
         entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
     })?;

@@ -327,6 +327,7 @@ impl LoopHandler {
             Report::Deleted { group, tombstone, closes } => {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }
+            Report::HasCommands => self.registry.on_commands(),
             Report::DeletedLeases(leases) => self.registry.on_leases(leases),
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),

@@ -3,6 +3,7 @@
 pub(super) mod deletion;
 mod file_checks;
 mod inspect;
+mod known_data;
 
 use std::{
     any::TypeId,
@@ -334,7 +335,7 @@ fn advertise(
 
 /// GRP-90: lists this node's stores in its discovery record. A full record keeps its earlier list.
 fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
-    if let Err(error) = shared.edit(|entry| entry.set_stored_groups(stored.advertised())) {
+    if let Err(error) = shared.edit(|entry| stored.advertise(entry)) {
         tracing::warn!(%error, "cannot advertise the groups on this node's disk");
     }
 }

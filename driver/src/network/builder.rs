@@ -340,6 +340,34 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
+    /// Declares that the network already exists, so that new hosts never start it again. Set it on all
+    /// nodes once the first deployment has had a write.
+    ///
+    /// The node then creates no group or Raft collection until it or one of its peers has stored a
+    /// write of any group. It still joins those that exist. Meanwhile their status is
+    /// [`AwaitingNetwork`](mosaik_proto::groups::Blocked::AwaitingNetwork), without a timeout. If all
+    /// data is lost, restore a backup, or call [`recover`](crate::groups::Admin::recover) to start empty.
+    ///
+    /// Without it, empty hosts that are a majority of the seeds cannot tell a partition or an outdated
+    /// DNS answer from a first deployment.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut builder = mosaik::Network::builder("my-app").with_autopilot();
+    /// if std::env::var("MOSAIK_EXISTING").is_ok_and(|value| value == "on") {
+    ///     builder = builder.with_existing_network();
+    /// }
+    /// let network = builder.build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("initial_cluster_state", "join_only"))]
+    pub const fn with_existing_network(mut self) -> Self {
+        self.config.member_options.existing_network = true;
+        self
+    }
+
     /// Names the set of hosts that may fail together with this one, such as an availability zone or
     /// a rack. Groups spread their voters over the domains, and need three to survive the loss of any.
     ///

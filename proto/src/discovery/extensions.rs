@@ -52,7 +52,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS)];
         }
     };
 }
@@ -172,6 +172,13 @@ impl Abilities {
     /// [`OURS`](Self::OURS).
     pub(crate) const STORE_LIST: Self = Self(1 << 30);
 
+    /// Says in its record which data it has, and knows of (GRP-164, GRP-166). The driver adds it to
+    /// [`OURS`](Self::OURS).
+    pub(crate) const KNOWN_DATA: Self = Self(1 << 61);
+
+    /// The node has stored commands of some group, in memory or on disk (GRP-164).
+    pub(crate) const HAS_COMMANDS: Self = Self(1 << 62);
+
     /// Returns true if all features in `others` are set.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
@@ -205,6 +212,8 @@ impl fmt::Debug for Abilities {
             .without(Self::DATA_DIR)
             .without(Self::DELETION)
             .without(Self::STORE_LIST)
+            .without(Self::KNOWN_DATA)
+            .without(Self::HAS_COMMANDS)
             .without(Self::LOG_ENDS);
         if unknown != Self::NONE {
             list.entry(&format_args!("{:#x}", unknown.0));

@@ -59,7 +59,7 @@ const STREAM_BYTES: usize = 2 * 32 + 8;
 
 /// Mutable access to the fields of a peer record during an edit.
 #[derive(Debug)]
-pub struct Draft<'a>(&'a mut Fields);
+pub struct Draft<'a>(pub(super) &'a mut Fields);
 
 impl Draft<'_> {
     /// Returns the tags that this node advertises.

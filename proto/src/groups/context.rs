@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{
     CoreOutput, Counter, Env, Output, ProcessId,
+    existing_network::ExistingNetwork,
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
     tombstones::Tombstones,
@@ -95,6 +96,7 @@ pub(super) struct Shared {
     pub(super) next_transfer: Instant,
     pub(super) probes: Probes,
     pub(super) tombstones: Tombstones,
+    pub(super) existing: ExistingNetwork,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
     /// A buffer for encoding, kept for its capacity.
     pub(super) scratch: Vec<u8>,
@@ -125,6 +127,7 @@ impl Shared {
             next_transfer: Instant::ZERO,
             probes: Probes::new(),
             tombstones: Tombstones::new(),
+            existing: ExistingNetwork::new(),
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),

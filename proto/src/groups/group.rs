@@ -353,6 +353,7 @@ impl Group {
         }
         if !self.member.is_closed() {
             self.removals.settle(&self.member, cx);
+            self.member.report_data(cx);
             self.member.report_commit(cx);
             self.publish(cx);
             self.update_steadiness(cx);

@@ -276,6 +276,14 @@ pub enum Blocked {
          from other nodes; give this node a valid ticket for the zone"
     )]
     OutsideZone,
+    /// This node was told that its network exists, but neither it nor any peer has data. It does not
+    /// bootstrap, because the nodes with the data may be down or cut off.
+    #[error(
+        "waiting for the existing network (`--existing`, `with_existing_network`): neither this node \
+         nor a peer has any data; start or reconnect a node that has. Only if the network is new or all \
+         data is lost, run `mosaik recover --group NAME` (or call `recover`) on one member to start empty"
+    )]
+    AwaitingNetwork,
     /// This member has no leader, and does not follow the one that it can reach, because that may lack
     /// its writes. It keeps its replica until its own cluster returns, or an operator calls `yield_to`.
     #[error(

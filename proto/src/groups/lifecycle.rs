@@ -76,6 +76,8 @@ pub(super) enum Blocker {
     // Data may exist elsewhere.
     /// This durable member has seen or stored an established cluster, or a voter has lost a disk.
     KnownCluster,
+    /// The network is said to exist, and none of its data has been found.
+    Network,
     /// This member or a connected one has commands.
     Commands,
     /// A peer has the group on its disk, and has not opened it.

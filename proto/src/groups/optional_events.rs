@@ -611,6 +611,9 @@ pub enum Report {
         /// The run to check.
         process: ProcessId,
     },
+    /// A member of this node has commands for the first time. Only a driver that advertises this in the
+    /// node's record gets it (GRP-164).
+    HasCommands,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
     Kept {
         /// The id of the group.
@@ -656,6 +659,8 @@ pub struct MemberOptions {
     pub postpones_entries: bool,
     /// The member chooses voters by RAFT-41, and accepts no first write while seeds are missing.
     pub autopilot: bool,
+    /// The member does not bootstrap until this node or a peer has stored commands (GRP-165).
+    pub existing_network: bool,
     /// The set of hosts that may fail together with this one. Voters are spread over such sets
     /// (RAFT-40).
     pub failure_domain: Option<UniqueId>,

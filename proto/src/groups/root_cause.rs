@@ -17,7 +17,9 @@ impl RootCause<'_> {
     pub(super) fn of(&self, blocked: Blocked, cx: &Cx<'_>) -> Blocked {
         let has_voters = self.cluster.raft().is_some_and(|raft| raft.holds());
         let refused = match &blocked {
-            Blocked::AwaitingSeeds(_) => Refusal::of_network(cx.env.paths),
+            Blocked::AwaitingSeeds(_) | Blocked::AwaitingNetwork => {
+                Refusal::of_network(cx.env.paths)
+            }
             Blocked::AwaitingMembers(peers) | Blocked::Copied { missing: peers } => {
                 self.first_refused(peers.iter().copied(), cx)
             }

@@ -376,6 +376,10 @@ impl View<'_> {
             let has_data = has_commands || self.waits_for(Blocker::Commands);
             self.outside_zone()
                 .or_else(|| (has_data && !is_led).then(|| self.cluster.awaiting_voter(self.bonds)))
+                .or_else(|| {
+                    (self.waits_for(Blocker::Network) && !is_led)
+                        .then_some(Blocked::AwaitingNetwork)
+                })
         }
     }
 

@@ -233,6 +233,7 @@ impl GroupState {
             ) => Condition::NoQuorum,
             Some(
                 Blocked::HistoryAway { .. }
+                | Blocked::AwaitingNetwork
                 | Blocked::AwaitingSeeds(_)
                 | Blocked::AwaitingDht { .. }
                 | Blocked::AwaitingStores { .. }

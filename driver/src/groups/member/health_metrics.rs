@@ -128,6 +128,7 @@ fn reason(view: &View) -> &'static str {
         | Blocked::NeedsRecovery { .. }
         | Blocked::DeletedElsewhere { .. } => "no_quorum",
         Blocked::Founders
+        | Blocked::AwaitingNetwork
         | Blocked::HistoryAway { .. }
         | Blocked::AwaitingSeeds(_)
         | Blocked::AwaitingDht { .. }

@@ -10,10 +10,11 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
-    discovery::StoredGroup,
+    discovery::{Draft, StoredGroup},
     ids::{GroupId, UniqueId},
     internal::{
         closed_stores::Summary,
+        known_data,
         sorted::{SortedMap, SortedSet},
     },
     limits,
@@ -94,6 +95,15 @@ impl StoredGroups {
     pub(crate) fn of(groups: Vec<GroupId>) -> Self {
         let store = |id| Store::new(StoredGroup::Id(id), State::Unopened(None));
         Self { stores: groups.into_iter().map(|id| (id, store(id))).collect(), ..Self::default() }
+    }
+
+    /// Lists the stores in this node's record.
+    pub(crate) fn advertise(&self, entry: &mut Draft<'_>) {
+        entry.set_stored_groups(self.advertised());
+        // A network whose groups were all deleted still exists.
+        if self.stores.values().any(Store::is_closed) || !self.tombstones.tombstones.is_empty() {
+            known_data::set_has_commands(entry);
+        }
     }
 
     /// Returns what to advertise. Closed stores come first, because nothing else reveals them.

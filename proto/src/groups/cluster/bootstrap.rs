@@ -55,8 +55,10 @@ impl ClusterState {
         let awaits_members = view.waits.members
             && (decision.waits_for(Blocker::Members) || !view.own.holds && !has_leader);
         // A durable member's recovery needs a snapshot, which can fail.
-        let rechecks =
-            awaits_members || view.waits.stores || decision.step == Step::Start(Origin::OwnLog);
+        let rechecks = awaits_members
+            || view.waits.stores
+            || decision.waits_for(Blocker::Network)
+            || decision.step == Step::Start(Origin::OwnLog);
         let obstacle_ends = cx.shared.obstacles.deadline(timing.dead_voter_timeout, cx.now());
         self.timer.recheck_at =
             earliest([rechecks.then(|| cx.now() + limits::MEETING), obstacle_ends]);

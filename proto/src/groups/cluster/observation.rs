@@ -54,6 +54,7 @@ impl ClusterState {
         let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         let waits = Waits {
             knows_cluster: self.is_refilling() || self.guard.has_met(),
+            network: false,
             seeds: cx.shared.seeds.is_some(),
             search: cx.shared.search == Search::Running,
             stores: bonds.awaits_store(),

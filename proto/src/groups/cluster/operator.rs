@@ -207,8 +207,9 @@ impl ClusterState {
 
     /// Lets this member bootstrap despite what its `decision` waits for.
     pub(in crate::groups) fn force_bootstrap(&mut self, decision: &Decision) {
-        self.replaces_history =
-            decision.waits_for(Blocker::KnownCluster) || decision.waits_for(Blocker::Stores);
+        self.replaces_history = decision.waits_for(Blocker::KnownCluster)
+            || decision.waits_for(Blocker::Network)
+            || decision.waits_for(Blocker::Stores);
         self.forced = true;
     }
 

@@ -19,6 +19,7 @@ pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
     let mut blockers = rows([
         (Blocker::KnownCluster, own.is_durable && knows_cluster && !is_free),
         (Blocker::Commands, has_commands),
+        (Blocker::Network, waits.network && !is_free),
         (Blocker::Stores, waits.stores && !is_free),
         (Blocker::Members, waits.members && !is_free),
         (Blocker::Minority, census.reachable < census.unreachable && !is_free),

@@ -52,6 +52,8 @@ impl LocalMember {
             if self.config.durable && cx.deletes() {
                 self.output(Mark::WriteTime(since).encode(), cx);
             }
+            // The first command can arrive in a routine step.
+            self.report_data(cx);
         }
     }
 
