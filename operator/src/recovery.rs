@@ -119,9 +119,9 @@ fn step(group: &GroupState, named: bool) -> Result<String, &'static str> {
         Condition::Waiting => {
             Err("other nodes may have its data; name it with --group to start without them")
         }
-        Condition::ReadOnly => {
-            Err("use `mosaik yield`, or name it with --group to stop the other cluster")
-        }
+        Condition::ReadOnly => Err(
+            "name it with --group to stop the other cluster, or use `mosaik yield` to discard this one",
+        ),
         Condition::Diverged => Err(
             "a connected leader lacks its writes; use `mosaik yield` to discard them, or stop that leader's cluster and retry",
         ),

@@ -143,8 +143,8 @@ pub enum Blocked {
     /// discard.
     #[doc(alias = "split brain")]
     #[error(
-        "split brain: this group has a second cluster, with lineage {0}; run `mosaik yield` (or \
-         call `yield_to`) on the leader of the cluster to discard"
+        "split brain: this group has a second cluster, with lineage {0}; check which has the data to \
+         keep, and run `mosaik yield` (or call `yield_to`) on the leader of the cluster to discard"
     )]
     Conflict(Lineage),
     /// Split brain: both lineages keep accepting writes, because a member runs a version that
@@ -162,9 +162,10 @@ pub enum Blocked {
     },
     /// Split brain: the given lineage won, and this one is read-only. Both keep their data.
     #[error(
-        "split brain: this replica is read-only because the cluster with lineage {0} won; on this \
-         side's leader, run `mosaik yield` (or call `yield_to`) to discard this side's writes, or \
-         `mosaik recover --group NAME` (or call `recover`) to make this side win"
+        "split brain: this replica is read-only because the cluster with lineage {0} won; check \
+         which side has the data to keep. On this side's leader, run `mosaik recover --group NAME` (or \
+         call `recover`) to make this side win, or `mosaik yield` (or call `yield_to`) to discard this \
+         side's writes"
     )]
     Stopped(Lineage),
     /// Too many voters lost their storage to elect a leader. An operator must call `recover`.

@@ -1,4 +1,4 @@
-//! The split brains that age decides, whatever the number of voters (GRP-92).
+//! The split brains that age decides, whatever the number of voters (GRP-92, GRP-170).
 //!
 //! A lineage's id records how the lineage began, in bytes that older versions treat as random.
 
@@ -87,6 +87,28 @@ pub(super) fn wins_by_age(older: Lineage, commands: u64, younger: Lineage) -> bo
         Some(Beginning::DespiteStore | Beginning::Automatic) | None => {
             Beginning::of(younger).is_some()
         }
+    }
+}
+
+/// One lineage of a split brain, as a leader sees it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Side {
+    pub(super) lineage: Lineage,
+    pub(super) parent: Option<Lineage>,
+    pub(super) has_commands: bool,
+    /// True if one of its voters is known to be durable.
+    pub(super) has_disk: bool,
+}
+
+impl Side {
+    /// GRP-170: returns true if this lineage has older data on a disk, and `other` is only in memory.
+    ///
+    /// As with [`wins_by_age`], only the older lineage can win, whatever the two leaders know.
+    pub(super) fn wins_by_disks(&self, other: &Self) -> bool {
+        // An operator's fork only counts as older than its parent.
+        let is_older =
+            self.lineage.created() < other.lineage.created() && self.parent != Some(other.lineage);
+        is_older && self.has_commands && self.has_disk && !other.has_disk
     }
 }
 

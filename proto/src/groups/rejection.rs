@@ -36,8 +36,9 @@ pub enum Rejection {
     /// This member's lineage lost a split brain and is read-only; see
     /// [`Blocked::Stopped`](super::Blocked::Stopped).
     #[error(
-        "split brain detected: this replica is read-only; run `mosaik yield` (or call `yield_to`) to \
-         discard its writes, or `mosaik recover --group NAME` (or call `recover`) to make it win"
+        "split brain detected: this replica is read-only; check which side has the data to keep, and \
+         run `mosaik recover --group NAME` (or call `recover`) to make this one win, or `mosaik yield` \
+         (or call `yield_to`) to discard its writes"
     )]
     Conflict,
     /// [`limits::COMMANDS_QUEUED_BYTES`](crate::limits::COMMANDS_QUEUED_BYTES) of writes are queued on this

@@ -16,7 +16,7 @@ use crate::{
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
-        precedence::{is_automatic, wins_by_age},
+        precedence::{Side, is_automatic, wins_by_age},
         split_brain::{Negotiation, SplitBrainState, Weight},
     },
     ids::PeerId,
@@ -183,7 +183,8 @@ impl ClusterState {
         let theirs = self.conflicts.received.get(&peer).copied();
         let senior = self
             .raft()
-            .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage));
+            .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage))
+            || self.sides(&peer, bonds).is_some_and(|[own, rival]| own.wins_by_disks(&rival));
         let weight = self.conflicts.weighs.entry(lineage).or_insert(weight);
         // GRP-92: the other leader may not know that it has to give way, or is bound by a claim.
         if let Some(theirs) = theirs.filter(|_| senior) {
@@ -221,6 +222,25 @@ impl ClusterState {
         self.raft().map_or(0, |raft| raft.membership().voters.len())
     }
 
+    /// GRP-170: describes this lineage, and that of a conflicting leader.
+    fn sides(&self, leader: &PeerId, bonds: &Bonds) -> Option<[Side; 2]> {
+        let side = |leader: &Announcement| {
+            let is_voter = |it: &Announcement| it.holds && it.lineage == leader.lineage;
+            Some(Side {
+                lineage: leader.lineage?,
+                parent: leader.parent,
+                has_commands: leader.commands > 0,
+                has_disk: leader.is_durable()
+                    || bonds.peers().any(|(_, it)| is_voter(it) && it.is_durable()),
+            })
+        };
+        let raft = self.raft()?;
+        let mut own = side(bonds.mine()?)?;
+        own.has_commands = raft.log().commands() > 0;
+        own.has_disk |= raft.membership().voters.iter().any(|it| self.roster.had_disk(&it.peer));
+        Some([own, side(bonds.get(leader)?)?])
+    }
+
     /// Returns the weight to send to one conflicting leader. Any value is safe, because both sides
     /// compare the same two.
     fn weight_against(
@@ -231,7 +251,9 @@ impl ClusterState {
         cx: &Cx<'_>,
     ) -> Weight {
         let weight = self.weight(applied);
-        if wins_by_age(rival, 0, weight.lineage.0) {
+        if wins_by_age(rival, 0, weight.lineage.0)
+            || self.sides(&peer, bonds).is_some_and(|[own, rival]| rival.wins_by_disks(&own))
+        {
             return Weight { several: false, standing: 0, ..weight };
         }
         // A leader running an older version sends its number of commands, which any standing
