@@ -9,6 +9,7 @@
 //! ├── tombstones    the groups that were deleted
 //! ├── log-ends      the indexes that deleted groups have used
 //! ├── deleted-locks the leases on the locks of deleted groups
+//! ├── known-stores  the stores that peers have listed
 //! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
 //! ```
@@ -20,10 +21,12 @@
 //! the lock, [`DataDirectory::lock_timed_out`] tells a program when to give up.
 
 pub(crate) mod atomic_swap;
+mod checked_file;
 mod conflict;
 pub(crate) mod copies;
 pub(crate) mod eventual_log;
 mod incarnation;
+pub(crate) mod known_stores_file;
 pub(crate) mod lease_file;
 mod lock;
 mod lock_owner;
@@ -328,6 +331,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         tombstone_file::FILE,
         log_end_file::FILE,
         lease_file::FILE,
+        known_stores_file::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

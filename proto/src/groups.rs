@@ -83,6 +83,7 @@ mod index;
 mod index_floors;
 mod invariants;
 mod known_data;
+mod known_stores;
 mod leader_probes;
 mod lifecycle;
 mod log_extent;
@@ -317,6 +318,7 @@ impl GroupsCore {
             Fact::LeaveNow => self.on_leave_now(env, out),
             Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
             Fact::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),
+            Fact::KnownStores(stores) => self.on_saved_stores(env, stores, out),
             Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
             Fact::Options { group, .. }
             | Fact::Committed { group, .. }
@@ -600,6 +602,8 @@ impl GroupsCore {
                     self.with_group(env, id, out, Group::on_timeout);
                 }
                 Timer::Probe(peer) => self.on_probe(env, peer, out),
+                Timer::ExpireStores => self.context(env, out).review_known_stores(),
+                Timer::SaveStores => self.context(env, out).save_known_stores(),
                 Timer::DeletedLeases => self.withhold_locks(env, out),
                 Timer::Tombstones(peer) => self.context(env, out).send_tombstones(peer),
             }

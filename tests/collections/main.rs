@@ -1,5 +1,6 @@
 //! Integration tests of collections over real connections.
 
+mod absent_data;
 mod accessors;
 mod backup;
 mod basic_operations;

@@ -4,14 +4,13 @@
 
 use std::{io, time::Duration};
 
-use mosaik_proto::{Digest, groups::DeletedLease, time::UnixMillis, wire};
-use mosaik_storage::internal::{read_full, write_full};
+use mosaik_proto::{groups::DeletedLease, time::UnixMillis, wire};
 
+use super::checked_file;
 use crate::storage::disk::Disk;
 
 /// The name of the file in a data directory.
 pub(crate) const FILE: &str = "deleted-locks";
-const NEW_FILE: &str = "deleted-locks.tmp";
 
 /// Leases, and the wall time at which they had their remaining times.
 #[derive(Clone, Debug, Default)]
@@ -39,23 +38,11 @@ impl StoredLeases {
 pub(crate) fn store(disk: &dyn Disk, new: &[DeletedLease], now: UnixMillis) -> io::Result<()> {
     let mut leases = StoredLeases::load(disk).running_at(now);
     leases.extend(new);
-    let content = wire::encode(&(now, leases));
-    // A crash may have left one.
-    let _ = disk.remove(NEW_FILE);
-    let file = disk.create(NEW_FILE)?;
-    write_full(&*file, &[Digest::hash(&content).as_bytes(), &content[..]].concat(), 0)?;
-    file.sync()?;
-    drop(file);
-    disk.rename(NEW_FILE, FILE)?;
-    disk.sync_names()
+    checked_file::replace(disk, FILE, &wire::encode(&(now, leases)))
 }
 
 fn read(disk: &dyn Disk) -> io::Result<StoredLeases> {
-    let file = disk.open(FILE)?;
-    let mut bytes = vec![0; file.length()? as usize];
-    read_full(&*file, &mut bytes, 0)?;
-    let intact = bytes.split_first_chunk().filter(|(sum, it)| Digest::hash(it).as_bytes() == *sum);
     let (at, leases) =
-        intact.and_then(|(_, it)| wire::decode(it).ok()).ok_or(io::ErrorKind::InvalidData)?;
+        wire::decode(&checked_file::read(disk, FILE)?).or(Err(io::ErrorKind::InvalidData))?;
     Ok(StoredLeases(at, leases))
 }

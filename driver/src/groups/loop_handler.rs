@@ -98,7 +98,10 @@ impl LoopHandler {
     /// Begins the turn of a group that was joined or left, or has commands, reads or reports.
     pub(crate) fn turn(&mut self, group: GroupId) -> Option<Turn> {
         let first = match group {
-            NO_GROUP => self.registry.take_tombstones().map(Event::Groups).into(),
+            NO_GROUP => {
+                let facts = self.registry.take_tombstones().into_iter();
+                facts.chain([self.registry.take_known_stores()]).map(Event::Groups).collect()
+            }
             _ if self.groups.contains_key(&group) => VecDeque::new(),
             _ => self.open(group)?,
         };
@@ -328,6 +331,11 @@ impl LoopHandler {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }
             Report::HasCommands => self.registry.on_commands(),
+            Report::KeptStore { group, keeps_data, zone } => {
+                self.registry.on_kept_store(&member(group)?.settings, keeps_data, zone);
+            }
+            Report::DepartedStores(stores) => self.registry.on_departed_stores(&stores),
+            Report::KnownStores(stores) => self.registry.on_known_stores(stores),
             Report::DeletedLeases(leases) => self.registry.on_leases(leases),
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),

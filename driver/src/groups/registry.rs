@@ -22,7 +22,10 @@ use mosaik_proto::{
     discovery::EntryError,
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
-    internal::sorted::SortedMap,
+    internal::{
+        known_data::{set_departed_stores, set_kept_stores},
+        sorted::SortedMap,
+    },
     limits,
     time::Instant,
 };
@@ -48,6 +51,7 @@ pub(crate) struct Registry {
     groups: Mutex<SortedMap<GroupId, Arc<LocalMember>>>,
     stored: Mutex<StoredGroups>,
     deletions: Deletions,
+    known_stores: known_data::SavedStores,
     started: Instant,
     /// The cached labels of the stores in this node's data directories.
     pub(crate) labels: Arc<Labels>,
@@ -69,6 +73,10 @@ impl Registry {
         advertise_stored(&stored, &shared);
         Self {
             deletions: Deletions::new(&shared, std::mem::take(&mut stored.tombstones)),
+            known_stores: known_data::SavedStores::new(
+                &shared,
+                std::mem::take(&mut stored.of_peers),
+            ),
             stored: Mutex::new(stored),
             started: shared.clock.mono(),
             shared,
@@ -323,6 +331,7 @@ fn advertise(
         let families = || groups.values().filter_map(|member| member.settings.family());
         shared.edit(|entry| {
             families().for_each(|family| entry.remove_group(&family));
+            set_departed_stores(entry, &[]);
             entry.add_group(*member.id());
         })?;
         tracing::warn!(
@@ -335,7 +344,14 @@ fn advertise(
 
 /// GRP-90: lists this node's stores in its discovery record. A full record keeps its earlier list.
 fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
-    if let Err(error) = shared.edit(|entry| stored.advertise(entry)) {
+    let advertise = |kept: &[_]| {
+        shared.edit(|entry| {
+            stored.advertise(entry);
+            set_kept_stores(entry, kept);
+        })
+    };
+    let kept = if shared.member_options.autopilot { stored.kept() } else { Vec::new() };
+    if let Err(error) = advertise(&kept).or_else(|_| advertise(&[])) {
         tracing::warn!(%error, "cannot advertise the groups on this node's disk");
     }
 }

@@ -158,6 +158,14 @@ impl Catalog {
         self.records.get(peer)?.visible()
     }
 
+    /// Returns the visible signed record of a peer whose id starts with these bytes.
+    pub(crate) fn signed_by_prefix(&self, prefix: &[u8]) -> Option<&SignedPeerEntry> {
+        let first = PeerId::from_bytes(super::known_data::padded(prefix));
+        self.signed(
+            self.visible.range(first..).next().filter(|it| it.as_bytes().starts_with(prefix))?,
+        )
+    }
+
     /// Returns the unsigned record of a peer, if the application inserted one.
     #[must_use]
     pub fn unsigned(&self, peer: &PeerId) -> Option<&PeerEntry> {

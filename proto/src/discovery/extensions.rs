@@ -19,7 +19,7 @@ use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
 /// The prefix of every extension. A real function id has this prefix with probability 2^-64.
 const MAGIC: [u8; 8] = *b"\0mosaik\0";
 /// The number of content bytes in one extension.
-const CONTENT: usize = 32 - MAGIC.len() - 1;
+pub(super) const CONTENT: usize = 32 - MAGIC.len() - 1;
 /// The extension kind that lists supported protocol features.
 const ABILITIES: u8 = 1;
 /// The extension kind that gives the item type of a stream.
@@ -36,6 +36,10 @@ const FURTHER_GROUPS: u8 = 6;
 const STORED_GROUPS: u8 = 7;
 /// The extension kind that gives the node's location.
 const LOCATION: u8 = 8;
+/// The extension kind that lists the tags of the stores that peers should remember.
+pub(super) const KEPT_STORES: u8 = 9;
+/// The extension kind that describes one store of a peer that is gone.
+pub(super) const DEPARTED_STORE: u8 = 10;
 /// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
 /// groups fit in its record.
 const GROUP_PREFIX: usize = 5;
@@ -363,7 +367,13 @@ impl Functions {
         all
     }
 
-    fn of_kind(&self, kind: u8) -> impl Iterator<Item = &[u8]> {
+    /// Replaces all extensions of one kind.
+    pub(super) fn set_kind(&mut self, of: u8, contents: impl Iterator<Item = [u8; CONTENT]>) {
+        self.notes.retain(|note| kind(note) != of);
+        self.notes.extend(contents.map(|content| note(of, content)));
+    }
+
+    pub(super) fn of_kind(&self, kind: u8) -> impl Iterator<Item = &[u8]> {
         self.notes
             .range(note(kind, [0; CONTENT])..=note(kind, [u8::MAX; CONTENT]))
             .map(|note| &note.as_bytes()[MAGIC.len() + 1..])

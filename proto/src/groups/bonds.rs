@@ -3,6 +3,7 @@
 mod admission;
 mod bond;
 mod deleted;
+mod departed;
 pub(super) mod frames;
 pub(super) mod health;
 mod invariants;

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use super::{
     CoreOutput, Counter, Env, Output, ProcessId,
     existing_network::ExistingNetwork,
+    known_data::ReportedStores,
+    known_stores::KnownStores,
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
     tombstones::Tombstones,
@@ -44,6 +46,10 @@ pub(super) enum Timer {
     Tombstones(PeerId),
     /// A lease on a lock of a deleted group may have ended.
     DeletedLeases,
+    /// The store of a departed peer is due to be forgotten.
+    ExpireStores,
+    /// The known stores may have changed since they were saved.
+    SaveStores,
 }
 
 /// The progress of the node's search of its address sources (GRP-56).
@@ -97,6 +103,8 @@ pub(super) struct Shared {
     pub(super) probes: Probes,
     pub(super) tombstones: Tombstones,
     pub(super) existing: ExistingNetwork,
+    pub(super) known_stores: KnownStores,
+    pub(super) reported_stores: ReportedStores,
     pub(super) refusals: Refusals<(GroupId, PeerId)>,
     /// A buffer for encoding, kept for its capacity.
     pub(super) scratch: Vec<u8>,
@@ -128,6 +136,8 @@ impl Shared {
             probes: Probes::new(),
             tombstones: Tombstones::new(),
             existing: ExistingNetwork::new(),
+            known_stores: KnownStores::new(),
+            reported_stores: ReportedStores::new(),
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),

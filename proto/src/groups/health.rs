@@ -248,15 +248,10 @@ pub enum Blocked {
         missing: Vec<PeerId>,
     },
     /// The group accepts no first write while peers that may have it on their disks have not opened it.
-    #[error(
-        "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
-         open it there, or the group then starts empty, and becomes read-only if that data returns. \
-         A node that only lacks its ticket for the zone can be awaited for longer",
-        list(peers)
-    )]
+    #[error("{}", awaiting_stores(peers, *timeout))]
     #[non_exhaustive]
     AwaitingStores {
-        /// The peers that advertise a store.
+        /// The peers that advertise a store. Empty if it is only known from nodes that are down or cut off.
         peers: Vec<PeerId>,
         /// How long each of them is awaited: `dead_voter_timeout`.
         timeout: core::time::Duration,
@@ -319,6 +314,23 @@ pub enum Blocked {
 
 fn list(peers: &[PeerId]) -> String {
     peers.iter().map(|peer| format!("{peer}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Formats the message of [`Blocked::AwaitingStores`].
+fn awaiting_stores(peers: &[PeerId], timeout: core::time::Duration) -> String {
+    if peers.is_empty() {
+        return format!(
+            "waiting up to {timeout:?} for nodes that may have this group's data on disk, and are down \
+             or cut off; start them, or the group then starts empty, and becomes read-only if that data \
+             returns. If it is lost, `mosaik recover --group NAME` (or `recover`) ends the wait"
+        );
+    }
+    format!(
+        "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
+         open it there, or the group then starts empty, and becomes read-only if that data returns. \
+         A node that only lacks its ticket for the zone can be awaited for longer",
+        list(peers)
+    )
 }
 
 /// Names the transports over which these seeds are dialled.

@@ -7,7 +7,13 @@
 use alloc::collections::BTreeSet;
 
 use super::{DeletionClaim, tombstone::DeletionClaimExt};
-use crate::{ids::PeerId, limits, support::sorted::SortedMap, time::UnixMillis};
+use crate::{
+    discovery::known_data::{StoreTag, padded},
+    ids::PeerId,
+    limits,
+    support::sorted::SortedMap,
+    time::UnixMillis,
+};
 
 /// The highest floor that is taken from a peer outside the group. It leaves room for later gaps.
 const UNCHECKED_MAX: u64 = limits::RESTORE_INDEX / 4 * 3;
@@ -33,6 +39,12 @@ impl IndexFloors {
 
     pub(super) fn last(&self, tag: [u8; 8]) -> Option<u64> {
         self.0.get(&tag).map(|floor| floor.last)
+    }
+
+    /// Returns when a group with this tag was last deleted.
+    pub(super) fn deleted_at(&self, tag: StoreTag) -> Option<UnixMillis> {
+        let (first, floor) = self.0.range(padded::<8>(&tag.0)..).next()?;
+        first.starts_with(&tag.0).then_some(floor.at)
     }
 
     pub(super) fn former_voters(&self, tag: [u8; 8]) -> impl Iterator<Item = PeerId> {

@@ -47,6 +47,8 @@ impl Invariants for GroupsCore {
                 Timer::Recheck(..)
                 | Timer::Probe(_)
                 | Timer::Tombstones(_)
+                | Timer::ExpireStores
+                | Timer::SaveStores
                 | Timer::DeletedLeases => true,
             };
             assert!(has_owner, "{timer:?} has no owner");

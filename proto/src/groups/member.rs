@@ -70,6 +70,8 @@ pub(super) struct LocalMember {
     pub(super) retention: Retention,
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
     pub(super) withdrawn: bool,
+    /// The value of the last [`Report::KeptStore`](super::Report::KeptStore).
+    pub(super) keeps_data: Option<bool>,
     /// The abilities that a member needs to apply this replica's log (COL-12, COL-15, QUE-21).
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
@@ -101,6 +103,7 @@ impl LocalMember {
             leaving: Leaving::No,
             retention: Retention::default(),
             withdrawn: false,
+            keeps_data: None,
             required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
             replaced_by: None,

@@ -12,7 +12,10 @@ pub use crate::discovery::MissingSeeds;
 use crate::{
     admission::{ContentSize, EntryCounter, MemberRoom, NodeRoom},
     collections::Session,
-    discovery::{Abilities, SearchObstacles},
+    discovery::{
+        Abilities, SearchObstacles,
+        known_data::{KnownStore, StoreTag},
+    },
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
     time::Instant,
@@ -367,6 +370,8 @@ pub enum Fact {
     },
     /// The leases that the driver has found after a [`Report::ReplicaDeleted`], or has stored (GRP-149).
     DeletedLeases(Vec<DeletedLease>),
+    /// The last [`Report::KnownStores`] that the driver has stored. Report it before joining any group.
+    KnownStores(Vec<KnownStore>),
 }
 
 /// The content of a [`Fact::Deletion`]. Requests end with [`Output::Reply`](super::Output::Reply).
@@ -614,6 +619,20 @@ pub enum Report {
     /// A member of this node has commands for the first time. Only a driver that advertises this in the
     /// node's record gets it (GRP-164).
     HasCommands,
+    /// Whether peers should remember the store of a durable member with autopilot. Only a driver that
+    /// lists such stores in the node's record gets this and the next two reports (GRP-166).
+    KeptStore {
+        /// The id of the group.
+        group: GroupId,
+        /// True if the store has commands that the group relies on.
+        keeps_data: bool,
+        /// The tag to list if the group is in a zone.
+        zone: StoreTag,
+    },
+    /// The stores of departed peers that the node's record should list from now on (GRP-168).
+    DepartedStores(Vec<KnownStore>),
+    /// The stores of peers that the driver should save, in place of the earlier ones (GRP-169).
+    KnownStores(Vec<KnownStore>),
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
     Kept {
         /// The id of the group.

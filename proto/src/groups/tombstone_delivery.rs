@@ -195,6 +195,9 @@ impl GroupsCore {
         if !claims.is_empty() {
             self.shared.reports.push(Report::DeletionClaims { peer, claims });
         }
+        if !self.shared.known_stores.is_empty() {
+            self.context(env, out).review_known_stores();
+        }
         out.push(CoreOutput::Close { channel, code: CloseCode::GRACEFUL_SHUTDOWN });
     }
 

@@ -135,6 +135,16 @@ pub const SCHEMA_PREDECESSORS: usize = 128;
 pub const GROUPS: usize = 4_096;
 /// The maximum stored groups that a peer record names. They take 2 KiB.
 pub const STORED_GROUPS: usize = 256;
+/// The distinct stores of the peers in its catalog that a node keeps track of.
+pub(crate) const KNOWN_STORES: usize = 4_096;
+/// The stores of departed peers that a node remembers: the whole list of one. They take 8 KiB.
+pub(crate) const DEPARTED_STORES: usize = STORED_GROUPS + 1;
+/// How long the store of a departed peer is remembered.
+pub(crate) const DEPARTED_STORE_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// The nodes of a network that list such stores in their records.
+pub(crate) const STORE_WITNESSES: usize = 32;
+/// The time in which changes of the known stores are collected for one write to the disk.
+pub(crate) const KNOWN_STORES_SAVE: Duration = Duration::from_secs(1);
 /// How long a bootstrap still waits for a peer that stopped advertising its store: time for the
 /// advertisement within a zone to arrive.
 pub const STORED_GRACE: Duration = Duration::from_secs(2);

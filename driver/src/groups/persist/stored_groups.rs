@@ -14,7 +14,7 @@ use mosaik_proto::{
     ids::{GroupId, UniqueId},
     internal::{
         closed_stores::Summary,
-        known_data,
+        known_data::{self, KnownStore, StoreTag},
         sorted::{SortedMap, SortedSet},
     },
     limits,
@@ -23,6 +23,7 @@ use mosaik_storage::internal::{Background, Directory};
 
 use crate::{
     data_dir::{
+        known_stores_file,
         schema::{Record, has_commands},
         store_label::{About, Label, StoreKind, store_id},
         store_removal,
@@ -48,6 +49,8 @@ pub(crate) struct StoredGroups {
     outside_zone: BTreeSet<GroupId>,
     /// The tombstones that were found, until the registry takes them.
     pub(crate) tombstones: StoredTombstones,
+    /// The saved stores of peers, until the registry takes them.
+    pub(crate) of_peers: Vec<KnownStore>,
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +59,8 @@ struct Store {
     state: State,
     /// Set if it is known without reading the log.
     summary: Option<Arc<Summary>>,
+    /// Set if peers should remember the store (GRP-166).
+    tag: Option<StoreTag>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +109,17 @@ impl StoredGroups {
         if self.stores.values().any(Store::is_closed) || !self.tombstones.tombstones.is_empty() {
             known_data::set_has_commands(entry);
         }
+    }
+
+    /// GRP-166: returns the tags of the stores that peers should remember.
+    pub(crate) fn kept(&self) -> Vec<StoreTag> {
+        let tags: SortedSet<_> = self.stores.values().filter_map(|store| store.tag).collect();
+        tags.into_iter().collect()
+    }
+
+    /// Sets the tag under which peers should remember an open store. Returns true if that changed.
+    pub(crate) fn set_tag(&mut self, group: &GroupId, tag: Option<StoreTag>) -> bool {
+        self.stores.get_mut(group).is_some_and(|it| std::mem::replace(&mut it.tag, tag) != tag)
     }
 
     /// Returns what to advertise. Closed stores come first, because nothing else reveals them.
@@ -171,8 +187,11 @@ impl StoredGroups {
             None => self.adopt(group),
         };
         let state = if is_listed { State::Reopened } else { State::Open };
+        // The tag stays until the member has loaded the store.
+        let adopted = || is_listed.then(|| StoreTag::of_key(&key(group)));
+        let tag = own.as_ref().map_or_else(adopted, |store| store.tag);
         let summary = own.and_then(|store| store.summary);
-        self.stores.insert(group.id, Store { item: item(group), state, summary });
+        self.stores.insert(group.id, Store { item: item(group), state, summary, tag });
         is_listed
     }
 
@@ -186,6 +205,7 @@ impl StoredGroups {
     pub(crate) fn on_closed(&mut self, group: &GroupConfig, remains: Remains) -> bool {
         let before = self.stores.remove(&group.id);
         let was_listed = before.as_ref().is_some_and(|store| store.state == State::Reopened);
+        let tag = before.as_ref().and_then(|store| store.tag);
         let after = match remains {
             Remains::Unchanged if was_listed => {
                 before.map(|store| Store { state: State::Closed, ..store })
@@ -201,7 +221,7 @@ impl StoredGroups {
                     is_changing,
                 };
                 let summary = Some(Arc::new(summary));
-                Some(Store { item: item(group), state: State::Closed, summary })
+                Some(Store { item: item(group), state: State::Closed, summary, tag })
             }
             // Without an entry, the files are already gone.
             Remains::Released if before.is_some() && group.store_dir.is_some() => {
@@ -211,7 +231,7 @@ impl StoredGroups {
         };
         let is_listed = after.as_ref().is_some_and(Store::is_closed);
         self.stores.extend(after.map(|store| (group.id, store)));
-        was_listed || is_listed
+        was_listed || is_listed || tag.is_some()
     }
 
     /// Lists an eventual collection that has closed, and returns true if it was not listed. The item
@@ -255,7 +275,8 @@ impl StoredGroups {
             tracing::warn!(%error, "cannot remove the files of a deleted group; it is retried at the next start");
         }
         let tombstones = StoredTombstones::load(&Directory::read_only(dir));
-        let mut found = Self { tombstones, ..Self::default() };
+        let of_peers = known_stores_file::load(&Directory::read_only(dir));
+        let mut found = Self { tombstones, of_peers, ..Self::default() };
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             let Some(name) = store_id(&entry.file_name()) else { continue };
             let path = entry.path();
@@ -273,7 +294,13 @@ impl StoredGroups {
             if found.stores.len() > limits::STORED_GROUPS || is_large(&path) || has_commands(&path)
             {
                 let family = Record::read(&path).map(|record| record.family);
-                found.stores.insert(name, Store::new(item, State::Unopened(family)));
+                let tag = Some(match item {
+                    StoredGroup::Id(key) => StoreTag::of_key(&key),
+                    _ => StoreTag::IN_ZONE,
+                });
+                found
+                    .stores
+                    .insert(name, Store { tag, ..Store::new(item, State::Unopened(family)) });
             }
         }
         found
@@ -282,7 +309,7 @@ impl StoredGroups {
 
 impl Store {
     const fn new(item: StoredGroup, state: State) -> Self {
-        Self { item, state, summary: None }
+        Self { item, state, summary: None, tag: None }
     }
 
     const fn is_closed(&self) -> bool {

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
-use super::Bonds;
+use super::{Bonds, departed::DepartedWait};
 use crate::{
     authorization::{Denial, Stage},
     discovery::{PeerEntry, StoredGroup},
@@ -29,6 +29,7 @@ pub(super) struct StoredPeers {
     unadmitted: BTreeSet<PeerId>,
     /// The common end of their waits, once one has begun.
     unadmitted_until: Option<Instant>,
+    pub(super) departed: DepartedWait,
 }
 
 /// The wait for one peer.
@@ -54,6 +55,7 @@ impl StoredPeers {
             waits: SortedMap::new(),
             unadmitted: BTreeSet::new(),
             unadmitted_until: None,
+            departed: DepartedWait::default(),
         }
     }
 
@@ -75,6 +77,7 @@ impl StoredPeers {
     pub(super) fn clear(&mut self) {
         self.waits.values_mut().for_each(|wait| *wait = Wait::Over);
         self.unadmitted.clear();
+        self.departed.cancel();
     }
 }
 
@@ -86,12 +89,13 @@ impl Bonds {
     }
 
     pub(in crate::groups) fn awaits_store(&self) -> bool {
-        self.awaited_stores().next().is_some()
+        self.awaited_stores().next().is_some() || self.stored.departed.is_running()
     }
 
     /// Returns true if a peer with a store did not join in time.
     pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
         self.stored.waits.values().any(|wait| *wait == Wait::Expired)
+            || self.stored.departed.has_expired()
     }
 
     /// GRP-132: returns the peers without a bond that may have a store of the group.

@@ -57,6 +57,11 @@ impl LocalMember {
         if self.cluster.is_blank() {
             self.bonds.note_stores(cx);
         }
+        if has_commands {
+            self.bonds.forget_departed_stores();
+        } else if self.options.autopilot && self.cluster.is_blank() {
+            self.bonds.await_departed_stores(&self.config, self.cluster.leader().is_some(), cx);
+        }
         self.bonds.expire_awaited(&self.config, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             self.cluster.stop_waiting();
