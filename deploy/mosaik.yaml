@@ -98,6 +98,10 @@ spec:
             # stops a majority of the voters at once.
             - name: MOSAIK_AUTOPILOT
               value: "on"
+            # Turn this on after the first write. Pods with new volumes then wait for one that has the
+            # data, instead of starting an empty cluster.
+            - name: MOSAIK_EXISTING
+              value: "off"
             # The voters are spread over the zones. Kubernetes copies this label from the node if its
             # feature PodTopologyLabelsAdmission is on. Otherwise the pod has no failure domain; use
             # `spec.nodeName` then, to spread the voters over the nodes.
