@@ -90,7 +90,7 @@ fn open_in(network: &Network, name: &str, zone: &'static str) -> Stock {
 }
 
 fn blocked(map: &Stock) -> Option<Blocked> {
-    map.admin().status().blocked
+    map.admin().status().blocked.clone()
 }
 
 #[test]
