@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mosaik::{
+    SecretKey,
     collections::{CollectionConfig, Map},
     driver::Network,
     groups::Blocked,
@@ -104,6 +105,30 @@ fn grp_168_a_worker_awaits_a_server_that_has_crashed_or_stopped() {
         }
         fleet.assert_a_worker_awaits_the_server();
     }
+}
+
+#[test]
+fn grp_168_a_worker_in_a_zone_waits_before_the_crash_is_detected() {
+    let mut fleet = Fleet::new(true);
+    fleet.cluster.crash(fleet.server);
+    fleet.assert_a_worker_awaits_the_server();
+}
+
+#[test]
+fn grp_167_a_holder_that_returns_empty_does_not_speak_for_the_others() {
+    let mut fleet = Fleet::new(false);
+    let [old, new] = [(); 2].map(|()| {
+        fleet.cluster.add_node(Role::Server, |builder| {
+            builder.with_autopilot().with_secret_key(SecretKey::from([7; 32]))
+        })
+    });
+    let copy = fleet.start(old, "stock");
+    fleet.cluster.wait_until(|| copy.get(&1) == Some(1));
+    fleet.crash(fleet.server);
+    fleet.crash(old);
+    let empty = fleet.start(new, "stock");
+    fleet.cluster.pass(SOON);
+    assert!(matches!(blocked(&empty), Some(Blocked::AwaitingStores { .. })));
 }
 
 #[test]
@@ -220,6 +245,18 @@ fn grp_165_groups_are_created_only_while_a_node_with_data_is_present() {
     }
     let third = fleet.start(host, "third");
     fleet.assert_writes_soon(&third);
+}
+
+#[test]
+fn grp_165_a_cache_of_the_group_does_not_let_it_start_again() {
+    let mut fleet = Fleet::new(false);
+    let host = fleet.cluster.add_node(Role::Client, |builder| builder);
+    let reader = Stock::reader(&fleet.cluster.start(host), "stock");
+    fleet.cluster.wait_until(|| reader.get(&1) == Some(1));
+    fleet.crash(fleet.server);
+    let (_, stock) = fleet.add_existing(Role::Client, "stock");
+    fleet.cluster.pass(A_WHILE);
+    assert_eq!(blocked(&stock), Some(Blocked::AwaitingNetwork));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use mosaik_proto::{
     PeerId,
     groups::{Blocked, Counter, DeletionClaim, Fact, Input, Output, Report},
     ids::GroupId,
-    internal::sorted::SortedMap,
+    internal::{known_data::StoreTag, sorted::SortedMap},
     limits::BATCH_BYTES,
     node::Event,
     time::Instant,
@@ -331,20 +331,23 @@ impl LoopHandler {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }
             Report::HasCommands => self.registry.on_commands(),
-            Report::KeptStore { group, keeps_data, zone } => {
-                self.registry.on_kept_store(&member(group)?.settings, keeps_data, zone);
-            }
+            Report::KeptStore { group, keeps_data, zone } => self.on_store(group, keeps_data, zone),
             Report::DepartedStores(stores) => self.registry.on_departed_stores(&stores),
             Report::KnownStores(stores) => self.registry.on_known_stores(stores),
             Report::DeletedLeases(leases) => self.registry.on_leases(leases),
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
-            // The event loop passes this one to the process locks.
-            Report::CheckProcess { .. } => {}
+            Report::CheckProcess { .. } => {} // The event loop passes it to the process locks.
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
+    }
+
+    fn on_store(&self, group: GroupId, keeps_data: bool, zone: StoreTag) {
+        if let Some(member) = self.groups.get(&group) {
+            self.registry.on_kept_store(&member.settings, keeps_data, zone);
+        }
     }
 
     fn on_claims(&self, peer: PeerId, claims: Vec<DeletionClaim>) {

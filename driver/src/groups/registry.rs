@@ -22,10 +22,7 @@ use mosaik_proto::{
     discovery::EntryError,
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
-    internal::{
-        known_data::{set_departed_stores, set_kept_stores},
-        sorted::SortedMap,
-    },
+    internal::{known_data::set_kept_stores, sorted::SortedMap},
     limits,
     time::Instant,
 };
@@ -331,7 +328,6 @@ fn advertise(
         let families = || groups.values().filter_map(|member| member.settings.family());
         shared.edit(|entry| {
             families().for_each(|family| entry.remove_group(&family));
-            set_departed_stores(entry, &[]);
             entry.add_group(*member.id());
         })?;
         tracing::warn!(

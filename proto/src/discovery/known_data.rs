@@ -9,7 +9,7 @@ use super::{
     extensions::{CONTENT, DEPARTED_STORE, KEPT_STORES},
 };
 use crate::{
-    groups::DeletionClaim,
+    groups::tombstone::DeletionClaim,
     ids::{PeerId, UniqueId},
     limits,
     tickets::TicketValidator,
@@ -34,6 +34,11 @@ impl StoreTag {
     #[must_use]
     pub fn of_key(key: &UniqueId) -> Self {
         Self(padded(&DeletionClaim::tag_of(key)))
+    }
+
+    /// True if the tag stands for stores of any key and any validators.
+    pub(crate) fn is_wildcard(self) -> bool {
+        self == Self::IN_ZONE || self == Self::UNLISTED
     }
 
     /// Returns the tag of all groups in zones that have these validators. It says nothing about a name.
@@ -82,6 +87,11 @@ impl KnownStore {
 }
 
 impl PeerEntry {
+    /// Returns when the peer's process started, by its own clock.
+    pub(crate) fn started(&self) -> UnixMillis {
+        self.0.started
+    }
+
     /// GRP-166: returns the stores that this peer asks others to remember.
     pub(crate) fn kept_stores(&self) -> impl Iterator<Item = StoreTag> {
         let tags = self.0.functions.of_kind(KEPT_STORES).flat_map(|it| it.as_chunks().0);

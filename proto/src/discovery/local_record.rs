@@ -5,7 +5,9 @@ use core::net::SocketAddr;
 
 use super::{
     Abilities, Access, EndpointAddr, PeerEntry, PeerEntryVersion, SignedPeerEntry, StoredGroup,
-    Tombstone, entry::Fields, extensions::Functions,
+    Tombstone,
+    entry::Fields,
+    extensions::{DEPARTED_STORE, Functions},
 };
 use crate::{
     crypto::SecretKey,
@@ -234,6 +236,10 @@ impl LocalEntry {
     ) -> Result<bool, EntryError> {
         let mut fields = self.fields.clone();
         edit(&mut Draft(&mut fields));
+        // GRP-168: other nodes list these too, so they give way to everything else.
+        if fields.functions.of_kind(DEPARTED_STORE).next().is_some() && check(&fields).is_err() {
+            fields.functions.set_kind(DEPARTED_STORE, core::iter::empty());
+        }
         if fields == self.fields {
             return Ok(self.sign_streams(now));
         }

@@ -7,8 +7,7 @@ use bytes::Bytes;
 use super::{
     CoreOutput, Counter, Env, Output, ProcessId,
     existing_network::ExistingNetwork,
-    known_data::ReportedStores,
-    known_stores::KnownStores,
+    known_stores::{KnownStores, ReportedStores},
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
     tombstones::Tombstones,

@@ -272,11 +272,11 @@ pub enum Blocked {
          from other nodes; give this node a valid ticket for the zone"
     )]
     OutsideZone,
-    /// This node was told that its network exists, but neither it nor any peer has data. It does not
-    /// bootstrap, because the nodes with the data may be down or cut off.
+    /// This node was told that its network exists, but neither it nor any peer has data, or this group
+    /// is known to have had some. It does not start empty, because the voters may be down or cut off.
     #[error(
-        "waiting for the existing network (`--existing`, `with_existing_network`): neither this node \
-         nor a peer has any data; start or reconnect a node that has. Only if the network is new or all \
+        "waiting for the existing network (`--existing`, `with_existing_network`): no voter with data \
+         is reachable; start or reconnect one. Only if the network is new or all \
          data is lost, run `mosaik recover --group NAME` (or call `recover`) on one member to start empty"
     )]
     AwaitingNetwork,

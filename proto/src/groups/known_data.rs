@@ -19,21 +19,6 @@ use crate::{
     time::UnixMillis,
 };
 
-/// What the driver was last told about the stores of peers.
-#[derive(Debug)]
-pub(super) struct ReportedStores {
-    listed: Vec<KnownStore>,
-    /// The saved stores, with the time of each one's last deletion as `listed`. The time of a record only
-    /// matters in comparison with that, so a peer that signs a new one causes no write.
-    saved: Vec<KnownStore>,
-}
-
-impl ReportedStores {
-    pub(super) const fn new() -> Self {
-        Self { listed: Vec::new(), saved: Vec::new() }
-    }
-}
-
 impl GroupsCore {
     /// Notes that the record of a peer, or of this node, has changed or is gone.
     pub(super) fn note_data(&mut self, env: Env<'_>, node: PeerId, out: &mut Outbox<CoreOutput>) {

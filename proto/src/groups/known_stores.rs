@@ -21,12 +21,20 @@ use crate::{
 /// The stores that are known to exist. No tag is both `held` and `departed`.
 #[derive(Debug)]
 pub(super) struct KnownStores {
-    /// The tags that each node in the catalog, or this one, counts for in `held`.
-    holders: SortedMap<PeerId, Vec<StoreTag>>,
+    /// The nodes in the catalog that list tags, and this one if it does.
+    holders: SortedMap<PeerId, Holder>,
     /// At most [`limits::KNOWN_STORES`].
     held: SortedMap<StoreTag, Held>,
     /// At most [`limits::DEPARTED_STORES`].
     departed: SortedMap<StoreTag, Departed>,
+}
+
+#[derive(Debug, Default)]
+struct Holder {
+    /// The start of its process.
+    started: UnixMillis,
+    /// The tags for which it counts in `held`.
+    tags: Vec<StoreTag>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,13 +81,15 @@ impl KnownStores {
     /// lose their power together with this node, but not those of which its own disk tells.
     pub(super) fn to_save(&self, evidence: Evidence<'_>) -> Vec<KnownStore> {
         let mut stores = SortedMap::new();
-        for (holder, tags) in &self.holders {
+        for (holder, Holder { tags, .. }) in &self.holders {
             for tag in tags {
                 let store = || KnownStore::new(*tag, holder, self.held[tag].listed);
                 stores.entry(*tag).or_insert_with(store);
             }
         }
-        for own in self.holders.get(&evidence.catalog.local_id()).into_iter().flatten() {
+        for own in
+            self.holders.get(&evidence.catalog.local_id()).into_iter().flat_map(|it| &it.tags)
+        {
             stores.remove(own);
         }
         let held = stores.into_values().filter(|store| !evidence.is_deleted(store));
@@ -104,14 +114,15 @@ impl KnownStores {
                 }
             }
         }
-        for tag in before {
+        let is_same_run = entry.is_some_and(|it| it.started() == before.started);
+        for tag in before.tags {
             let Some(held) = self.held.get_mut(&tag) else { continue };
             held.holders -= 1;
             if held.holders == 0 {
                 let store = KnownStore::new(tag, &node, held.listed);
                 self.held.remove(&tag);
-                // A last holder that withdraws the tag has deleted the data, or given it up.
-                is_new |= entry.is_none() && self.remember(store, evidence);
+                // A last holder that withdraws the tag while it runs has deleted the data, or given it up.
+                is_new |= !is_same_run && self.remember(store, evidence);
             }
         }
         is_new
@@ -132,7 +143,7 @@ impl KnownStores {
             .insert(store.tag, Departed { store, awaited: known.and_then(|it| it.awaited) });
         // All nodes evict in the same order, so that they do not keep undoing each other's choice.
         if self.departed.len() > limits::DEPARTED_STORES {
-            let oldest = self.departed().min_by_key(|it| (it.listed, it.tag));
+            let oldest = self.departed().min_by_key(|it| (it.tag.is_wildcard(), it.listed, it.tag));
             self.departed.remove(&oldest.unwrap_or(store).tag);
         }
         self.departed.contains_key(&store.tag)
@@ -154,6 +165,17 @@ impl KnownStores {
         Some(*departed.awaited.get_or_insert(now))
     }
 
+    /// Returns true if a tag was listed after the group was last `deleted`, but by no node that `is_reached`.
+    pub(super) fn is_out_of_reach(
+        &self,
+        tag: StoreTag,
+        deleted: Option<UnixMillis>,
+        is_reached: impl Fn(&PeerId) -> bool,
+    ) -> bool {
+        self.held.get(&tag).is_some_and(|it| Some(it.listed) > deleted)
+            && !self.holders.iter().any(|(node, it)| is_reached(node) && it.tags.contains(&tag))
+    }
+
     fn hold(&mut self, entry: &PeerEntry) {
         let mut tags = Vec::new();
         for tag in entry.kept_stores() {
@@ -166,8 +188,23 @@ impl KnownStores {
             }
         }
         if !tags.is_empty() {
-            self.holders.insert(entry.id(), tags);
+            self.holders.insert(entry.id(), Holder { started: entry.started(), tags });
         }
+    }
+}
+
+/// What the driver was last told about the stores of peers.
+#[derive(Debug)]
+pub(super) struct ReportedStores {
+    pub(super) listed: Vec<KnownStore>,
+    /// The saved stores, with the time of each one's last deletion as `listed`. The time of a record only
+    /// matters in comparison with that, so a peer that signs a new one causes no write.
+    pub(super) saved: Vec<KnownStore>,
+}
+
+impl ReportedStores {
+    pub(super) const fn new() -> Self {
+        Self { listed: Vec::new(), saved: Vec::new() }
     }
 }
 
@@ -177,10 +214,14 @@ impl Evidence<'_> {
     }
 
     fn is_obsolete(&self, store: &KnownStore) -> bool {
-        // A holder that is back speaks for itself.
+        // A holder that has restarted without the store may have lost its disk, which others have not.
+        let has_withdrawn = |entry: &PeerEntry| {
+            entry.wall() >= store.listed
+                && (entry.started() <= store.listed || store.tag.is_wildcard())
+        };
         let own = self.catalog.local().filter(|it| it.id().as_bytes().starts_with(&store.holder));
         let holder = own.or_else(|| self.catalog.signed_by_prefix(&store.holder));
-        holder.is_some_and(|entry| entry.wall() >= store.listed)
+        holder.is_some_and(|it| has_withdrawn(it.entry()))
             || self.is_deleted(store)
             || remaining(store, self.now).is_zero()
     }

@@ -102,12 +102,11 @@ pub(super) struct Side {
 
 impl Side {
     /// GRP-170: returns true if this lineage has older data on a disk, and `other` is only in memory.
-    ///
-    /// As with [`wins_by_age`], only the older lineage can win, whatever the two leaders know.
     pub(super) fn wins_by_disks(&self, other: &Self) -> bool {
-        // An operator's fork only counts as older than its parent.
-        let is_older =
-            self.lineage.created() < other.lineage.created() && self.parent != Some(other.lineage);
+        // An operator's fork is dated before its parent, although it is younger.
+        let is_older = self.lineage.created() < other.lineage.created()
+            && self.parent != Some(other.lineage)
+            || other.parent == Some(self.lineage);
         is_older && self.has_commands && self.has_disk && !other.has_disk
     }
 }
@@ -146,6 +145,17 @@ mod tests {
                 assert_eq!(wins_by_age(parent, 9, fork), beginning == Automatic);
             }
         }
+    }
+
+    #[test]
+    fn grp_170_a_fork_is_younger_than_its_parent() {
+        let parent = lineage(None, 1);
+        let side =
+            |lineage, parent, has_disk| Side { lineage, parent, has_commands: true, has_disk };
+        let fork = |has_disk| side(Recovery.fork_of(parent, [9; 16]), Some(parent), has_disk);
+        assert!(side(parent, None, true).wins_by_disks(&fork(false)));
+        assert!(!side(parent, None, true).wins_by_disks(&fork(true)));
+        assert!(!fork(true).wins_by_disks(&side(parent, None, false)));
     }
 
     #[test]

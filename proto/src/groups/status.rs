@@ -326,7 +326,7 @@ impl View<'_> {
             }
             // A member that is just connecting does not take an online leader offline.
             if self.cluster.is_blank()
-                && (self.is_cut_off() || !self.was_online || self.waits_for(Blocker::Stores))
+                && (self.is_cut_off() || !self.was_online || self.awaits_data())
                 && let Some(awaited) = self.awaited()
             {
                 return Some(awaited);
@@ -356,6 +356,10 @@ impl View<'_> {
         self.decision.as_ref().is_some_and(|decision| decision.waits_for(blocker))
     }
 
+    fn awaits_data(&self) -> bool {
+        self.waits_for(Blocker::Stores) || self.waits_for(Blocker::Network)
+    }
+
     /// Returns the status for the most telling of the reasons why this member starts no history.
     fn awaited(&self) -> Option<Blocked> {
         let has_commands = !self.cluster.is_blank();
@@ -366,7 +370,9 @@ impl View<'_> {
             None
         } else if self.waits_for(Blocker::Seeds) {
             self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(|| self.obstacle.clone())
-        } else if self.waits_for(Blocker::Stores) {
+        } else if self.waits_for(Blocker::Stores)
+            && (!self.waits_for(Blocker::Network) || self.bonds.awaited_stores().next().is_some())
+        {
             let peers = self.bonds.awaited_stores().collect();
             Some(Blocked::AwaitingStores { peers, timeout: self.config.timing.dead_voter_timeout })
         } else if self.waits_for(Blocker::Members) && self.bonds.awaited().len() > 0 {
@@ -377,7 +383,7 @@ impl View<'_> {
             self.outside_zone()
                 .or_else(|| (has_data && !is_led).then(|| self.cluster.awaiting_voter(self.bonds)))
                 .or_else(|| {
-                    (self.waits_for(Blocker::Network) && !is_led)
+                    (self.waits_for(Blocker::Network) && (!is_led || self.cluster.leads()))
                         .then_some(Blocked::AwaitingNetwork)
                 })
         }

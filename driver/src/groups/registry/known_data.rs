@@ -62,9 +62,7 @@ impl Registry {
 
     /// GRP-168: lists the stores of departed peers. A full record leaves that to other nodes.
     pub(in crate::groups) fn on_departed_stores(&self, stores: &[KnownStore]) {
-        let list =
-            |stores| self.shared.edit(|entry| known_data::set_departed_stores(entry, stores));
-        let _ = list(stores).or_else(|_| list(&[]));
+        let _ = self.shared.edit(|entry| known_data::set_departed_stores(entry, stores));
     }
 
     /// Takes the saved stores, unless the core has been given them.

@@ -4,6 +4,7 @@ use super::Bonds;
 use crate::{
     discovery::known_data::StoreTag,
     groups::{GroupConfig, context::Cx},
+    ids::PeerId,
     limits,
     time::Instant,
 };
@@ -68,7 +69,7 @@ impl Bonds {
     ) {
         let now = cx.now();
         let mut since = None;
-        if cx.shared.known_stores.departed().next().is_some() {
+        if !cx.shared.known_stores.is_empty() {
             let named = StoreTag::of_key(&self.key());
             // An unused group that is online does not stop for a store that may be any other's.
             let awaits_unnamed = !has_leader || self.stored.departed.stage != Stage::Idle;
@@ -79,6 +80,13 @@ impl Bonds {
             let deleted = cx.shared.tombstones.floors.deleted_at(named);
             for tag in unnamed.filter(|_| awaits_unnamed).chain([named]) {
                 since = since.max(cx.shared.known_stores.wait_for(tag, deleted, now));
+            }
+            // Only a connection shows a peer's groups in a zone. Its crash may not be detected yet.
+            let is_reached = |node: &PeerId| *node == cx.me || cx.shared.links.contains_key(node);
+            if let Some([_, zone]) = in_zone.filter(|_| awaits_unnamed)
+                && cx.shared.known_stores.is_out_of_reach(zone, deleted, is_reached)
+            {
+                since = since.or(Some(now));
             }
         }
         self.stored.departed.advance(since.map(|at| at + config.timing.dead_voter_timeout), now);

@@ -14,12 +14,14 @@ pub(super) struct BootstrapGuard {
     aside: Option<SetAside>,
     /// True if this member has seen a member of an established lineage.
     met: bool,
+    /// True if this member has seen another that has commands.
+    pub(super) has_seen_commands: bool,
 }
 
 impl BootstrapGuard {
     /// Creates the state of a member that knows of no cluster.
     pub(super) const fn new() -> Self {
-        Self { lost: false, reached: None, aside: None, met: false }
+        Self { lost: false, reached: None, aside: None, met: false, has_seen_commands: false }
     }
 
     /// Returns true if storage was lost. It may have been refilled since.

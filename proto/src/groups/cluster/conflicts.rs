@@ -181,10 +181,14 @@ impl ClusterState {
         let weight = self.weight_against((peer, lineage), applied, bonds, cx);
         let weight = applied.opening_weight(weight, self.voters());
         let theirs = self.conflicts.received.get(&peer).copied();
-        let senior = self
-            .raft()
-            .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage))
-            || self.sides(&peer, bonds).is_some_and(|[own, rival]| own.wins_by_disks(&rival));
+        let senior = match self.sides(&peer, bonds) {
+            Some([own, rival]) if own.wins_by_disks(&rival) => true,
+            // Two leaders must not keep outbidding each other.
+            Some([own, rival]) if rival.wins_by_disks(&own) => false,
+            _ => self
+                .raft()
+                .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage)),
+        };
         let weight = self.conflicts.weighs.entry(lineage).or_insert(weight);
         // GRP-92: the other leader may not know that it has to give way, or is bound by a claim.
         if let Some(theirs) = theirs.filter(|_| senior) {

@@ -22,6 +22,7 @@ impl ClusterState {
     pub(in crate::groups) fn observe(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.update_established(config);
         self.forced &= self.is_loading() || self.is_blank();
+        self.guard.has_seen_commands |= bonds.peers().any(|(_, it)| it.commands > 0);
         if self.holds() {
             self.guard = BootstrapGuard::new();
         } else if bonds.peers().any(|(_, it)| it.established && it.lineage.is_some()) {
@@ -54,7 +55,8 @@ impl ClusterState {
         let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         let waits = Waits {
             knows_cluster: self.is_refilling() || self.guard.has_met(),
-            network: false,
+            // GRP-165: data of this very group, even in a cache, is no reason to start it again.
+            network: self.guard.has_seen_commands || !cx.shared.existing.is_found(cx.now()),
             seeds: cx.shared.seeds.is_some(),
             search: cx.shared.search == Search::Running,
             stores: bonds.awaits_store(),

@@ -131,7 +131,7 @@ pub(in crate::groups) struct ReplicaState {
 pub(in crate::groups) struct Waits {
     /// The member has lost storage with commands, or has seen an established lineage.
     pub(in crate::groups) knows_cluster: bool,
-    /// The network is said to exist, but neither this node nor a peer has stored commands.
+    /// The network is said to exist, but no node in sight has stored commands, or this group had some.
     pub(in crate::groups) network: bool,
     /// Seeds are missing, or an obstacle may hide a cluster from the search (GRP-162).
     pub(in crate::groups) seeds: bool,

@@ -39,6 +39,7 @@ pub(super) fn first_write(view: &View, policy: &Policy) -> Vec<Blocker> {
     let View { waits, census, .. } = view;
     let lacks_majority = census.ready * 2 <= census.reachable + census.unreachable + census.awaited;
     let mut blockers = rows([
+        (Blocker::Network, waits.network && !view.is_forced),
         (Blocker::Stores, waits.stores),
         (Blocker::Members, waits.members && lacks_majority),
         (Blocker::Writers, lacks_majority || census.is_calling_roll),

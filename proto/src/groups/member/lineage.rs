@@ -96,8 +96,7 @@ impl LocalMember {
         let mut view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
         view.replica.replaced_by = self.replaced_by;
         view.waits.seeds |= self.search_obstacle(cx).is_some();
-        view.waits.network =
-            self.options.existing_network && !cx.shared.existing.is_found(cx.now());
+        view.waits.network &= self.options.existing_network;
         let policy = Policy { autopilot: self.options.autopilot };
         (lifecycle::decide(&view, &policy), view)
     }
