@@ -59,9 +59,8 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
     match cause {
         Cause::TwoHistories => (
             "split brain",
-            "Once the clusters are connected, one becomes read-only. Check which has the data to \
-             keep. Run `mosaik yield DATA_DIR` on the leader of the other to discard its writes. \
-             See docs/operations/runbook.md.",
+            "Once the clusters are connected, one becomes read-only. Choose the one to keep, and run \
+             `mosaik yield DATA_DIR` on the other's leader to discard its writes. See docs/operations/runbook.md.",
         ),
         Cause::Disk => (
             "disk fault",
