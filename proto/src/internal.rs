@@ -41,6 +41,8 @@ pub mod abilities {
 
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
+    /// The node has autopilot, and counts known members by GRP-171.
+    pub const FIRST_VOTERS: Abilities = Abilities::FIRST_VOTERS;
     /// The node keeps the lease on a deleted lock.
     pub const DELETED_LOCKS: Abilities = Abilities::DELETED_LOCKS;
     /// The node authorizes a delegate as its principal.

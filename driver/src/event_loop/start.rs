@@ -105,6 +105,7 @@ fn first_entry(
         let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
         let extra = [
             traverses.then_some(Abilities::REACH),
+            config.member_options.autopilot.then_some(abilities::FIRST_VOTERS),
             is_restored.then_some(abilities::RESTORED),
             config.identity.opened_dir.is_some().then_some(abilities::DATA_DIR),
             trace::ENABLED.then_some(Abilities::SPANS),

@@ -56,7 +56,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("FIRST_VOTERS", Self::FIRST_VOTERS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS)];
         }
     };
 }
@@ -157,6 +157,10 @@ impl Abilities {
     /// Only the driver of such a node advertises it.
     pub(crate) const DATA_DIR: Self = Self(1 << 34);
 
+    /// Needs a majority of only those writers that a first command gives a vote (GRP-171). Only the
+    /// driver of a node with autopilot advertises it.
+    pub(crate) const FIRST_VOTERS: Self = Self(1 << 63);
+
     /// No optional features, as in the first release.
     pub const NONE: Self = Self(0);
 
@@ -214,6 +218,7 @@ impl fmt::Debug for Abilities {
             .without(Self::REACH)
             .without(Self::RESTORED)
             .without(Self::DATA_DIR)
+            .without(Self::FIRST_VOTERS)
             .without(Self::DELETION)
             .without(Self::STORE_LIST)
             .without(Self::KNOWN_DATA)

@@ -117,7 +117,7 @@ impl ClusterState {
             phase,
             boots: BootNumbers::new(),
             guard: BootstrapGuard::new(),
-            known_members: KnownMembers::new(),
+            known_members: KnownMembers::default(),
             roster: Roster::default(),
             timer: DelayTimer::default(),
             forced: false,
@@ -131,7 +131,7 @@ impl ClusterState {
 
     /// Returns the next deadline, except for that of Raft.
     pub(super) fn deadline(&self, config: &GroupConfig) -> Option<Instant> {
-        let known_members = self.known_members.deadline(&config.timing, config.durable);
+        let known_members = self.known_members.deadline(&config.timing);
         earliest([self.timer.deadline(), known_members])
     }
 
@@ -234,11 +234,17 @@ impl ClusterState {
     }
 
     /// Records which voting members are currently connected.
-    pub(super) fn note_members(&mut self, bonds: &Bonds, now: Instant) {
-        self.known_members.note(bonds, now);
+    pub(super) fn note_members(
+        &mut self,
+        config: &GroupConfig,
+        autopilot: bool,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) {
+        self.known_members.note(config, autopilot, bonds, cx);
         let mut voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         voters.retain(|voter| self.boots.is_durable(voter));
-        self.roster.note(bonds, &voters, now);
+        self.roster.note(bonds, &voters, cx.now());
     }
 
     pub(super) const fn roster(&self) -> &Roster {
@@ -283,11 +289,7 @@ impl ClusterState {
         let changes =
             Changes::CLUSTER.when(self.timer.on_timeout(now) || self.conflicts.should_retry());
         changes
-            | Changes::CLUSTER_AND_STATUS.when(self.known_members.on_timeout(
-                &config.timing,
-                config.durable,
-                now,
-            ))
+            | Changes::CLUSTER_AND_STATUS.when(self.known_members.on_timeout(&config.timing, now))
     }
 
     // --- deciding --------------------------------------------------------------------------

@@ -73,7 +73,7 @@ impl Founders {
     }
 
     /// Returns `true` if the peer is one of the named initial members.
-    pub(super) fn names(&self, peer: &PeerId) -> bool {
+    pub(crate) fn names(&self, peer: &PeerId) -> bool {
         matches!(self, Self::Named(named) if named.contains(peer))
     }
 }

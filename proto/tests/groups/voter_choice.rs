@@ -2,8 +2,10 @@
 
 use mosaik_proto::{
     Digest,
+    discovery::Abilities,
     groups::{Fact, GroupConfig, Input, MemberOptions, MissingSeeds, Notice},
     ids::RequestId,
+    internal::abilities::FIRST_VOTERS,
 };
 use mosaik_testkit::size;
 
@@ -190,4 +192,62 @@ fn raft_39_a_newcomer_promptly_replaces_a_crashed_voter_of_a_full_set() {
     }
     cluster.crash_all(0..3);
     settles(&mut cluster, "three new voters", SECOND, &[command]);
+}
+
+/// Returns a group without a write, whose first `servers` members are durable.
+fn unused(seed: u64, servers: usize, workers: usize) -> Cluster {
+    let hosts = servers + workers;
+    let mut cluster =
+        Cluster::elected(seed, hosts, |at| if at < servers { durable() } else { config() });
+    (0..hosts).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
+    (0..hosts).for_each(|at| use_autopilot(&mut cluster, at));
+    cluster.run(SECOND);
+    cluster
+}
+
+#[test]
+fn grp_171_killed_workers_do_not_stop_the_servers_of_an_unused_group() {
+    for servers in 1..=3 {
+        let mut cluster = unused(servers as u64, servers, 4);
+        cluster.crash_all(servers..servers + 4);
+        cluster.run(15 * SECOND);
+        assert!((0..servers).all(|at| cluster.hosts[at].status().online));
+        cluster.commit(0);
+    }
+}
+
+#[test]
+fn grp_171_workers_that_are_cut_off_start_no_second_cluster() {
+    for (servers, side) in [(3, &[0, 1][..]), (2, &[0, 1]), (1, &[0])] {
+        let mut cluster = unused(1, servers, 7 - servers);
+        cluster.partition(side);
+        cluster.run(15 * SECOND);
+        cluster.commit(0);
+        cluster.run(80 * SECOND);
+        assert!((side.len()..7).all(|at| !cluster.hosts[at].leads()));
+    }
+}
+
+#[test]
+fn grp_171_workers_decide_between_two_halves_of_the_servers() {
+    for alone in 0..2 {
+        let mut cluster = unused(1, 2, 2);
+        cluster.partition(&[alone]);
+        cluster.run(15 * SECOND);
+        cluster.commit(1 - alone);
+        assert!(!cluster.hosts[alone].leads());
+    }
+}
+
+#[test]
+fn grp_171_all_writers_count_beside_one_without_the_preset() {
+    let mut cluster = Cluster::without(1, 3, &[2], |at| if at == 0 { durable() } else { config() });
+    (0..2).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
+    cluster.start(2);
+    (0..2).for_each(|at| use_autopilot(&mut cluster, at));
+    cluster.run(10 * SECOND);
+    cluster.partition(&[0]);
+    cluster.run(15 * SECOND);
+    cluster.commit(2);
+    assert!(!cluster.hosts[0].leads());
 }

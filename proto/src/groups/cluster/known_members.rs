@@ -4,11 +4,13 @@
 //! others. It therefore leads only while it is connected to a majority of the known members, and a
 //! member that lost its leader bootstraps again only if it reaches at least half of them (GRP-10).
 //! At most one side of a partition can satisfy its condition.
-
-use alloc::collections::BTreeSet;
+//!
+//! With the autopilot preset, the majority is one of those whom the first command would give a vote
+//! (GRP-171). Workers that come and go then cannot stop the servers.
 
 use crate::{
-    groups::{Blocked, ConsensusConfig, bonds::Bonds, lifecycle::Census},
+    discovery::Abilities,
+    groups::{Blocked, ConsensusConfig, GroupConfig, bonds::Bonds, context::Cx, lifecycle::Census},
     ids::PeerId,
     limits,
     support::sorted::SortedMap,
@@ -25,124 +27,190 @@ enum Reachability {
     Unreachable(Instant),
 }
 
+/// What decides whether a writer counts towards the majority.
+#[derive(Clone, Copy, Debug, Default)]
+struct Writer {
+    is_durable: bool,
+    is_named_founder: bool,
+    /// False if it has no autopilot or an older version. Majorities of different sets exclude nothing.
+    counts_first_voters: bool,
+}
+
+/// The writers of which a majority is needed.
+#[derive(Clone, Copy, Debug)]
+enum Electorate {
+    All,
+    /// The durable ones and the named founders.
+    FirstVoters,
+}
+
+impl Electorate {
+    const fn has(self, writer: Writer) -> bool {
+        matches!(self, Self::All) || writer.is_durable || writer.is_named_founder
+    }
+}
+
 /// The voting members that this member has been connected to, with their reachability.
-#[derive(Debug)]
-pub(super) struct KnownMembers(SortedMap<PeerId, Reachability>);
+#[derive(Debug, Default)]
+pub(super) struct KnownMembers {
+    others: SortedMap<PeerId, (Writer, Reachability)>,
+    own: Writer,
+    /// The number of founders that the group requires.
+    founders: usize,
+}
 
 impl KnownMembers {
+    /// Records which voting members are currently connected.
+    pub(super) fn note(
+        &mut self,
+        config: &GroupConfig,
+        autopilot: bool,
+        bonds: &Bonds,
+        cx: &Cx<'_>,
+    ) {
+        self.founders = config.founders.count();
+        let local = cx.env.catalog.local();
+        self.own = Writer {
+            is_durable: config.durable,
+            is_named_founder: config.founders.names(&cx.me),
+            counts_first_voters: autopilot
+                && config.can_vote
+                && local.is_none_or(|ours| ours.abilities().has(Abilities::FIRST_VOTERS)),
+        };
+        let mut here = SortedMap::new();
+        for (peer, announced) in bonds.peers() {
+            if !announced.can_vote || announced.left {
+                self.remove(&peer);
+                continue;
+            }
+            // A bond can outlast the peer's record.
+            let counts_first_voters = match cx.env.catalog.get(&peer) {
+                Some(entry) => entry.abilities().has(Abilities::FIRST_VOTERS),
+                None => self.others.get(&peer).is_some_and(|(it, _)| it.counts_first_voters),
+            };
+            let is_durable = announced.is_durable();
+            let is_named_founder = config.founders.names(&peer);
+            here.insert(peer, Writer { is_durable, is_named_founder, counts_first_voters });
+        }
+        self.look(&here, cx.now());
+    }
+
     /// Records that exactly the members in `here` are connected now.
-    fn look(&mut self, here: &BTreeSet<PeerId>, now: Instant) {
-        for (peer, reachability) in &mut self.0 {
-            if *reachability == Reachability::Connected && !here.contains(peer) {
+    fn look(&mut self, here: &SortedMap<PeerId, Writer>, now: Instant) {
+        for (peer, (_, reachability)) in &mut self.others {
+            if *reachability == Reachability::Connected && !here.contains_key(peer) {
                 *reachability = Reachability::Disconnected(now);
             }
         }
-        for peer in here {
-            if self.0.len() >= limits::BONDS && !self.0.contains_key(peer) {
+        for (peer, writer) in here {
+            if self.others.len() >= limits::BONDS && !self.others.contains_key(peer) {
                 self.forget_unreachable();
             }
-            self.0.insert(*peer, Reachability::Connected);
+            self.others.insert(*peer, (*writer, Reachability::Connected));
         }
     }
 
     /// Forgets a member that left or announced that it does not vote.
     pub(super) fn remove(&mut self, peer: &PeerId) {
-        self.0.remove(peer);
+        self.others.remove(peer);
     }
 
     /// Forgets the disconnected members, because a new lineage starts without them.
     pub(super) fn forget_unreachable(&mut self) {
-        self.0.retain(|_, reachability| *reachability == Reachability::Connected);
+        self.others.retain(|_, (_, reachability)| *reachability == Reachability::Connected);
     }
 
     /// Returns when the next grace period ends or the next unreachable member expires.
-    pub(super) fn deadline(&self, timing: &ConsensusConfig, durable: bool) -> Option<Instant> {
-        let forgets = self.forgets(durable);
-        let next = |reachability: &Reachability| match reachability {
+    pub(super) fn deadline(&self, timing: &ConsensusConfig) -> Option<Instant> {
+        let mut forgets = None;
+        let next = |(_, reachability): &(Writer, Reachability)| match reachability {
             Reachability::Connected => None,
             Reachability::Disconnected(since) => Some(*since + timing.election_timeout),
-            Reachability::Unreachable(since) => forgets.then(|| *since + timing.dead_voter_timeout),
+            Reachability::Unreachable(since) => forgets
+                .get_or_insert_with(|| self.forgets())
+                .then(|| *since + timing.dead_voter_timeout),
         };
-        self.0.values().filter_map(next).min()
+        self.others.values().filter_map(next).min()
     }
 
     /// Handles the deadlines that have passed. Returns true if anything changed.
-    pub(super) fn on_timeout(
-        &mut self,
-        timing: &ConsensusConfig,
-        durable: bool,
-        now: Instant,
-    ) -> bool {
-        let forgets = self.forgets(durable);
-        let mut changed = false;
-        self.0.retain(|_, reachability| {
-            match *reachability {
-                Reachability::Disconnected(since) if since + timing.election_timeout <= now => {
-                    *reachability = Reachability::Unreachable(since);
-                }
-                Reachability::Unreachable(since)
-                    if forgets && since + timing.dead_voter_timeout <= now =>
-                {
-                    changed = true;
-                    return false;
-                }
-                _ => return true,
+    pub(super) fn on_timeout(&mut self, timing: &ConsensusConfig, now: Instant) -> bool {
+        if self.deadline(timing).is_none_or(|at| at > now) {
+            return false;
+        }
+        let forgets = self.forgets();
+        self.others.retain(|_, (_, reachability)| match *reachability {
+            Reachability::Disconnected(since) if since + timing.election_timeout <= now => {
+                *reachability = Reachability::Unreachable(since);
+                true
             }
-            changed = true;
-            true
+            Reachability::Unreachable(since) => !forgets || since + timing.dead_voter_timeout > now,
+            _ => true,
         });
-        changed
+        true
     }
 
-    /// True if absent members expire. A durable minority keeps waiting, however long the partition lasts.
-    fn forgets(&self, durable: bool) -> bool {
-        !durable || {
-            let (here, away) = self.count();
-            here > away
-        }
-    }
-
-    /// Counts the known members, and those of the `awaited` peers that are not among them.
-    pub(super) fn census(&self, awaited: impl Iterator<Item = PeerId>) -> Census {
-        let (reachable, unreachable) = self.count();
-        let awaited = awaited.filter(|peer| !self.0.contains_key(peer)).count();
-        Census { reachable, unreachable, awaited, ..Census::default() }
-    }
-
-    /// Returns the numbers of reachable members, including this one, and of unreachable members.
-    fn count(&self) -> (usize, usize) {
-        let away = self
-            .0
-            .values()
-            .filter(|reachability| matches!(reachability, Reachability::Unreachable(_)))
-            .count();
-        (self.0.len() - away + 1, away)
-    }
-}
-
-impl KnownMembers {
-    /// Creates an empty set of known members.
-    pub(super) const fn new() -> Self {
-        Self(SortedMap::new())
-    }
-
-    /// Records which voting members are currently connected.
-    pub(super) fn note(&mut self, bonds: &Bonds, now: Instant) {
-        let mut here = BTreeSet::new();
-        for (peer, announced) in bonds.peers() {
-            if announced.can_vote && !announced.left {
-                here.insert(peer);
-            } else {
-                self.remove(&peer);
-            }
-        }
-        self.look(&here, now);
+    /// Counts the known members, the awaited peers that are not among them, and those that are ready:
+    /// this member and the `caught_up` ones.
+    pub(super) fn census(&self, caught_up: &[PeerId], bonds: &Bonds, cx: &Cx<'_>) -> Census {
+        let electorate = self.electorate();
+        let (reachable, unreachable) = self.count(electorate);
+        let counts = |peer: &PeerId| self.others.get(peer).map(|(it, _)| electorate.has(*it));
+        let workers = caught_up.iter().filter(|peer| counts(peer) == Some(false)).count()
+            + usize::from(!electorate.has(self.own));
+        // An awaited peer may have data in memory, so it counts unless a ready worker outweighs it.
+        let awaited = || bonds.awaited().filter(|peer| counts(peer) != Some(true));
+        let is_worker = |peer: &PeerId| {
+            cx.has_ability(peer, Abilities::FIRST_VOTERS) && cx.lacks(peer, Abilities::DATA_DIR)
+        };
+        let awaited = awaited().count() - awaited().filter(is_worker).take(workers).count();
+        let ready = 1 + caught_up.len() - workers;
+        Census { reachable, unreachable, awaited, ready, ..Census::default() }
     }
 
     /// Returns the status to report while too few known members are reachable.
     pub(super) fn in_minority(&self) -> Blocked {
-        let (here, away) = self.count();
+        let (here, away) = self.count(self.electorate());
         Blocked::NoQuorum { linked: here, needed: (here + away) / 2 + 1 }
+    }
+
+    /// True if absent members expire. A durable minority keeps waiting, however long the partition
+    /// lasts. So do workers, because the servers may accept a first write without them.
+    fn forgets(&self) -> bool {
+        let (here, away) = self.count(self.electorate());
+        here > away || !self.own.is_durable && !self.has_durable_voters()
+    }
+
+    /// GRP-171: the other writers only decide between two halves of the first voters.
+    fn electorate(&self) -> Electorate {
+        let is_tied = || {
+            let (here, away) = self.count(Electorate::FirstVoters);
+            here == away
+        };
+        if self.has_durable_voters() && !is_tied() {
+            Electorate::FirstVoters
+        } else {
+            Electorate::All
+        }
+    }
+
+    /// True if all agree that the first command gives the votes to the durable writers.
+    fn has_durable_voters(&self) -> bool {
+        self.all().all(|(writer, _)| writer.counts_first_voters)
+            && self.all().filter(|(it, _)| it.is_durable).count() >= self.founders.max(1)
+    }
+
+    /// Returns the numbers of reachable and of unreachable members.
+    fn count(&self, electorate: Electorate) -> (usize, usize) {
+        let members = self.all().filter(|(writer, _)| electorate.has(*writer));
+        members.fold((0, 0), |(here, away), (_, reachability)| match reachability {
+            Reachability::Unreachable(_) => (here, away + 1),
+            _ => (here + 1, away),
+        })
+    }
+
+    fn all(&self) -> impl Iterator<Item = (Writer, Reachability)> {
+        core::iter::once((self.own, Reachability::Connected)).chain(self.others.values().copied())
     }
 }
 
@@ -153,28 +221,34 @@ mod tests {
     #[test]
     fn grp_10_an_unreachable_member_counts_until_it_expires() {
         let peer = |n: u8| PeerId::from_bytes([n; 32]);
+        let writers = |all: &[u8]| -> SortedMap<_, _> {
+            all.iter().map(|n| (peer(*n), Writer::default())).collect()
+        };
         let at = |seconds: u64| Instant::from_millis(seconds * 1_000);
         let timing = ConsensusConfig::default();
-        let mut known_members = KnownMembers::new();
-        assert_eq!(known_members.count(), (1, 0));
-        known_members.look(&BTreeSet::from([peer(1), peer(2)]), at(1));
-        known_members.look(&BTreeSet::from([peer(2)]), at(2));
-        known_members.look(&BTreeSet::new(), at(5));
-        assert_eq!(known_members.count(), (3, 0), "disconnected members may return soon");
-        assert_eq!(known_members.deadline(&timing, false), Some(at(4)));
+        let mut known_members = KnownMembers::default();
+        assert_eq!(known_members.count(Electorate::All), (1, 0));
+        known_members.look(&writers(&[1, 2]), at(1));
+        known_members.look(&writers(&[2]), at(2));
+        known_members.look(&writers(&[]), at(5));
+        assert_eq!(
+            known_members.count(Electorate::All),
+            (3, 0),
+            "disconnected members may return soon"
+        );
+        assert_eq!(known_members.deadline(&timing), Some(at(4)));
         assert!(
-            !known_members.on_timeout(&timing, false, at(3))
-                && known_members.on_timeout(&timing, false, at(7))
+            !known_members.on_timeout(&timing, at(3)) && known_members.on_timeout(&timing, at(7))
         );
         assert_eq!(
-            (known_members.count(), known_members.deadline(&timing, false)),
+            (known_members.count(Electorate::All), known_members.deadline(&timing)),
             ((1, 2), Some(at(62)))
         );
-        assert!(known_members.on_timeout(&timing, false, at(62)));
-        assert_eq!(known_members.count(), (1, 1));
-        known_members.look(&BTreeSet::from([peer(2)]), at(63));
-        assert_eq!(known_members.count(), (2, 0));
+        assert!(known_members.on_timeout(&timing, at(62)));
+        assert_eq!(known_members.count(Electorate::All), (1, 1));
+        known_members.look(&writers(&[2]), at(63));
+        assert_eq!(known_members.count(Electorate::All), (2, 0));
         known_members.remove(&peer(2));
-        assert_eq!(known_members.count(), (1, 0));
+        assert_eq!(known_members.count(Electorate::All), (1, 0));
     }
 }

@@ -68,8 +68,9 @@ impl ClusterState {
         };
         let writers = || peers.iter().chain([&own]).filter(|it| it.can_vote).map(|it| it.peer);
         let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
+        let caught_up = self.raft().into_iter().flat_map(RaftCore::caught_up).filter(votes);
+        let caught_up: Vec<_> = caught_up.map(|seat| seat.peer).collect();
         let census = Census {
-            ready: 1 + self.raft().map_or(0, |raft| raft.caught_up().filter(votes).count()),
             is_calling_roll: self.raft().is_some_and(RaftCore::is_calling_roll),
             lacks_founders: match &config.founders {
                 Founders::Named(named) => {
@@ -77,7 +78,7 @@ impl ClusterState {
                 }
                 founders => writers().count() < founders.count(),
             },
-            ..self.known_members.census(bonds.awaited())
+            ..self.known_members.census(&caught_up, bonds, cx)
         };
         let replica = self.replica().map(|it| self.replica_state(it, &own, config, bonds));
         let replica = replica.unwrap_or_default();

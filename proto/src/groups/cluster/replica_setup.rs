@@ -196,7 +196,7 @@ impl ClusterState {
     /// Forgets that the group exists and who was in it, because its lineage was deleted.
     pub(in crate::groups) fn forget_history(&mut self) {
         self.guard = BootstrapGuard::new();
-        self.known_members = KnownMembers::new();
+        self.known_members = KnownMembers::default();
         self.roster = Roster::default();
         self.forced = false;
     }

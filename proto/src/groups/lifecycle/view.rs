@@ -146,7 +146,7 @@ pub(in crate::groups) struct Waits {
     pub(in crate::groups) possible_voters: bool,
 }
 
-/// The numbers of members that may vote.
+/// The numbers of members that may vote. Only those of GRP-171 count, which may omit this member.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Census {
     /// Those that are connected or have just been, including this member.
