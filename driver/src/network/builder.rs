@@ -302,8 +302,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Lets all groups and Raft collections of the node manage their voters without an operator.
     /// Recommended for every service; set it on all of its nodes.
     ///
-    /// - A group with more than two voters has an odd number of them, and the leaders of many groups
-    ///   spread over the members.
+    /// - A group with more than two voters has an odd number of them, and the leaders and votes of many
+    ///   groups spread over the members, including those that join later.
     /// - A member without a data directory waits 10 s before it enlarges the quorum of a group that
     ///   has data, and gets no vote in one whose voters are all durable.
     /// - A durable voter that [shuts down](super::Network::shutdown) gives up its vote, if three remain.

@@ -191,6 +191,10 @@ pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
 /// How long a member has to be healthy before it takes the vote or the leadership of a healthy one.
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// How long a learner has to be healthy before it takes a vote only to spread the votes.
+pub(crate) const SPREAD_AFTER: Duration = Duration::from_secs(30);
+/// The least time between two such changes of one group.
+pub(crate) const SPREAD_SPACING: Duration = Duration::from_secs(2);
 /// A leader hands over to a voter if it is at least this many times as reluctant to lead.
 pub(crate) const RELUCTANCE_FACTOR: u32 = 2;
 /// The groups that a node without the preset leads before it hands any to other members.

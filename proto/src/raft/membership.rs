@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 use super::{
     Action, Candidate, Founders, Health, Intake, Kind, Membership, Message, Occasion, RaftCore,
     Run, Seat, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress,
-    select_voters,
+    select_voters, selection::spread_votes,
 };
-use crate::{core::Outbox, time::Instant};
+use crate::{core::Outbox, limits, time::Instant};
 
 impl RaftCore {
     /// Starts or completes a membership change if one is needed. Returns `true` if an entry was
@@ -83,7 +83,10 @@ impl RaftCore {
             autopilot: self.placement.autopilot,
             occasion,
         };
-        let wanted = select_voters(&self.candidates(occasion, now), &policy);
+        let candidates = self.candidates(occasion, now);
+        let needed = select_voters(&candidates, &policy);
+        let may_spread = needed.is_none() && policy.autopilot && occasion == Occasion::Later;
+        let wanted = if may_spread { self.next_exchange(&candidates, now) } else { needed };
         if wanted.is_none() {
             self.call_for_newcomers(now, out);
         }
@@ -95,7 +98,28 @@ impl RaftCore {
             return None;
         }
         self.end_roll_call();
+        if may_spread
+            && wanted.is_some()
+            && let State::Leader(leader) = &mut self.state
+        {
+            leader.spread_at = Some(now);
+        }
         wanted
+    }
+
+    /// RAFT-43: returns the voters after the next step of spreading, if the group is calm.
+    fn next_exchange(&self, candidates: &[Candidate], now: Instant) -> Option<Voters> {
+        let State::Leader(leader) = &self.state else { return None };
+        let mut followers =
+            leader.members.iter().filter(|it| it.voter && it.seat != self.config.seat);
+        if leader.spread_at.is_some_and(|at| now.since(at) < limits::SPREAD_SPACING)
+            || !followers.all(|voter| voter.is_stable(now))
+        {
+            return None;
+        }
+        spread_votes(candidates, &|seat| {
+            leader.member(seat).is_some_and(|it| it.is_healthy_for(limits::SPREAD_AFTER, now))
+        })
     }
 
     /// Returns the voters, and the learners that are ready to vote.
@@ -211,7 +235,11 @@ impl RaftCore {
     ) -> Option<Seat> {
         let State::Leader(leader) = &self.state else { return None };
         let others = || leader.members.iter().filter(|member| member.voter && member.linked);
-        if self.is_changing_voters()
+        // A successor would have to watch the learners anew, so the votes spread first (RAFT-43).
+        let is_spreading =
+            leader.spread_at.is_some_and(|at| now.since(at) < limits::SPREAD_SPACING * 2);
+        if is_spreading
+            || self.is_changing_voters()
             || self.is_handing_over()
             || !others().all(|it| it.is_stable(now))
         {

@@ -30,6 +30,8 @@ pub(crate) struct Profile {
     pub(crate) is_leaving: bool,
     /// True if the member has reported that it stores and applies entries (GRP-72).
     pub(crate) is_usable: bool,
+    /// True if the member is more reluctant to lead than this one, or has clearly less memory (RAFT-43).
+    pub(crate) is_weaker: bool,
     pub(crate) intake: Intake,
     pub(crate) domain: Option<FailureDomain>,
     /// Breaks ties, differently in each group. The higher value is preferred.

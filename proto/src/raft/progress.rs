@@ -133,7 +133,11 @@ impl Progress {
 
     /// RAFT-40: true if the member has been healthy for long enough to displace another.
     pub(super) fn is_stable(&self, now: Instant) -> bool {
-        self.profile.is_usable && now.since(self.unhealthy_at) >= limits::STABLE_AFTER
+        self.is_healthy_for(limits::STABLE_AFTER, now)
+    }
+
+    pub(super) fn is_healthy_for(&self, time: Duration, now: Instant) -> bool {
+        self.profile.is_usable && now.since(self.unhealthy_at) >= time
     }
 
     /// Creates the progress of a member with an unknown log. `last` is the first guess at the match

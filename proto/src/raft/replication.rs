@@ -32,6 +32,8 @@ pub(super) struct Leader {
     pub(super) roll_call_at: Option<Instant>,
     /// True if the membership may need to change.
     pub(super) membership_dirty: bool,
+    /// When a vote was last moved to spread the votes (RAFT-43).
+    pub(super) spread_at: Option<Instant>,
     /// The last entry whose commit is announced to every member immediately.
     pub(super) urgent: LogIndex,
     /// When the commit index last advanced.
@@ -52,6 +54,7 @@ impl Leader {
             transfer: None,
             roll_call_at: None,
             membership_dirty: true,
+            spread_at: None,
             urgent: LogIndex(0),
             advanced: now,
             commit_notice_at: None,

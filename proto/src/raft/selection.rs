@@ -1,4 +1,4 @@
-//! The choice of voters, as a pure function (RAFT-19, RAFT-40, RAFT-41).
+//! The choice of voters, as a pure function (RAFT-19, RAFT-40, RAFT-41, RAFT-43).
 //!
 //! The eligible members are ranked, and the voters are a prefix of that order.
 
@@ -128,6 +128,41 @@ pub(crate) fn select_voters(candidates: &[Candidate], policy: &VoterPolicy) -> O
     let wanted = Voters::new(wanted.iter().map(|it| it.seat));
     let current = Voters::new(voters.iter().map(|it| it.seat));
     (!wanted.is_empty() && wanted != current).then_some(wanted)
+}
+
+/// RAFT-43: returns the voters after one of them has given its vote to a learner that the group
+/// prefers. The set stays as good by RAFT-40, so no leader of any version undoes that. The sum of the
+/// preferences rises, so the exchanges come to an end.
+pub(super) fn spread_votes(
+    candidates: &[Candidate],
+    is_proven: &dyn Fn(&Seat) -> bool,
+) -> Option<Voters> {
+    let voters: Vec<&Candidate> = candidates.iter().filter(|it| it.is_voter()).collect();
+    let is_sound = |it: &Candidate| it.responds() && !it.must_go && !it.profile.is_leaving;
+    if voters.len() < MIN_VOTERS_KEPT || !voters.iter().all(|it| is_sound(it)) {
+        return None;
+    }
+    let merit = |it: &Candidate| (it.is_founder, it.profile.preference);
+    let votes_in = |domain| voters.iter().filter(|it| it.profile.domain == Some(domain)).count();
+    let may_replace = |new: &Candidate, old: &Candidate| {
+        // A leader keeps its vote, because its removal would interrupt writes. GRP-141 moves it.
+        old.standing == Standing::Voter
+            && merit(new) > merit(old)
+            && new.profile.is_diskless == old.profile.is_diskless
+            && match (new.profile.domain, old.profile.domain) {
+                (Some(to), Some(from)) if to != from => votes_in(to) < votes_in(from),
+                (to, from) => to == from,
+            }
+    };
+    let learners = candidates
+        .iter()
+        .filter(|it| it.standing == Standing::Stable && !it.profile.is_weaker && is_sound(it));
+    let exchanges = learners.filter_map(|new| {
+        let old = voters.iter().filter(|old| may_replace(new, old)).min_by_key(|it| merit(it))?;
+        is_proven(&new.seat).then_some((new, old.seat))
+    });
+    let (new, old) = exchanges.max_by_key(|(new, _)| merit(new))?;
+    Some(Voters::new(voters.iter().map(|it| if it.seat == old { new.seat } else { it.seat })))
 }
 
 /// Returns the candidates that may be in the next set.

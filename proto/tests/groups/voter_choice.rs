@@ -251,3 +251,25 @@ fn grp_171_all_writers_count_beside_one_without_the_preset() {
     cluster.commit(2);
     assert!(!cluster.hosts[0].leads());
 }
+
+#[test]
+fn raft_43_votes_move_one_at_a_time_after_growth_and_then_rest() {
+    let mut cluster = Cluster::without(1, 12, &[6, 7, 8, 9, 10, 11], |_| durable());
+    (0..6).for_each(|at| use_autopilot(&mut cluster, at));
+    cluster.run(5 * SECOND);
+    cluster.commit(0);
+    cluster.run(SECOND);
+    for at in 6..12 {
+        cluster.start(at);
+        use_autopilot(&mut cluster, at);
+    }
+    let votes = |cluster: &Cluster| Vec::from_iter((0..12).filter(|at| cluster.is_voter(*at)));
+    for second in 0..60 {
+        let before = votes(&cluster);
+        cluster.run(SECOND);
+        assert!(is_redundant(&mut cluster, 0));
+        let new = votes(&cluster).iter().filter(|at| !before.contains(at)).count();
+        assert!(new <= usize::from((20..45).contains(&second)), "{new} votes at {second} s");
+    }
+    assert!(votes(&cluster).iter().any(|at| *at >= 6));
+}

@@ -67,6 +67,10 @@ impl Eligibility {
                 is_diskless: !announced.is_durable(),
                 is_leaving: announced.details.is_leaving,
                 is_usable: member.bonds.is_usable(&peer),
+                is_weaker: member.options.autopilot
+                    && (!announced.details.are_reported
+                        || announced.details.reluctance > member.reluctance()
+                        || memory_rooms::is_smaller(member, &peer)),
                 intake: memory_rooms::intake_of(member, &peer, announced.holds),
                 domain: announced.details.domain,
                 preference: preference(&group, &peer),
@@ -77,6 +81,7 @@ impl Eligibility {
             is_diskless: !member.config.durable,
             is_leaving: member.seeks_replacement(),
             is_usable: true,
+            is_weaker: false,
             intake: member.faults.halt().map_or(Intake::Open, |_| Intake::Halted),
             domain: member.failure_domain(),
             preference: preference(&group, &cx.me),

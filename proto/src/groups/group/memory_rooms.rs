@@ -214,6 +214,13 @@ pub(super) fn of_voters(member: &LocalMember) -> impl Iterator<Item = (PeerId, M
     })
 }
 
+/// RAFT-43: true if a connected member has less than three quarters of this member's room. As a voter
+/// it would limit the content.
+pub(super) fn is_smaller(member: &LocalMember, peer: &PeerId) -> bool {
+    let own = member.memory.room.map_or(u64::MAX, |own| own.room.growth);
+    member.bonds.memory(peer).is_some_and(|other| other.room.growth < own - own / 4)
+}
+
 /// MEM-23: returns whether a connected member has the memory to be a voter.
 pub(super) fn intake_of(member: &LocalMember, peer: &PeerId, is_voter: bool) -> Intake {
     if member.bonds.halt(peer).is_some() {

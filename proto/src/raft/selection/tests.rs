@@ -142,3 +142,62 @@ fn raft_19_the_choice_comes_to_rest() {
         }
     }
 }
+
+fn elect(all: &mut [Candidate], voters: &Voters) {
+    for member in all {
+        member.standing =
+            if voters.contains(&member.seat) { Standing::Voter } else { Standing::Stable };
+    }
+}
+
+#[test]
+fn raft_43_only_an_equal_learner_takes_a_vote_of_a_sound_set() {
+    let parse = |members: &str| -> Vec<_> {
+        members.split(' ').enumerate().map(|(at, text)| candidate(at, text)).collect()
+    };
+    for members in [
+        "V V V S",
+        "N V V V",
+        "Sl V V V",
+        "Sm V V V",
+        "S V V",
+        "S V Vu V",
+        "S Vl V V",
+        "V1 S1 V2 V3",
+        "S V1 V2 V3",
+    ] {
+        assert_eq!(spread_votes(&parse(members), &|_| true), None, "{members}");
+    }
+    let mut all = parse("S V V V");
+    all[3].standing = Standing::Leader;
+    assert_eq!(spread_votes(&all, &|_| true), Some(Voters::new([1, 2, 4].map(seat))));
+    all[0].profile.is_weaker = true;
+    assert_eq!(spread_votes(&all, &|_| true), None);
+}
+
+/// Older versions run [`select_voters`] alone, so it must accept each step.
+#[test]
+fn raft_43_spreading_ends_and_is_never_undone() {
+    let mut rng = Rng::new([2; 32]);
+    let mut exchanges = 0;
+    for round in 0..mosaik_testkit::size::pick(3_000, 100_000) {
+        let policy = VoterPolicy { max_voters: 3 + round % 5, ..AUTOPILOT };
+        let mut pick = |options: &[&'static str]| options[rng.below(options.len() as u64) as usize];
+        let mut member =
+            || [pick(&["V", "S"]), pick(&["", "m"]), pick(&["", "1", "1", "2", "3", "4"])].concat();
+        let members: Vec<String> = (0..4 + round % 9).map(|_| member()).collect();
+        let mut all: Vec<_> =
+            members.iter().enumerate().map(|(at, text)| candidate(at, text)).collect();
+        while let Some(voters) = select_voters(&all, &policy) {
+            elect(&mut all, &voters);
+        }
+        let limit = exchanges + all.len();
+        while let Some(voters) = spread_votes(&all, &|_| true) {
+            elect(&mut all, &voters);
+            exchanges += 1;
+            assert!(exchanges < limit, "{members:?}");
+            assert_eq!(select_voters(&all, &policy), None, "{members:?} {policy:?}");
+        }
+    }
+    assert!(exchanges > 100);
+}
