@@ -215,13 +215,29 @@ fn the_winner_of_a_split_brain_keeps_its_writes_through_elections() {
     group.assert_writes(winners[0], ENTRIES + 1, secs(30));
 }
 
-/// RAFT-40, GRP-141.
+/// RAFT-40, RAFT-43, GRP-141.
 #[test]
 fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
+    let votes = votes_of_many_maps(NetworkBuilder::with_autopilot, secs(50));
+    assert!(votes.len() == 10 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
+}
+
+#[test]
+fn without_autopilot_the_founder_of_many_maps_keeps_its_votes() {
+    let mut votes = votes_of_many_maps(|builder| builder, secs(20));
+    assert_eq!(votes.pop_first().map(|(_, count)| count), Some(40));
+    assert!(votes.len() == 9 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
+}
+
+/// Runs 40 maps on ten nodes, checks that their leaders spread, and returns the votes of each node.
+fn votes_of_many_maps(
+    configure: fn(NetworkBuilder) -> NetworkBuilder,
+    time: Duration,
+) -> BTreeMap<PeerId, usize> {
     let mut world = World::new(1);
     world.stop_observing();
     let mut cluster = Cluster::with_world(world);
-    let hosts = [(); 10].map(|()| cluster.add_node(Role::Client, |builder| builder));
+    let hosts = [(); 10].map(|()| cluster.add_node(Role::Client, configure));
     let networks = hosts.map(|host| cluster.start(host));
     cluster.within(secs(3), pending::<()>());
     let open = |name: String| networks.each_ref().map(|it| Map::<u32, u32>::new(it, name.as_str()));
@@ -230,7 +246,7 @@ fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
     for handles in &maps {
         cluster.wait(handles[0].insert(0, 0)).unwrap();
     }
-    cluster.within(secs(20), pending::<()>());
+    cluster.within(time, pending::<()>());
 
     let mut leads = BTreeMap::<PeerId, usize>::new();
     let mut votes = BTreeMap::<PeerId, usize>::new();
@@ -242,9 +258,7 @@ fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
     }
     // The means are 4 and 20. A uniform choice exceeds these bounds less than once in 100 runs.
     assert!(leads.len() >= 7 && leads.values().all(|count| *count <= 12), "{leads:?}");
-    // The smallest id has founded every group, and a present voter outranks the hash.
-    votes.pop_first();
-    assert!(votes.len() == 9 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
+    votes
 }
 
 #[test]
