@@ -51,6 +51,7 @@ mod process;
 #[cfg(feature = "dht")]
 pub use mainline;
 
+pub(crate) use self::host::worker;
 pub use self::{host::HostBook, mdns::LanBook, process::ProcessBook};
 #[cfg(feature = "dht")]
 pub use crate::bootstrap::dht::Dht;

@@ -5,17 +5,17 @@
 
 mod directory;
 mod host;
+mod own_lock;
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
-use mosaik_host::internal::fs::File;
 use mosaik_proto::{
     PeerId,
     groups::{Fact, ProcessId},
     internal::sorted::SortedSet,
 };
 
-use self::{directory::Run, host::Host};
+use self::{directory::Run, host::Host, own_lock::OwnLock};
 use crate::{
     bootstrap::address_book::Books,
     runtime::{DynRuntime, Runtime as _},
@@ -33,7 +33,7 @@ pub(super) struct ProcessLocks {
     host: Option<Host>,
     process: ProcessId,
     /// `Some` once the lock was requested.
-    held: Option<Arc<OnceLock<File>>>,
+    held: Option<Arc<OwnLock>>,
     /// One blocking job works these off, and runs exactly while there are any.
     checks: Arc<Mutex<SortedSet<Run>>>,
 }
@@ -56,25 +56,12 @@ impl ProcessLocks {
         Self { shared: Arc::clone(shared), host, process, held: None, checks: Arc::default() }
     }
 
-    /// Takes this node's lock, once. No group waits for it, because a missing file proves nothing.
+    /// Takes this node's lock, and keeps its file in place. No group waits for it, because a missing file proves nothing.
     pub(super) fn acquire(&mut self) {
         let Some(host) = self.host.clone().filter(|_| self.held.is_none()) else { return };
-        let held = Arc::clone(self.held.insert(Arc::default()));
         let run = Run { peer: self.shared.me, process: self.process };
-        self.shared.background.run(move || {
-            let locked = host.create_directory().and_then(|directory| {
-                let file = directory.lock(run).map(|file| drop(held.set(file)));
-                directory.prune();
-                file
-            });
-            if let Err(error) = locked {
-                tracing::info!(
-                    %error,
-                    "cannot lock a file in the runtime directory; if this process is killed, other \
-                     nodes on this host cannot prove that its in-memory replicas are gone"
-                );
-            }
-        });
+        let held = Arc::clone(self.held.insert(Arc::new(OwnLock::new(host, run))));
+        self.shared.background.run(move || held.acquire());
     }
 
     /// Reports [`Fact::ProcessEnded`] later, if that run has released its lock on this host.

@@ -60,7 +60,7 @@ use mosaik_proto::{
 
 mod directories;
 mod file;
-mod worker;
+pub(crate) mod worker;
 
 use self::{
     directories::Directories,

@@ -49,6 +49,8 @@ impl Directory {
         // shared, so that witnesses do not mistake each other for the owner.
         self.record(run, &file).is_ok_and(|record| content.starts_with(record.as_bytes()))
             && file.try_lock_shared().is_ok()
+            // A living owner empties a file before it releases it.
+            && file.metadata().is_ok_and(|it| it.len > 0)
     }
 
     /// Removes the files of all but the runs that ended last. The time of creation would not do: the
@@ -106,7 +108,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    fn name(self) -> String {
+    pub(super) fn name(self) -> String {
         format!("{}-{:016x}.lock", self.peer, u64::from_be_bytes(self.process.0))
     }
 }

@@ -1,4 +1,4 @@
-//! The background worker of the process's host books. It starts on demand and exits when idle.
+//! The background worker of the process's host books and lock files. It starts on demand and exits when idle.
 //! Books belong to no async runtime, so it runs on the shared blocking thread pool.
 
 use std::{
@@ -14,7 +14,7 @@ use crate::bootstrap::address_book::lock;
 const LINGER: Duration = Duration::from_secs(5);
 
 /// A recurring job of the background worker.
-pub(super) trait Job: Send + Sync {
+pub(crate) trait Job: Send + Sync {
     /// Does the work that is due and returns when to run again, or `None` to wait for the next
     /// [`wake`].
     fn round(&self) -> Option<Instant>;
@@ -35,7 +35,7 @@ static WORK: Condvar = Condvar::new();
 static DONE: Condvar = Condvar::new();
 
 /// Schedules a job to run soon. Returns a sequence number to pass to [`wait`].
-pub(super) fn wake(job: Arc<dyn Job>) -> u64 {
+pub(crate) fn wake(job: Arc<dyn Job>) -> u64 {
     let mut queue = lock(&QUEUE);
     if !queue.jobs.iter().any(|known| Arc::ptr_eq(known, &job)) {
         queue.jobs.push(job);
