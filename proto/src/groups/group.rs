@@ -179,6 +179,7 @@ impl Group {
         self.timer = None;
         self.repair.on_timeout(&mut self.member, cx);
         self.member.on_timeout(cx);
+        self.member.check_clock(cx);
         self.inquiries.on_timeout(&mut self.member, cx);
         self.balance.on_timeout(&mut self.member, cx);
         Readiness::step_down_if_stalled(&mut self.member);

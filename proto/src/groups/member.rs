@@ -81,6 +81,8 @@ pub(super) struct LocalMember {
     operator: Operator,
     commit_reports: CommitReports,
     write_time: WriteTime,
+    /// True once this member has warned that its index is ahead of the clock.
+    has_warned_of_clock: bool,
     /// A reusable buffer for Raft's actions, empty between steps.
     actions: Outbox<raft::Action>,
 }
@@ -110,6 +112,7 @@ impl LocalMember {
             operator: Operator::default(),
             commit_reports: CommitReports::default(),
             write_time: WriteTime::default(),
+            has_warned_of_clock: false,
             actions: Outbox::new(),
             config,
         };

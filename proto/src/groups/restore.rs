@@ -15,7 +15,9 @@ use super::{
     snapshots::header,
 };
 use crate::{
-    Digest, limits,
+    Digest,
+    ids::GroupId,
+    limits,
     raft::{HardState, Kind, Lineage, Origin, Position, Run, Seat, Snapshot, Term, Write, sole},
     time::UnixMillis,
     wire,
@@ -90,6 +92,7 @@ impl Restore {
     #[must_use]
     pub fn finish(&self, term: Term, now: UnixMillis) -> Write {
         let term = term.max(self.last.term).max(Term(1));
+        warn_if_ahead_of_clock(None, self.commands, now);
         let gap = next_index(self.commands, now) - self.commands;
         // The origin identifies a restore from a file (STORE-29).
         let fork = if self.succeeds { Origin::default() } else { Origin::gap(0) };
@@ -135,6 +138,23 @@ pub(super) fn next_index(last: u64, now: UnixMillis) -> u64 {
     if plausible { clock } else { last.saturating_add(limits::RESTORE_GAP) }
 }
 
+/// GRP-173: warns if the clock can no longer keep indexes unique. Returns true if it did.
+pub(super) fn warn_if_ahead_of_clock(group: Option<GroupId>, index: u64, now: UnixMillis) -> bool {
+    let lead_ms = (index / 1_000).saturating_sub(now.0);
+    let is_ahead = index >= limits::RESTORE_GAP && lead_ms > limits::INDEX_LEAD_MS;
+    if is_ahead {
+        tracing::warn!(
+            group = group.map(tracing::field::display),
+            index,
+            hours = lead_ms / 3_600_000,
+            "the index of a group is ahead of the clock, so versions and fencing tokens can repeat \
+             after a second restore of one backup, and fall after the loss of all copies; check \
+             the clocks, and reset fenced resources after either event"
+        );
+    }
+    is_ahead
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,6 +171,14 @@ mod tests {
                 assert!((last + limits::RESTORE_GAP..1 << 53).contains(&next_index(last, now)));
             }
         }
+    }
+
+    #[test]
+    fn grp_173_only_an_index_far_ahead_of_the_clock_warns() {
+        let warns =
+            |lead_ms| warn_if_ahead_of_clock(None, next_index(7, UnixMillis(NOW.0 + lead_ms)), NOW);
+        assert!(!warns(0) && !warns(600_000) && warns(86_400_000));
+        assert!(!warn_if_ahead_of_clock(None, 1 << 35, UnixMillis(0)), "an index that only counts");
     }
 
     #[test]

@@ -47,6 +47,8 @@ pub const BACKUP_ATTEMPTS: usize = 8;
 pub const BACKUP_BARRIER: Duration = Duration::from_secs(10);
 /// Command indexes that a restore skips if the clock is implausible.
 pub const RESTORE_GAP: u64 = 1 << 40;
+/// How far a command index, read as a time, may be ahead of the clock without a warning.
+pub(crate) const INDEX_LEAD_MS: u64 = 3_600_000;
 /// The fewest command indexes that a recovery or a yield skips: room for the writes that the other
 /// history accepts in the meantime.
 pub const GAP_MIN: u64 = 1 << 20;

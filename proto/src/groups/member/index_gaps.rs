@@ -6,7 +6,10 @@ use bytes::Bytes;
 use super::LocalMember;
 use crate::{
     groups::{
-        Index, Notice, OperatorError, bonds::frames::Frame, context::Cx, restore::next_index,
+        Index, Notice, OperatorError,
+        bonds::frames::Frame,
+        context::Cx,
+        restore::{next_index, warn_if_ahead_of_clock},
         split_brain::Negotiation,
     },
     ids::RequestId,
@@ -28,6 +31,16 @@ impl LocalMember {
         // A floor is exact. A margin would add up if a name is deleted several times a second.
         let floor = self.bonds.index_floor(cx).map_or(0, |floor| floor + 1);
         next_index(last, cx.env.now.wall).max(last + limits::GAP_MIN).max(floor) - own
+    }
+
+    /// GRP-173: warns once. The clock can be corrected at any time.
+    pub(in crate::groups) fn check_clock(&mut self, cx: &Cx<'_>) {
+        self.has_warned_of_clock = self.has_warned_of_clock
+            || warn_if_ahead_of_clock(
+                Some(self.config.id),
+                self.commands.index().0,
+                cx.env.now.wall,
+            );
     }
 
     /// Appends a gap as the leader; see [`gap_after`](Self::gap_after). Returns false if Raft
