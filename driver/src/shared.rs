@@ -9,6 +9,7 @@ pub(crate) mod env_flags;
 pub(crate) mod event_tap;
 pub(crate) mod one_or_many;
 pub(crate) mod rankings;
+pub(crate) mod reread;
 pub(crate) mod zones;
 
 use std::{

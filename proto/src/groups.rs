@@ -93,6 +93,7 @@ mod optional_events;
 mod precedence;
 mod redundancy;
 mod rejection;
+mod repeated_search;
 mod restore;
 mod root_cause;
 pub(crate) mod schema;
@@ -144,7 +145,7 @@ pub use self::{
 };
 use self::{
     bonds::{frames, schemas::Versioned},
-    context::{Cx, Link, Search, Shared, Timer},
+    context::{Cx, Link, Shared, Timer},
     group::Group,
     leader_probes::ProbeAction,
 };
@@ -300,16 +301,14 @@ impl GroupsCore {
 
     fn on_fact(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
         match fact {
-            Fact::Looking(looking) => {
-                self.shared.search = if looking { Search::Running } else { Search::Done };
-                self.on_search(env, out);
-            }
+            Fact::Looking(looking) => self.on_looking(env, looking, out),
             Fact::AwaitingSeeds(seeds) => {
                 self.shared.seeds = seeds;
                 self.on_search(env, out);
             }
             Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
             Fact::Refusals => self.on_search(env, out),
+            Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
             Fact::Process(process) => self.shared.process = Some(process),
             Fact::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
             Fact::ProcessEnded { peer, process } => {
@@ -368,6 +367,11 @@ impl GroupsCore {
             }
             Fact::Spans { group, spans } => self.annotate(group, |it| it.spans.on_own(spans)),
         }
+    }
+
+    fn on_looking(&mut self, env: Env<'_>, is_looking: bool, out: &mut Outbox<CoreOutput>) {
+        self.shared.on_looking(is_looking);
+        self.on_search(env, out);
     }
 
     fn on_leave_now(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {

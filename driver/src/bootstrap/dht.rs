@@ -5,12 +5,17 @@ mod client;
 mod record;
 mod session;
 
-use std::{future::pending, pin::pin, sync::Arc, time::Duration};
+use std::{
+    future::{pending, poll_fn},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::select, stream::FuturesUnordered};
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
-    books::dht::{Env, Event, Schedule},
+    books::dht::{Env, Event, Operation, Schedule},
     limits,
     rng::Rng,
     time::earliest,
@@ -18,12 +23,15 @@ use mosaik_proto::{
 
 pub(crate) use self::client::Client;
 use crate::{
-    runtime::{DynRuntime, Runtime},
+    runtime::{DynRuntime, Runtime, Timer as _},
     transport::nat_traversal::state::ReachState,
 };
 
 /// How long an idle session stays open. This covers the pauses between a node's first lookups.
 const SESSION_LINGER: Duration = Duration::from_secs(20);
+
+/// The least time between the lookups of repeated searches, for the DHT's rate limits.
+const REREAD_SPACING: Duration = Duration::from_secs(5);
 
 /// A Mainline DHT, identified by its bootstrap nodes. See
 /// [`NetworkBuilder::with_dht`](crate::NetworkBuilder::with_dht).
@@ -64,6 +72,24 @@ pub(crate) fn request_lookup(state: &ReachState, peer: PeerId) {
 
 /// Runs the node's DHT operations until the node shuts down.
 pub(crate) async fn run(runtime: DynRuntime, state: Arc<ReachState>, client: Client) {
+    let rereads = pin!(serve_rereads(&runtime, &state, &client));
+    select(pin!(follow_schedule(&runtime, &state, &client)), rereads).await;
+}
+
+/// GRP-172: makes a lookup for each repeated search, also if it is not this node's turn.
+async fn serve_rereads(runtime: &DynRuntime, state: &ReachState, client: &Client) {
+    let inbox = state.sources.register();
+    let mut timer = runtime.timer();
+    loop {
+        let reading = state.status.until(|_| inbox.take()).await;
+        client.execute(Operation::LookUp).await;
+        drop(reading);
+        timer.arm(Some(runtime.mono() + REREAD_SPACING));
+        poll_fn(|cx| timer.poll_fired(cx)).await;
+    }
+}
+
+async fn follow_schedule(runtime: &DynRuntime, state: &ReachState, client: &Client) {
     let mut schedule = Schedule::new(Rng::new(runtime.entropy()), runtime.mono());
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());

@@ -23,7 +23,7 @@ use super::seed::Name;
 use crate::{
     discovery::Catalog,
     runtime::{DynRuntime, Runtime},
-    shared::Shared,
+    shared::{Shared, reread::Reading},
     transport::{Endpoint, Flow, nat_traversal::state::ReachState},
 };
 
@@ -40,7 +40,11 @@ pub(crate) async fn watch(
     let (mut timer, mut running) = (runtime.timer(), FuturesUnordered::new());
     let (mut event, mut moves) = (Event::Changed, 0);
     let mut has_warned = false;
+    let inbox = reach.sources.register();
+    // The repeated reading that `event` belongs to. It lasts for a lookup and the probes that follow.
+    let mut reading: Option<Arc<Reading>> = None;
     while reach.is_running() {
+        let is_lookup = matches!(event, Event::Resolved(_));
         if !has_warned
             && let Event::Resolved(Ok(addrs)) = &event
             && let Some(transport) = transport.upgrade()
@@ -55,17 +59,25 @@ pub(crate) async fn watch(
             finder.handle((runtime.mono(), &peers), event, &mut out);
         }
         drop(peers);
-        for operation in out.drain() {
-            running.extend(execute(operation, &finder, &name, &reach.shared, &runtime, &transport));
+        let planned =
+            out.drain().map(|operation| (operation, reading.clone().filter(|_| is_lookup)));
+        for (operation, reading) in
+            planned.chain(inbox.take().map(|it| (Operation::Resolve, Some(it))))
+        {
+            let result = execute(operation, &finder, &name, &reach.shared, &runtime, &transport);
+            running.extend(result.map(|result| result.map(|event| (event, reading))));
         }
+        drop(reading);
         let done = pin!(async {
             match running.next().await {
                 Some(event) => event,
                 None => pending().await,
             }
         });
-        let due = pin!(reach.wait(changed, &mut timer, finder.deadline()).map(|()| Event::Changed));
-        event = select(done, due).await.factor_first().0;
+        let due = pin!(
+            reach.wait(changed, &mut timer, finder.deadline()).map(|()| (Event::Changed, None))
+        );
+        (event, reading) = select(done, due).await.factor_first().0;
     }
 }
 

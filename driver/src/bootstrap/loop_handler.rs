@@ -2,13 +2,15 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
-use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry, internal::sorted::SortedMap};
+use mosaik_proto::{
+    NetworkId, PeerId, discovery::SignedPeerEntry, groups::Fact, internal::sorted::SortedMap,
+};
 
 use super::{
     address_book::{AddressBook, Books, Departures, Look, Looked, Publication, Record, countdown},
     listed_peers::{Book, ListedPeers},
 };
-use crate::shared::Shared;
+use crate::{shared::Shared, transport::nat_traversal::state::ReachState};
 
 /// A node's address books, with its publication and subscription.
 pub(crate) struct Handler {
@@ -22,6 +24,8 @@ pub(crate) struct Handler {
     publication: Option<Publication>,
     /// The subscription on this host, and the discovery ids that the node had when it began.
     look: Option<(BTreeSet<NetworkId>, Look)>,
+    /// The subscription whose first scan is the latest repeated reading of this host.
+    rescan: Option<Look>,
     /// The node's mDNS publication and subscription for each of its discovery ids (LINK-24).
     lan: SortedMap<NetworkId, (Publication, Look)>,
 }
@@ -29,6 +33,7 @@ pub(crate) struct Handler {
 impl Handler {
     /// Publishes the node unlisted, so only peers that know its id can find it.
     pub(crate) fn new(shared: &Arc<Shared>, books: Books, is_tcp_only: bool) -> Self {
+        shared.report_fact(Fact::RepeatsSearch);
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         let local = books.clone().without_lan();
@@ -40,6 +45,7 @@ impl Handler {
             listed: ListedPeers::new(shared, is_tcp_only),
             host_addrs: None,
             look: None,
+            rescan: None,
             lan: SortedMap::new(),
         }
     }
@@ -108,6 +114,26 @@ impl Handler {
         }
     }
 
+    /// GRP-172: reads all address sources again. The process book is always up to date.
+    pub(crate) fn reread(&mut self, reach: &ReachState) {
+        let reading = reach.sources.begin(&self.shared);
+        // This wakes the tasks.
+        reach.status.change(|_| ());
+        let looked = || -> Looked {
+            let reading = Arc::clone(&reading);
+            Box::new(move || drop(reading))
+        };
+        // A scan serves the older subscription first, which reports the peers.
+        let Shared { network, me, .. } = *self.shared;
+        let host = self.books.host_book().filter(|_| self.look.is_some());
+        self.rescan = host.map(|book| book.look_through(network, me, Arc::new(drop), looked()));
+        if let Some(book) = self.books.lan() {
+            for id in self.lan.keys() {
+                book.rescan(*id, looked());
+            }
+        }
+    }
+
     /// Searches again if the node's secrets have changed, because other peers may now admit it.
     pub(crate) fn on_admission(&mut self) {
         let ids = self.shared.discovery_ids();
@@ -118,6 +144,7 @@ impl Handler {
 
     /// Ends the subscriptions. Dropping the returned publications withdraws this node's records.
     pub(crate) fn end(&mut self) -> Vec<Publication> {
+        self.rescan = None;
         self.look = None;
         let lan = std::mem::take(&mut self.lan).into_values().map(|(publication, _)| publication);
         lan.chain(self.publication.take()).collect()

@@ -63,6 +63,7 @@ impl EventLoop {
             Output::Groups(groups::Report::CheckProcess { peer, process }) => {
                 self.process_locks.check(peer, process);
             }
+            Output::Groups(groups::Report::RepeatSearch) => self.books.reread(self.reach.state()),
             Output::Groups(report) => self.groups.report(report),
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),

@@ -338,7 +338,8 @@ impl LoopHandler {
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
-            Report::CheckProcess { .. } => {} // The event loop passes it to the process locks.
+            // The event loop passes these to the process locks and the address books.
+            Report::CheckProcess { .. } | Report::RepeatSearch => {}
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())

@@ -227,7 +227,28 @@ impl Parts {
         }
     }
 
+    /// GRP-172: asks for the records that this node may have missed.
+    fn refresh_catalog(&mut self, cx: &mut Cx<'_>) {
+        self.redials.retry(cx);
+        let is_large = self.topology.is_large();
+        let informed = cx
+            .connections
+            .queues()
+            .filter(|(_, it)| it.gossips(is_large) && !cx.catalog.is_guest(&it.peer));
+        let mut peers = Vec::from_iter(informed.map(|(_, queue)| queue.peer));
+        cx.rng.shuffle(&mut peers);
+        for peer in peers.into_iter().take(limits::SEARCH_ROUNDS) {
+            if let Some(link) = cx.connections.link(&peer) {
+                self.search.wait_for_round(peer);
+                self.begin_round(link, cx);
+            }
+        }
+    }
+
     fn on_search(&mut self, event: SearchEvent, cx: &mut Cx<'_>) {
+        if matches!(event, SearchEvent::Repeat) {
+            self.refresh_catalog(cx);
+        }
         let Self { dial_loop, search, .. } = self;
         match event {
             SearchEvent::Candidates(source, all) => dial_loop.supply(source, all, search, cx),

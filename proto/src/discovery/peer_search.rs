@@ -32,6 +32,8 @@ pub enum SearchEvent {
     /// The driver has address sources left to read (true), or has reported all their peers (false).
     /// A node treats [`Fact::Looking`](crate::groups::Fact::Looking) the same way.
     Reading(bool),
+    /// A recovery needs a fresh search, for which the driver reads its sources again (GRP-172).
+    Repeat,
     /// Groups may bootstrap without waiting for seeds.
     Solo,
     /// The node listens on a configured port, so it may be a seed of other nodes.
@@ -79,6 +81,8 @@ pub(super) struct Search {
     /// The number of the last failed handshake that was handled.
     last_failure: u64,
     started: Instant,
+    /// True once the first search has been followed by another.
+    is_repeated: bool,
     solo: bool,
     fixed_port: bool,
     /// True if `status` may be out of date.
@@ -129,6 +133,7 @@ impl Search {
             obstacles: Obstacles::default(),
             last_failure: 0,
             started: now,
+            is_repeated: false,
             solo: false,
             fixed_port: false,
             stale: true,
@@ -241,6 +246,7 @@ impl Search {
             SearchEvent::Start => self.seek(cx),
             SearchEvent::Reading(true) => self.sources = Sources::Reading,
             SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
+            SearchEvent::Repeat => self.repeat(cx),
             SearchEvent::Solo => self.solo = true,
             SearchEvent::Majority => self.seeds.require_majority(),
             SearchEvent::FixedPort => self.fixed_port = true,
@@ -256,6 +262,25 @@ impl Search {
                 self.strays.extend((self.strays.len() < limits::STRAYS).then_some(addr));
             }
         }
+    }
+
+    /// Begins a search that also waits for a dial of each seed that is not connected.
+    fn repeat(&mut self, cx: &Cx<'_>) {
+        self.sources = Sources::Reading;
+        self.is_repeated = true;
+        for seed in Vec::from_iter(self.seeds.ids()) {
+            if seed != cx.me
+                && !cx.connections.is_linked(&seed)
+                && cx.catalog.tombstone(&seed).is_none()
+            {
+                self.wait_for(seed);
+            }
+        }
+    }
+
+    /// Keeps the search open until a connected peer has synced again, or is lost.
+    pub(super) fn wait_for_round(&mut self, peer: PeerId) {
+        self.stale |= self.pending.insert(peer);
     }
 
     /// Updates the status of the search. Outputs it if it has changed.
@@ -321,6 +346,12 @@ impl Search {
 
     /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.
     fn listen_until(&self, connected: bool, cx: &Cx<'_>) -> Option<Instant> {
+        // After a pause, connections prove dead and are replaced, and mDNS may ignore the first query.
+        if let Sources::Read(at) = self.sources
+            && self.is_repeated
+        {
+            return Some(at + limits::LISTEN_AS_SEED);
+        }
         let Self { seeds, strays, started, solo, fixed_port, .. } = self;
         let well_known = *fixed_port || seeds.is_only(&cx.me);
         if *solo || !well_known || cx.now.mono.since(*started) >= limits::SEARCH_TIMEOUT {

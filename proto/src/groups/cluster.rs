@@ -51,6 +51,7 @@ use super::{
     death::Death,
     dirty_flags::Changes,
     lifecycle::Step,
+    repeated_search::NeededSearch,
     split_brain::Negotiation,
     store_marks::Mark,
 };
@@ -86,6 +87,7 @@ pub(super) struct ClusterState {
     known_members: KnownMembers,
     roster: Roster,
     timer: DelayTimer,
+    pub(super) needed_search: NeededSearch,
     /// True if an operator asked for a bootstrap without the others, until the first command.
     forced: bool,
     /// True if that bootstrap replaces a cluster which is known to have had commands.
@@ -120,6 +122,7 @@ impl ClusterState {
             known_members: KnownMembers::default(),
             roster: Roster::default(),
             timer: DelayTimer::default(),
+            needed_search: NeededSearch::default(),
             forced: false,
             replaces_history: false,
             conflict: None,
@@ -267,6 +270,10 @@ impl ClusterState {
         let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         if self.roster.members().any(|member| member == replica) {
             self.known_members.remove(&replica.peer);
+        }
+        // A newcomer has no vote to hand on, and its crash loop must not void every search.
+        if voters.contains(&replica) || death.successors.iter().any(|it| !voters.contains(it)) {
+            self.needed_search = NeededSearch::default();
         }
         self.roster.record(death, self.me, now, |it| voters.contains(it));
         true

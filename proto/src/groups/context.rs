@@ -60,6 +60,14 @@ pub(super) enum Search {
     Done,
 }
 
+/// Counts the searches that a node's groups have requested. One runs at a time, and serves all that
+/// needed it when it began (GRP-172).
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RepeatedSearches {
+    pub(super) finished: u64,
+    pub(super) is_running: bool,
+}
+
 /// An admitted link.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
@@ -94,6 +102,8 @@ pub(super) struct Shared {
     pub(super) is_rolled_back: bool,
     /// The id of this run of the node, if the driver can prove the end of others.
     pub(super) process: Option<ProcessId>,
+    /// `None` unless the driver can repeat its search.
+    pub(super) repeated: Option<RepeatedSearches>,
     /// The end of the node's shutdown, once that has begun.
     pub(super) leave_by: Option<Instant>,
     /// The groups that this node leads and could hand over, and when the next transfer is due (GRP-141).
@@ -129,6 +139,7 @@ impl Shared {
             obstacles: SearchObstacles::NONE,
             is_rolled_back: false,
             process: None,
+            repeated: None,
             leave_by: None,
             led: BTreeSet::new(),
             next_transfer: Instant::ZERO,

@@ -19,6 +19,7 @@ mod waiting;
 use alloc::vec::Vec;
 
 pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
+pub(super) use self::waiting::recovers_before_leaving;
 use crate::{ids::PeerId, raft::Lineage};
 
 /// What a member does next.
@@ -90,6 +91,8 @@ pub(super) enum Blocker {
     // The search is unfinished.
     Seeds,
     Search,
+    /// A recovery lacks only a search that begins now.
+    FreshSearch,
     /// Peers may hide the group from this node.
     Zone,
     Delay(Delay),

@@ -340,6 +340,8 @@ pub enum Fact {
         /// The run that has ended.
         process: ProcessId,
     },
+    /// The driver responds to [`Report::RepeatSearch`], so automatic recoveries wait for that (GRP-172).
+    RepeatsSearch,
     /// The time that the node's shutdown has left. A handover that makes progress may use it instead
     /// of the default `leave_timeout` (GRP-24).
     LeaveWithin(Duration),
@@ -633,6 +635,9 @@ pub enum Report {
     DepartedStores(Vec<KnownStore>),
     /// The stores of peers that the driver should save, in place of the earlier ones (GRP-169).
     KnownStores(Vec<KnownStore>),
+    /// Asks the driver to read its address sources again, and then to report [`Fact::Looking`] with
+    /// `false`. Needs [`Fact::RepeatsSearch`].
+    RepeatSearch,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
     Kept {
         /// The id of the group.

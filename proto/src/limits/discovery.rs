@@ -107,6 +107,8 @@ pub const LONELY_AFTER: Duration = Duration::from_secs(8);
 /// Longest time that a search waits for peers that were found, or that sent stray packets. Longer
 /// than a link takes to time out.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum connected peers with which a repeated search compares catalogs.
+pub(crate) const SEARCH_ROUNDS: usize = 16;
 /// Time that a new node on a fixed port waits for peers that are already dialling that port.
 pub const LISTEN: Duration = Duration::from_millis(600);
 /// How long a lone node that is its own only seed waits for peers to dial it before it bootstraps.

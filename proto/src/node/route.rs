@@ -15,6 +15,7 @@
 //! | discovery | links | which connections failure detection depends on |
 //! | discovery | groups, eventual, links | the search and the seeds allow a bootstrap, or do not |
 //! | eventual | groups | every collection has closed: the groups may be left |
+//! | groups | discovery, links | a recovery needs a fresh search |
 //! | groups | discovery | every group has been left: the leave message may be sent |
 
 use alloc::{collections::VecDeque, vec::Vec};
@@ -422,6 +423,11 @@ impl Router {
             G::Close { channel, code } => self.close(channel, code),
             G::Output { group, output } => return out.push(Action::Group { group, output }.into()),
             G::Count(counter) => return out.push(Action::CountGroups(counter).into()),
+            G::Report(report @ groups::Report::RepeatSearch) => {
+                out.push(Output::Groups(report));
+                self.queue.push_back(Discovery(discovery::Input::Search(SearchEvent::Repeat)));
+                links::Input::Steer(links::Steer::Retry)
+            }
             G::Report(report) => return out.push(Output::Groups(report)),
             G::Left => {
                 let depart = self.leave_message.take().map(discovery::Input::Depart);

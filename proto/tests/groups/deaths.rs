@@ -159,3 +159,48 @@ fn grp_16_a_survivor_that_stops_first_recovers_for_its_successors() {
     cluster.crash(2);
     settles(&mut cluster, "the successors vote", 5 * SECOND, &commands);
 }
+
+fn can_search(cluster: &mut Cluster, at: usize) {
+    cluster.learn(at, Fact::RepeatsSearch);
+    cluster.learn(at, Fact::Looking(false));
+}
+
+fn searches(cluster: &Cluster, at: usize) -> usize {
+    cluster.hosts[at].reports.iter().filter(|it| **it == Report::RepeatSearch).count()
+}
+
+#[test]
+fn grp_172_a_recovery_needs_a_search_that_began_after_the_last_proof() {
+    let (mut cluster, commands) = formed(1, 5, |_| config());
+    (0..2).for_each(|at| can_search(&mut cluster, at));
+    exit(&mut cluster, &[2, 3, 4]);
+    cluster.run(55 * SECOND);
+    assert_eq!(searches(&cluster, 0) + searches(&cluster, 1), 0, "the search comes last");
+    cluster.run(15 * SECOND);
+    let survivor = (0..2).find(|at| searches(&cluster, *at) == 1).unwrap();
+    exit(&mut cluster, &[1 - survivor]);
+    cluster.learn(survivor, Fact::Looking(false));
+    cluster.run(5 * SECOND);
+    assert!(!has_recovered(&cluster, survivor));
+    assert_eq!(searches(&cluster, survivor), 2);
+    cluster.learn(survivor, Fact::Looking(false));
+    settles(&mut cluster, "a recovery", SECOND, &commands);
+}
+
+#[test]
+fn grp_172_the_last_copy_is_handed_over_if_it_stops_during_the_search() {
+    let mut cluster =
+        Cluster::without(1, 3, &[1, 2], |_| GroupConfig { max_voters: 1, ..config() });
+    let command = cluster.commit(0);
+    cluster.start(1);
+    can_search(&mut cluster, 1);
+    cluster.run(SECOND);
+    exit(&mut cluster, &[0]);
+    cluster.strangers.extend([(0, 2), (2, 0)]);
+    cluster.start(2);
+    cluster.run(SECOND);
+    assert!(searches(&cluster, 1) == 1 && !has_recovered(&cluster, 1));
+    cluster.leave(1, 2 * SECOND);
+    cluster.crash(1);
+    settles(&mut cluster, "the successor votes", 5 * SECOND, &[command]);
+}

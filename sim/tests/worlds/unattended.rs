@@ -159,6 +159,45 @@ fn a_diskless_group_recovers_after_a_majority_restarts_with_its_keys() {
     assert_eq!(group.status(survivor).forked_from.map(|(parent, _)| parent), lineage);
 }
 
+/// The voter is replaced while the learner is cut off. Its key then returns empty beside the learner,
+/// and only a new lookup of the seed's name leads to the successor.
+#[test]
+fn grp_172_a_survivor_finds_successors_that_it_has_never_met() {
+    let mut cluster = Cluster::empty(1);
+    // All simulated hosts use the same port.
+    let spare = cluster.add_node(Role::Client, |builder| builder);
+    let port = cluster.world().host(spare).addr().port();
+    let [voter, learner, successor] = [1, 2, 3].map(|key| {
+        cluster.add_node(Role::Client, move |it| {
+            let it = it.with_books(Books::isolated()).with_secret_key(SecretKey::from([key; 32]));
+            it.with_autopilot().with_bootstrap(format!("seed.test:{port}"))
+        })
+    });
+    let mut group = Group { cluster, seed: String::new(), maps: BTreeMap::new() };
+    let [old, new] = [voter, successor].map(|host| group.cluster.world().host(host).addr().ip());
+    group.cluster.world().set_dns("seed.test", &[old]);
+    group.start(voter);
+    group.assert_writes(voter, 0, secs(30));
+    group.start(learner);
+    group.pass(secs(3));
+    group.cluster.world().inject(Fault::Cut(between(&[learner.0], &[voter.0, successor.0])));
+    group.pass(secs(15));
+    group.start(successor);
+    group.assert_writes(successor, 1, secs(30));
+    let shutdown = group.cluster.network(voter).unwrap().shutdown_within(secs(10));
+    group.cluster.wait(shutdown);
+    group.cluster.crash(voter);
+
+    group.cluster.world().inject(Fault::Cut(between(&[voter.0], &[successor.0])));
+    group.cluster.world().inject(Fault::Mend(between(&[learner.0], &[voter.0, successor.0])));
+    let returned = group.cluster.start(voter);
+    group.pass(secs(20));
+    group.cluster.world().set_dns("seed.test", &[old, new]);
+    let _empty = Map::<u32, String>::new(&returned, "items");
+    group.assert_writes(learner, 2, secs(30));
+    assert_eq!(group.status(learner).forked_from, None);
+}
+
 #[test]
 fn a_shutdown_waits_for_a_successor_that_is_downloading() {
     let mut group = Group::new(1, Role::Client);

@@ -121,6 +121,14 @@ impl LanBook {
         Look::new((discovered, SubscriptionGuard { lan: Arc::clone(&self.0), network }))
     }
 
+    /// Sends new queries for a network that has a subscription, and calls `looked` after that scan.
+    pub(in crate::bootstrap) fn rescan(&self, network: NetworkId, looked: Looked) {
+        let complete_scan = lock(&self.0.state).browse(&self.0, network, looked);
+        if let Some(looked) = complete_scan {
+            looked();
+        }
+    }
+
     fn enter(&self, record: Record) -> Publication {
         let token = {
             let state = &mut *lock(&self.0.state);
@@ -193,19 +201,29 @@ impl State {
             search.waiting.push(looked);
             return None;
         }
+        let search = Search {
+            number: 0,
+            subscriptions: 1,
+            complete: true,
+            waiting: Vec::new(),
+            seen: SortedMap::new(),
+        };
+        self.searches.insert(network, search);
+        self.browse(lan, network, looked)
+    }
+
+    /// Starts the scan of a search, with a thread that replaces any earlier one. Returns `looked` if
+    /// the caller should run it right away.
+    fn browse(&mut self, lan: &Arc<Lan>, network: NetworkId, looked: Looked) -> Option<Looked> {
         self.tokens += 1;
         let number = self.tokens;
         let events =
             self.daemon().and_then(|daemon| daemon.browse(&service::subtype(&network)).ok());
-        let search = Search {
-            number,
-            subscriptions: 1,
-            complete: events.is_none(),
-            waiting: Vec::new(),
-            seen: SortedMap::new(),
+        let Some((events, search)) = events.zip(self.searches.get_mut(&network)) else {
+            return Some(looked);
         };
-        let search = self.searches.entry(network).or_insert(search);
-        let Some(events) = events else { return Some(looked) };
+        search.number = number;
+        search.complete = false;
         search.waiting.push(looked);
         let browser = Browser { lan: Arc::downgrade(lan), network, number };
         let started =
@@ -483,8 +501,9 @@ impl Lan {
     /// Restarts a thread's browse request and returns the new event channel, or `None` if the
     /// search has ended.
     fn restart_browse(&self, browser: &Browser) -> Option<Receiver<ServiceEvent>> {
-        self.with(browser, |_| ())?;
-        lock(&self.state).daemon()?.browse(&service::subtype(&browser.network)).ok()
+        let mut state = lock(&self.state);
+        state.searches.get(&browser.network).filter(|search| search.number == browser.number)?;
+        state.daemon()?.browse(&service::subtype(&browser.network)).ok()
     }
 }
 

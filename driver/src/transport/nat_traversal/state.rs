@@ -13,7 +13,7 @@ use mosaik_proto::{reach::Reachability, time::Instant};
 
 use crate::{
     runtime::Timer,
-    shared::{Lifecycle, Shared},
+    shared::{Lifecycle, Shared, reread::SourceTasks},
     sync::watch::{Watched, lock},
 };
 
@@ -30,6 +30,7 @@ pub(crate) struct ReachState {
     /// The peers that were dialled without an address and are waiting for a DHT lookup.
     #[cfg(feature = "dht")]
     pub(crate) unlocated: Watched<Vec<mosaik_proto::PeerId>>,
+    pub(crate) sources: SourceTasks,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -42,6 +43,7 @@ impl ReachState {
             leased: Watched::default(),
             #[cfg(feature = "dht")]
             unlocated: Watched::default(),
+            sources: SourceTasks::default(),
             shared: Arc::clone(shared),
         }
     }

@@ -65,6 +65,7 @@ impl ClusterState {
             handshakes: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
             possible_voters: self.roster.has_absent()
                 || voters.iter().any(|voter| self.fate(voter, config, bonds) == Fate::Unknown),
+            fresh_search: self.needed_search.is_lacking(cx.shared),
         };
         let writers = || peers.iter().chain([&own]).filter(|it| it.can_vote).map(|it| it.peer);
         let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);

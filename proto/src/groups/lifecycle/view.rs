@@ -144,6 +144,8 @@ pub(in crate::groups) struct Waits {
     pub(in crate::groups) handshakes: bool,
     /// A member that could have a vote is neither connected nor proven dead.
     pub(in crate::groups) possible_voters: bool,
+    /// No search has begun and ended since a recovery became possible (GRP-172).
+    pub(in crate::groups) fresh_search: bool,
 }
 
 /// The numbers of members that may vote. Only those of GRP-171 count, which may omit this member.

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::{Blocker, Delay, MemberState, Policy, Quorum, View};
+use super::{Blocker, Decision, Delay, MemberState, Policy, Quorum, View};
 
 /// Returns what keeps a member without a leader from starting an empty cluster.
 pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
@@ -87,7 +87,19 @@ pub(super) fn recovery(view: &View) -> Vec<Blocker> {
         (Blocker::Delay(Delay::Recovery), !is_immediate && !has_waited),
     ]);
     blockers.extend(search(view));
+    // Last, so that the search begins after every proof and every other wait.
+    if blockers.is_empty() && waits.fresh_search && !resigns_with_only_copy(view) {
+        blockers.push(Blocker::FreshSearch);
+    }
     blockers
+}
+
+/// GRP-172: returns true if a member that is about to leave cuts its search short, because a writer
+/// still lacks the data. All others that have it may be leaving too.
+pub(in crate::groups) fn recovers_before_leaving(decision: &Decision, view: &View) -> bool {
+    decision.waits_for(Blocker::FreshSearch)
+        && !view.own.is_durable
+        && view.peers.iter().any(|peer| peer.can_vote && peer.commands == 0)
 }
 
 /// Returns true if the sole voter of an empty log must not lead. Its own vote says nothing about the

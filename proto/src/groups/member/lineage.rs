@@ -66,9 +66,12 @@ impl LocalMember {
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             self.cluster.stop_waiting();
             // A survivor has to lead before it can hand its data over.
-            return self.leaving.resigns()
-                && !self.withdrawn
-                && self.decision(cx).step == Step::Start(Origin::OwnLog);
+            if !self.leaving.resigns() || self.withdrawn {
+                return false;
+            }
+            let decision = self.decision(cx);
+            self.cluster.needed_search.follow(&decision, cx.shared);
+            return decision.step == Step::Start(Origin::OwnLog);
         }
         let (mut decision, mut view) = self.evaluate(cx);
         if view.own.lineage.is_some() && view.replica.has_stepped_down == decision.may_lead {
@@ -77,6 +80,7 @@ impl LocalMember {
             (decision, view) = self.evaluate(cx);
         }
         self.cluster.set_timers(&decision, &view, &self.config.timing, cx);
+        self.cluster.needed_search.follow(&decision, cx.shared);
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
@@ -90,6 +94,12 @@ impl LocalMember {
         }
         self.negotiate_conflicts(cx);
         decision.step == Step::Start(Origin::OwnLog)
+    }
+
+    /// GRP-172: true if this member has to recover now, so that it can hand its data over.
+    pub(in crate::groups) fn recovers_before_leaving(&self, cx: &Cx<'_>) -> bool {
+        let (decision, view) = self.evaluate(cx);
+        !self.withdrawn && lifecycle::recovers_before_leaving(&decision, &view)
     }
 
     fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
