@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use mosaik_proto::internal::sorted::SortedMap;
-use mosaik_sim::{Plan, Unattended, UnattendedReport};
+use mosaik_sim::{Failure, Plan, Unattended, UnattendedReport};
 
 use crate::seeds::{Results, Seeds, each};
+
+/// The number of lines before a failure that are all printed.
+const TAIL_LINES: usize = 60;
 
 /// Simulate groups with default settings and a careless operator.
 #[derive(Args, Debug)]
@@ -27,20 +30,16 @@ impl Sweep {
         let run = |seed| {
             let mut scenario = Unattended::new(seed);
             scenario.trace = trace;
-            Plan::record(self.keep.clone(), || Ok(scenario.run()))
+            let (result, plan) = Plan::record(self.keep.clone(), || Ok(scenario.run()));
+            // One call, so that the output of two threads does not mix.
+            print!("{}", self.describe(seed, &result, &plan));
+            result
         };
-        for (seed, (result, plan)) in each(self.seeds.first, self.seeds.seeds, run) {
-            if let Ok(report) = &result
-                && self.seeds.verbose
-            {
-                println!("seed {seed}: {report}{}", report.timeline);
-            }
+        for (seed, result) in each(self.seeds.first, self.seeds.seeds, run) {
             let rule = result.as_ref().ok().and_then(|report| report.broken_rule);
             match result.and_then(UnattendedReport::into_result) {
                 Ok(report) => results.passed.push(report),
                 Err(failure) => {
-                    print!("seed {seed}: {failure}\n{plan}");
-                    self.print_replay(seed, &plan);
                     let name = rule.map_or_else(|| "other".into(), |rule| format!("{rule:?}"));
                     broken.entry(name).or_default().push(seed);
                     results.failed.push(failure);
@@ -54,14 +53,40 @@ impl Sweep {
         results.exit_code()
     }
 
-    fn print_replay(&self, seed: u64, plan: &Plan) {
+    /// Returns the output for a seed that has just ended.
+    fn describe(
+        &self,
+        seed: u64,
+        result: &Result<UnattendedReport, Failure>,
+        plan: &Plan,
+    ) -> String {
+        let timeline = match result {
+            Ok(report) if self.seeds.verbose => {
+                format!("seed {seed}: {report}{}\n", report.timeline)
+            }
+            Ok(report) if report.failure.is_some() => excerpt(&report.timeline),
+            _ => String::new(),
+        };
+        let Some(failure) = result.as_ref().map_or_else(Some, |it| it.failure.as_ref()) else {
+            return timeline;
+        };
         let keep = self.keep.as_ref().map(|_| format!(" --keep={}", plan.kept_list()));
-        println!(
-            "    replay: cargo run --profile stress -p mosaik-sim -- unattended --verbose \
-             --seeds 1 --first {seed}{}",
+        format!(
+            "{timeline}seed {seed}: {failure}\n{plan}    replay: cargo run --profile stress \
+             -p mosaik-sim -- unattended --verbose --seeds 1 --first {seed}{}\n",
             keep.unwrap_or_default()
-        );
+        )
     }
+}
+
+/// Returns a timeline without the statuses and notices that precede its last lines.
+fn excerpt(timeline: &str) -> String {
+    let tail = timeline.lines().count().saturating_sub(TAIL_LINES);
+    // The lines of processes are indented after their time.
+    let is_of_process = |line: &str| line.trim_start().contains("        ");
+    let lines = timeline.lines().enumerate();
+    let kept = lines.filter(|(number, line)| *number >= tail || !is_of_process(line));
+    kept.flat_map(|(_, line)| [line, "\n"]).collect()
 }
 
 fn print_totals(results: &Results<UnattendedReport>) {
