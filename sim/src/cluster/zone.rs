@@ -41,6 +41,11 @@ pub(super) fn zone() -> Zone {
     Zone::new("members", Unsigned)
 }
 
+pub(super) fn issue_ticket(host: &Host, lifetime_ms: u64) -> Ticket {
+    let expiry = (host.now().wall.0 + lifetime_ms).to_be_bytes();
+    Ticket::new(Unsigned.class(), Bytes::copy_from_slice(&expiry))
+}
+
 /// Obtains and renews the ticket of a node in the background.
 pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
     let mut rng = host.rng(&format!("issuer at {:?}", host.world_now()));
@@ -53,8 +58,7 @@ pub(super) async fn renew_ticket(host: Host, network: Network, shared: Shared) {
             continue;
         }
         let lifetime_ms = if is_last { LAST_LIFETIME_MS } else { LIFETIME_MS };
-        let expiry = (host.now().wall.0 + lifetime_ms).to_be_bytes();
-        let ticket = Ticket::new(Unsigned.class(), Bytes::copy_from_slice(&expiry));
+        let ticket = issue_ticket(&host, lifetime_ms);
         note_ticket(&host, &shared, Duration::from_millis(lifetime_ms));
         if network.discovery().replace_ticket(ticket).is_err() || is_last {
             return;

@@ -81,7 +81,7 @@ impl simulation::System for SimProcess {
     }
 
     fn host_name(&self) -> String {
-        format!("host-{}", self.host.id.0)
+        format!("host-{}", self.system(|system| system.machine).unwrap_or(self.host.id).0)
     }
 
     fn reboots(&self) -> u64 {

@@ -83,7 +83,7 @@ impl Runtime for SimRuntime {
         let mut timer = self.timer();
         timer.arm(Some(self.now().mono + Duration::from_micros(micros)));
         poll_fn(|cx| timer.poll_fired(cx)).await;
-        self.kernel.with(|state| state.dns.lookup(name, port))
+        self.kernel.with(|state| state.dns.lookup(self.process.host, name, port, state.now))
     }
 
     fn machines(&self) -> Machines {

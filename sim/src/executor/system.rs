@@ -13,7 +13,11 @@ use std::{
 use futures_util::future::BoxFuture;
 use mosaik_proto::{host::simulation, internal::sorted::SortedSet, rng::Rng};
 
-use super::file_system::FileSystem;
+use super::{World, file_system::FileSystem};
+use crate::net::HostId;
+
+/// The number of process ids that each host of a shared machine has.
+const PROCESS_IDS: u32 = 1 << 16;
 
 /// The operating system of one host.
 pub(super) struct System {
@@ -28,6 +32,8 @@ pub(super) struct System {
     running: SortedSet<u32>,
     last_process: u32,
     pub(super) reboots: u64,
+    /// The host whose files and name this one shares.
+    pub(super) machine: Option<HostId>,
 }
 
 /// A process, as the executor needs it.
@@ -54,6 +60,7 @@ impl System {
             running: SortedSet::new(),
             last_process: 1,
             reboots: 0,
+            machine: None,
         }
     }
 
@@ -114,6 +121,19 @@ impl System {
         for files in [&self.files, &self.disks] {
             files.lock().unwrap_or_else(PoisonError::into_inner).close_files_of(process);
         }
+    }
+}
+
+impl World {
+    /// Gives a new host the files, file locks and name of `machine`. Neither may lose power.
+    pub(crate) fn share_machine(&mut self, host: HostId, machine: HostId) {
+        self.kernel().with(|state| {
+            let files = Arc::clone(&state.hosts[machine.0].system.files);
+            let system = &mut state.hosts[host.0].system;
+            system.files = files;
+            system.machine = Some(machine);
+            system.last_process += host.0 as u32 * PROCESS_IDS;
+        });
     }
 }
 

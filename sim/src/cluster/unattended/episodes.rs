@@ -1,11 +1,14 @@
 //! Draws the episodes of a run. Each begins and ends with one working cluster.
 
 mod copies;
+mod delays;
 mod exits;
 mod mistakes;
 mod partitions;
 mod promises;
 mod scaling;
+mod seeds;
+mod workers;
 
 use mosaik_proto::rng::Rng;
 
@@ -13,8 +16,8 @@ use super::{
     fleet::Fleet,
     ledger::Demand,
     program::Spec,
-    settle::settle,
-    setup::{ZONES, pick},
+    settle::{require_readiness, settle},
+    setup::{Discovery, ZONES, pick},
 };
 use crate::{
     clock::millis,
@@ -32,12 +35,14 @@ struct Episode {
 pub(super) fn run(fleet: &mut Fleet, seed: u64) -> Flow {
     fleet.note(format!("{:?}", fleet.setup));
     deploy(fleet, &mut seeded(seed, "deployment"))?;
+    require_readiness(fleet)?;
     for number in 0..EPISODES {
         let rng = &mut seeded(seed, &format!("episode {number}"));
         let Episode { name, run } = draw(fleet, rng);
         if includes(name) {
             fleet.note(format_args!("=== episode {number}: {name}"));
             run(fleet, rng)?;
+            require_readiness(fleet)?;
         }
     }
     Ok(())
@@ -49,6 +54,9 @@ fn deploy(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     let mut hosts: Vec<_> = (0..setup.writers).map(|_| fleet.add_writer(rng)).collect();
     for zone in 0..setup.readers {
         hosts.push(fleet.add(Spec { is_writer: false, is_durable: false, zone }));
+    }
+    if setup.discovery == Discovery::DedicatedSeeds {
+        fleet.start_dedicated_seeds();
     }
     rng.shuffle(&mut hosts);
     let is_split = rng.chance(150_000) && setup.writers >= ZONES;
@@ -67,7 +75,12 @@ fn deploy(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
         fleet.heal();
     }
     // By default, any one seed lets the nodes on its side bootstrap.
-    let is_safe = !is_split || setup.has_autopilot || setup.seeds == 1;
+    let is_safe = !is_split
+        || match setup.discovery {
+            Discovery::WriterSeeds => setup.has_autopilot || setup.seeds == 1,
+            Discovery::DedicatedSeeds => true,
+            Discovery::Lan | Discovery::OneMachine => false,
+        };
     settle(fleet, rng, is_safe.then_some(Demand::UNHARMED))?;
     if setup.has_autopilot && rng.chance(700_000) {
         // Diskless members get their votes only after ten seconds.
@@ -105,5 +118,38 @@ fn draw(fleet: &Fleet, rng: &mut Rng) -> Episode {
     add(1, true, "needless commands", mistakes::needless_commands);
     add(2, disks > 1, "clones", copies::clones);
     add(1, disks > 0, "interrupted restore", copies::interrupted_restore);
+    // Few runs have the settings in which the following matter most, so those favour them.
+    let favoured = |is_favoured| if is_favoured { 16 } else { 2 };
+    let setup = fleet.setup;
+    let uses = |discovery| setup.discovery == discovery;
+    let has_servers = promises::Voters::of(fleet).are_servers(fleet) && !fleet.has_slow_disks();
+    let has_seeds = setup.seeds > 0 && setup.has_autopilot && !fleet.has_slow_disks();
+    add(
+        favoured(uses(Discovery::DedicatedSeeds)),
+        has_servers,
+        "early workers",
+        workers::start_early,
+    );
+    add(
+        favoured(setup.has_unused_map),
+        has_servers && setup.has_autopilot,
+        "killed workers",
+        workers::die,
+    );
+    add(favoured(!setup.dns_ttl.is_zero()) / 2, has_seeds, "replaced seeds", seeds::replace);
+    add(
+        6,
+        has_seeds && uses(Discovery::WriterSeeds) && disks == 0,
+        "seeds restart in a partition",
+        seeds::restart_in_partition,
+    );
+    add(12, setup.has_tickets && writers < 9, "late ticket", delays::late_ticket);
+    add(2, true, "pause", delays::pause);
+    add(
+        favoured(uses(Discovery::OneMachine)),
+        (3..=5).contains(&writers) && !fleet.has_slow_disks(),
+        "pause during a rollout",
+        delays::pause_during_rollout,
+    );
     pick(rng, &urn)
 }

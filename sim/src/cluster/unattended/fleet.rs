@@ -1,19 +1,23 @@
 //! The hosts of a run: starts and ends their processes, and shows them to the ledger as time passes.
 
+mod seeds;
+
 use std::{
     fmt::Display,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use mosaik_driver::NotReady;
 use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, time::Instant};
 
+use self::seeds::Seeds;
 use super::{
     ledger::Ledger,
     process::Process,
     program::{Exit, Mailbox, Program, Spec},
-    setup::{Setup, Storage, ZONES, secs},
+    setup::{Discovery, Setup, Storage, ZONES, secs},
 };
 use crate::{
     cluster::{
@@ -42,12 +46,15 @@ pub(super) struct Fleet {
     pub(super) setup: Setup,
     pub(super) ledger: Ledger,
     programs: SortedMap<HostId, Program>,
-    /// The writers that have not been removed permanently. The first ones are the seeds.
+    /// The writers that have not been removed permanently.
     pub(super) writers: Vec<HostId>,
     /// The processes that run and have opened the map.
     pub(super) processes: SortedMap<HostId, Process>,
     /// The hosts whose processes have yet to open it.
     pub(super) starting: Vec<HostId>,
+    seeds: Seeds,
+    /// The durable writers that are down, and have not shut down gracefully.
+    pub(super) crashed_servers: Vec<HostId>,
     cut: Vec<(HostId, HostId)>,
     throttle: Duration,
     load: Rng,
@@ -73,6 +80,8 @@ impl Fleet {
             writers: Vec::new(),
             processes: SortedMap::new(),
             starting: Vec::new(),
+            seeds: Seeds::default(),
+            crashed_servers: Vec::new(),
             cut: Vec::new(),
             throttle: Duration::ZERO,
             load: seeded(seed, "load"),
@@ -91,6 +100,16 @@ impl Fleet {
 
     pub(super) fn spec(&self, host: HostId) -> Spec {
         self.programs[&host].spec
+    }
+
+    pub(super) fn mailbox(&self, host: HostId) -> MutexGuard<'_, Mailbox> {
+        lock(&self.programs[&host].mailbox)
+    }
+
+    /// Returns a host that fails its readiness probe, and the reason.
+    pub(super) fn unready(&self) -> Option<(HostId, NotReady)> {
+        let mut hosts = self.processes.keys();
+        hosts.find_map(|host| Some((*host, self.cluster.network(*host)?.readiness().err()?)))
     }
 
     pub(super) fn running(&self) -> Vec<HostId> {
@@ -136,14 +155,14 @@ impl Fleet {
         let zone = (0..ZONES).min_by_key(size).unwrap_or(0);
         let is_durable = match self.setup.storage {
             Storage::Mixed => rng.chance(500_000),
+            Storage::Tiered => self.durable_writers().len() < 3,
             storage => storage == Storage::Durable,
         };
         self.add(Spec { is_writer: true, is_durable, zone })
     }
 
     pub(super) fn add(&mut self, spec: Spec) -> HostId {
-        let seeds = (0..self.setup.seeds).map(seed_name).collect();
-        let program = Program { setup: self.setup, spec, seeds, mailbox: Arc::default() };
+        let program = self.program(spec);
         let host = self.install(program.clone());
         self.programs.insert(host, program);
         self.note(format_args!("{host} is {spec:?}"));
@@ -158,8 +177,8 @@ impl Fleet {
     pub(super) fn add_stranger(&mut self, seeds: Vec<String>) -> (HostId, Arc<Mutex<Mailbox>>) {
         let setup = Setup { founders: None, ..self.setup };
         let spec = Spec { is_writer: true, is_durable: true, zone: 0 };
-        let mailbox = Arc::default();
-        (self.install(Program { setup, spec, seeds, mailbox: Arc::clone(&mailbox) }), mailbox)
+        let program = Program { setup, seeds, ..self.program(spec) };
+        (self.install(program.clone()), program.mailbox)
     }
 
     /// Takes stopped writers out of the deployment, and moves their seed names to others.
@@ -180,15 +199,21 @@ impl Fleet {
                 self.note(format_args!("* start {host}"));
                 self.world().inject(Fault::Start(host));
                 self.starting.push(host);
+                self.crashed_servers.retain(|other| *other != host);
             }
         }
     }
 
     /// Ends the processes at the same time, and waits until they have exited.
     pub(super) fn stop(&mut self, hosts: &[HostId], exit: Exit) -> Flow {
+        let shares_power = self.setup.discovery == Discovery::OneMachine;
+        let exit = if shares_power && exit == Exit::PowerLoss { Exit::Kill } else { exit };
         self.note(format_args!("* {exit:?} of {}", list(hosts)));
         for &host in hosts {
-            lock(&self.programs[&host].mailbox).exit = exit;
+            self.mailbox(host).exit = exit;
+            if self.spec(host).is_durable && Exit::ABRUPT.contains(&exit) {
+                self.crashed_servers.push(host);
+            }
             self.starting.retain(|other| *other != host);
             self.ledger.members.begin_exit(host);
             match exit {
@@ -270,22 +295,24 @@ impl Fleet {
         Ok(output)
     }
 
+    fn program(&self, spec: Spec) -> Program {
+        let seeds = (0..self.setup.seeds).map(seeds::name).collect();
+        Program { setup: self.setup, spec, opens_map: true, seeds, mailbox: Arc::default() }
+    }
+
     fn install(&mut self, program: Program) -> HostId {
         let role = if program.spec.is_durable { Role::Server } else { Role::Client };
         let host =
             self.cluster.add_host(role, move |host, builder| program.clone().run(host, builder));
+        if self.setup.discovery == Discovery::OneMachine {
+            self.world().share_machine(host, HostId(0));
+        }
         // From now on even a diskless host has simulated files, entropy and wall time.
         self.world().volume(host);
         if role == Role::Server {
             self.cluster.world().throttle_disk(host, self.throttle);
         }
         host
-    }
-
-    fn publish_seeds(&mut self) {
-        for (number, host) in self.writers.clone().into_iter().take(self.setup.seeds).enumerate() {
-            self.set_dns(&seed_name(number), host);
-        }
     }
 
     fn tick(&mut self) -> Flow {
@@ -328,7 +355,7 @@ impl Fleet {
         let mut lines = process.read_notices(&mut self.ledger);
         lines.push("has exited".into());
         self.processes.remove(&host);
-        let says_farewell = match lock(&self.programs[&host].mailbox).exit {
+        let says_farewell = match self.mailbox(host).exit {
             Exit::Shutdown | Exit::Drain => true,
             // The modelled transport has no socket on which a destructor could send.
             Exit::Return => self.setup.speaks_quic,
@@ -337,10 +364,6 @@ impl Fleet {
         self.ledger.end(host, says_farewell && self.cut.is_empty());
         lines
     }
-}
-
-fn seed_name(number: usize) -> String {
-    format!("seed-{number}.example")
 }
 
 pub(super) fn list(hosts: &[HostId]) -> String {

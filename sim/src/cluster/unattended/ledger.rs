@@ -4,6 +4,7 @@ mod demands;
 mod discards;
 mod lineages;
 mod members;
+mod rivals;
 mod starts;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 use mosaik_proto::{raft::Lineage, time::Instant};
 
 pub(super) use self::{
-    demands::{Demand, Verdict},
+    demands::{Demand, RESUME_TIMEOUT, Verdict},
     members::{Report, View},
 };
 use self::{
@@ -40,6 +41,8 @@ pub(super) struct Ledger {
     home: Option<Lineage>,
     /// True if a failed handover was reported since then.
     has_failed_handover: bool,
+    /// The reason why no second cluster may get a write until the group next works.
+    pub(super) forbids_rivals: Option<&'static str>,
     discards: Vec<Discard>,
     starts: Vec<Start>,
 }
@@ -65,6 +68,7 @@ impl Ledger {
             orders: Vec::new(),
             home: None,
             has_failed_handover: false,
+            forbids_rivals: None,
             discards: Vec::new(),
             starts: Vec::new(),
         }
@@ -118,7 +122,7 @@ impl Ledger {
         for discard in std::mem::take(&mut self.discards) {
             self.discards.extend(discard.judge(&self.members, &self.lineages, self.now)?);
         }
-        Ok(())
+        self.check_rivals()
     }
 
     /// Returns true while a new lineage or a reset has yet to be checked.
@@ -157,6 +161,7 @@ impl Ledger {
         }
         self.home = Some(lineage);
         self.has_failed_handover = false;
+        self.forbids_rivals = None;
         // A stopped member may still apply its leader's `Yield` when it returns.
         self.orders
             .retain(|it| matches!(it, Order::Yield { from, only: None } if *from != lineage));

@@ -115,6 +115,13 @@ impl Process {
         format!("{blocked:?}").chars().take_while(char::is_ascii_alphabetic).collect()
     }
 
+    /// Describes the state in which a failure leaves this process.
+    pub(super) fn details(&self) -> String {
+        let Status { lineage, bonds, blocked, .. } = &*self.status;
+        let blocked = blocked.as_ref().map_or_else(|| "online".into(), ToString::to_string);
+        format!("{} is in {lineage:?}, with {} bonds: {blocked}", self.host, bonds.len())
+    }
+
     fn view(&self) -> View {
         let status = &self.status;
         View {
@@ -125,7 +132,10 @@ impl Process {
             bonds: status.bonds.clone(),
             leads: self.leads(),
             is_online: status.online,
-            is_stopped: matches!(status.blocked, Some(Blocked::Stopped(_))),
+            stopped_by: match status.blocked {
+                Some(Blocked::Stopped(winner)) => Some(winner),
+                _ => None,
+            },
             has_commands: status.log.index().0 > 0,
             keys: self.keys(),
         }

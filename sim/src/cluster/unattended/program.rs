@@ -1,17 +1,26 @@
 //! The program of every host: it opens the map, and waits to be stopped.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use mosaik_collections::{Map, MapReader, MapWriter};
 use mosaik_driver::{Error, book::Books};
 
 use super::setup::{Setup, secs};
 use crate::{
-    cluster::shared::lock,
+    cluster::{
+        shared::lock,
+        zone::{issue_ticket, zone},
+    },
     executor::{Host, NetworkBuilder},
 };
 
 const MAP: &str = "items";
+const UNUSED_MAP: &str = "unused";
+/// Tickets outlast every run.
+const TICKET_LIFETIME_MS: u64 = 86_400_000;
 
 /// What distinguishes one host from the others.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +48,8 @@ pub(super) enum Exit {
 pub(super) struct Mailbox {
     pub(super) handles: Option<Handles>,
     pub(super) exit: Exit,
+    /// The time after which the next process gets its ticket, if it starts without one.
+    pub(super) ticket_delay: Option<Duration>,
 }
 
 pub(super) struct Handles {
@@ -50,7 +61,9 @@ pub(super) struct Handles {
 pub(super) struct Program {
     pub(super) setup: Setup,
     pub(super) spec: Spec,
-    /// The DNS names of the seeds.
+    /// False for a dedicated seed.
+    pub(super) opens_map: bool,
+    /// The DNS names of the seeds. Without any, the node uses the address book of the world.
     pub(super) seeds: Vec<String>,
     pub(super) mailbox: Arc<Mutex<Mailbox>>,
 }
@@ -58,9 +71,21 @@ pub(super) struct Program {
 impl Program {
     pub(super) async fn run(self, host: Host, builder: NetworkBuilder) -> Result<(), Error> {
         let network = self.configure(&host, builder).build().await?;
+        if !self.opens_map {
+            host.stopping().await;
+            return Ok(());
+        }
+        let _unused = (self.setup.has_unused_map && self.spec.is_writer)
+            .then(|| Map::<u64, String>::writer(&network, UNUSED_MAP));
         let writer = self.spec.is_writer.then(|| Map::<u64, String>::writer(&network, MAP));
         let reader = Map::<u64, String>::reader(&network, MAP);
         lock(&self.mailbox).handles = Some(Handles { reader, writer });
+        let ticket_delay = lock(&self.mailbox).ticket_delay.take();
+        if let Some(delay) = ticket_delay {
+            host.sleep(delay).await;
+            let ticket = issue_ticket(&host, TICKET_LIFETIME_MS);
+            network.discovery().add_ticket(ticket).expect("one ticket fits in a record");
+        }
         host.stopping().await;
         let exit = lock(&self.mailbox).exit;
         match exit {
@@ -85,6 +110,15 @@ impl Program {
         }
         if self.setup.has_domains && self.spec.is_writer {
             builder = builder.with_failure_domain(["a", "b", "c"][self.spec.zone]);
+        }
+        if self.setup.has_tickets {
+            builder = builder.in_zone(&zone());
+            if lock(&self.mailbox).ticket_delay.is_none() {
+                builder = builder.with_ticket(issue_ticket(host, TICKET_LIFETIME_MS));
+            }
+        }
+        if seeds.is_empty() {
+            return builder;
         }
         builder.with_books(Books::isolated()).with_bootstrap(seeds)
     }

@@ -11,12 +11,12 @@ use mosaik_proto::{
 
 use super::{
     fleet::Fleet,
-    ledger::{Demand, Verdict},
+    ledger::{Demand, RESUME_TIMEOUT, Verdict},
     operator,
     process::Process,
     setup::{pick, secs},
 };
-use crate::cluster::deployment::Flow;
+use crate::cluster::{deployment::Flow, ledger::Rule};
 
 /// The interval of the checks. The voters must be the same in two of them.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -57,11 +57,26 @@ pub(super) fn settle(fleet: &mut Fleet, rng: &mut Rng, promise: Option<Demand>) 
                 let states: Vec<_> =
                     states.map(|(host, it)| format!("{host} {}", it.condition())).collect();
                 let states = states.join(", ");
+                let details: Vec<_> = fleet.processes.values().map(Process::details).collect();
+                for line in details {
+                    fleet.note(line);
+                }
                 return fleet
                     .fail(rule, format_args!("the group is down, although {why}: {states}"));
             }
         }
     }
+}
+
+/// Requires that all processes pass their readiness probes, which also cover the unused map.
+pub(super) fn require_readiness(fleet: &mut Fleet) -> Flow {
+    // GRP-56: a server that is gone without a word may have taken the first write with it.
+    if fleet.setup.has_unused_map && !fleet.crashed_servers.is_empty() {
+        return Ok(());
+    }
+    fleet.run_until(RESUME_TIMEOUT, |fleet| fleet.unready().is_none())?;
+    let Some((host, why)) = fleet.unready() else { return Ok(()) };
+    fleet.fail(Rule::Progress, format_args!("the group works, but {host} is not ready: {why}"))
 }
 
 /// Returns the lineage and its voters, if all processes are online and agree on them.

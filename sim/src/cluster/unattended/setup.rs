@@ -14,7 +14,14 @@ pub(super) struct Setup {
     /// True if a host without a data directory keeps its key when it restarts.
     pub(super) has_fixed_keys: bool,
     pub(super) founders: Option<usize>,
+    pub(super) discovery: Discovery,
     pub(super) seeds: usize,
+    /// The time for which running hosts still get the old address of a seed name that has moved.
+    pub(super) dns_ttl: Duration,
+    /// True if nodes admit only peers with a ticket.
+    pub(super) has_tickets: bool,
+    /// True if the writers also open a map to which nobody writes.
+    pub(super) has_unused_map: bool,
     pub(super) has_autopilot: bool,
     /// True if writers declare their zones as failure domains.
     pub(super) has_domains: bool,
@@ -27,10 +34,33 @@ pub(super) enum Storage {
     Diskless,
     Durable,
     Mixed,
+    /// Three durable servers, and diskless workers.
+    Tiered,
+}
+
+/// How the nodes find each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Discovery {
+    /// The first writers are the seeds.
+    WriterSeeds,
+    /// The seeds are further hosts, which open no map.
+    DedicatedSeeds,
+    /// An address book lists all nodes, as mDNS does.
+    Lan,
+    /// The same, and the processes see each other's lock files.
+    OneMachine,
 }
 
 impl Setup {
     pub(super) fn draw(rng: &mut Rng) -> Self {
+        let mut setup = Self::draw_plain(rng);
+        if rng.chance(600_000) {
+            setup.draw_surroundings(rng);
+        }
+        setup
+    }
+
+    fn draw_plain(rng: &mut Rng) -> Self {
         use Storage::{Diskless, Durable, Mixed};
         let writers = pick(rng, &[1, 1, 2, 2, 3, 3, 3, 3, 3, 4, 5, 6, 7, 7, 8, 9, 9]);
         let has_autopilot = rng.chance(400_000);
@@ -45,12 +75,51 @@ impl Setup {
             has_autopilot,
             has_domains: rng.chance(if has_autopilot { 750_000 } else { 250_000 }),
             speaks_quic: rng.chance(150_000) || writers <= 2,
+            discovery: Discovery::WriterSeeds,
+            dns_ttl: Duration::ZERO,
+            has_tickets: false,
+            has_unused_map: false,
         }
+    }
+
+    fn draw_surroundings(&mut self, rng: &mut Rng) {
+        use Discovery::{DedicatedSeeds, Lan, OneMachine, WriterSeeds};
+        self.discovery =
+            pick(rng, &[WriterSeeds, WriterSeeds, DedicatedSeeds, DedicatedSeeds, Lan, OneMachine]);
+        self.has_autopilot |= rng.chance(700_000);
+        self.has_tickets = rng.chance(if self.discovery == Lan { 700_000 } else { 250_000 });
+        self.has_unused_map = rng.chance(400_000) && self.has_autopilot;
+        self.dns_ttl = secs(pick(rng, &[0, 10, 30]));
+        // The episodes for these settings add hosts, and the cost grows with their square.
+        self.writers = self.writers.min(6);
+        if rng.chance(400_000) {
+            self.storage = Storage::Tiered;
+        }
+        match self.discovery {
+            WriterSeeds => {}
+            DedicatedSeeds => self.seeds = pick(rng, &[1, 3]),
+            Lan => self.seeds = 0,
+            OneMachine => {
+                self.seeds = 0;
+                self.storage = Storage::Diskless;
+                self.has_domains = false;
+                // With autopilot, a fourth process gets no vote.
+                self.writers = pick(rng, &[3, 3, self.writers]);
+                // Either would hold back the recovery of a lone survivor.
+                self.readers = 0;
+                self.founders = None;
+            }
+        }
+    }
+
+    pub(super) const fn has_mixed_storage(&self) -> bool {
+        matches!(self.storage, Storage::Mixed | Storage::Tiered)
     }
 
     /// Returns the number of writers below which seeds or founders would be missing.
     pub(super) fn fewest_writers(&self) -> usize {
-        self.seeds.max(self.founders.unwrap_or(1))
+        let seeds = if self.discovery == Discovery::WriterSeeds { self.seeds } else { 0 };
+        seeds.max(self.founders.unwrap_or(1))
     }
 }
 

@@ -1,13 +1,19 @@
 //! The DNS records of a world.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use super::World;
+use crate::net::HostId;
 
 impl World {
     /// Lets nodes on the modelled transport use seeds without a peer id, as those on QUIC can.
     pub(crate) fn identify_seeds(&mut self) {
         self.kernel.with(|state| state.identifies = true);
+    }
+
+    /// Makes a host get the present addresses of a name for this long, even if they change.
+    pub(crate) fn cache_dns(&mut self, host: HostId, name: &str, time: Duration) {
+        self.kernel.with(|state| state.dns.cache(host, name, state.now + time));
     }
 
     /// Sets the addresses to which a seed's host name resolves from now on. A name without

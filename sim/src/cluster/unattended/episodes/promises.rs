@@ -9,7 +9,7 @@ use crate::{
         unattended::{
             fleet::Fleet,
             ledger::Demand,
-            setup::{Storage, ZONES, secs},
+            setup::{ZONES, secs},
         },
     },
     net::HostId,
@@ -30,6 +30,12 @@ impl Voters {
 
     pub(super) fn have_quorum_without(&self, hosts: &[HostId]) -> bool {
         2 * self.count_without(hosts) > self.listed
+    }
+
+    /// Returns true if all voters run, and have disks.
+    pub(super) fn are_servers(&self, fleet: &Fleet) -> bool {
+        let servers = self.running.iter().filter(|host| fleet.spec(**host).is_durable);
+        self.listed > 0 && servers.count() == self.listed
     }
 
     fn count_without(&self, hosts: &[HostId]) -> usize {
@@ -95,7 +101,7 @@ fn can_be_redundant(fleet: &Fleet) -> bool {
         return true;
     }
     // A disk ranks above a zone.
-    if setup.storage == Storage::Mixed && !setup.has_autopilot {
+    if setup.has_mixed_storage() && !setup.has_autopilot {
         return false;
     }
     let candidates = candidates(fleet);
@@ -113,8 +119,7 @@ fn candidates(fleet: &Fleet) -> Vec<HostId> {
     let durable = fleet.durable_writers();
     let voters = Voters::of(fleet);
     // A voter that is down may be a durable one.
-    let may_have_disks =
-        fleet.setup.storage == Storage::Mixed && voters.running.len() < voters.listed;
+    let may_have_disks = fleet.setup.has_mixed_storage() && voters.running.len() < voters.listed;
     let needs_disk = fleet.setup.has_autopilot && (may_have_disks || !durable.is_empty());
     if needs_disk { durable } else { fleet.writers.clone() }
 }

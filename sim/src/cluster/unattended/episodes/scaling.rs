@@ -106,14 +106,14 @@ pub(super) fn scale_up(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     grow(fleet, rng, count)
 }
 
-fn grow(fleet: &mut Fleet, rng: &mut Rng, count: usize) -> Flow {
+pub(super) fn grow(fleet: &mut Fleet, rng: &mut Rng, count: usize) -> Flow {
     let hosts: Vec<_> = (0..count).map(|_| fleet.add_writer(rng)).collect();
     fleet.start(&hosts);
     settle(fleet, rng, Some(Demand::UNHARMED))
 }
 
 /// Removes writers without `retire`.
-fn shut_down(fleet: &mut Fleet, rng: &mut Rng, leavers: &[HostId]) -> Flow {
+pub(super) fn shut_down(fleet: &mut Fleet, rng: &mut Rng, leavers: &[HostId]) -> Flow {
     let promise = promises::for_shutdown(fleet, leavers);
     fleet.stop(leavers, pick(rng, &[Exit::Shutdown, Exit::Drain]))?;
     fleet.remove(leavers);

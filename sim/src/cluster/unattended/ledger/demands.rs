@@ -11,7 +11,7 @@ use super::{
 use crate::cluster::ledger::Rule;
 
 /// The time to resume: `dead_voter_timeout`, and as long again to reconnect and elect a leader.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const RESUME_TIMEOUT: Duration = Duration::from_secs(120);
 /// The same with an operator, whom a status may ask only after such a wait.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -42,6 +42,7 @@ impl Demand {
     pub(crate) const REDUNDANT: Self =
         Self::new(Rule::Progress, "it was redundant, and has lost one host");
     pub(crate) const UNHARMED: Self = Self::new(Rule::Progress, "no process has failed");
+    pub(crate) const WORKERS: Self = Self::new(Rule::Progress, "only workers have failed");
     const QUORUM: Self = Self::new(Rule::Progress, "a quorum runs");
     const NEW: Self = Self::new(Rule::Progress, "no running writer knows of any data");
     const HALF: Self =
@@ -77,7 +78,7 @@ impl Demand {
             return writers().all(is_blank).then_some(Self::NEW);
         };
         // Only an operator can choose between two clusters, or revive the loser of a split brain.
-        if !held.is_empty() || writers().any(|member| member.view.is_stopped) {
+        if !held.is_empty() || writers().any(|member| member.view.stopped_by.is_some()) {
             return None;
         }
         let sets = lineages.voter_sets(lineage);

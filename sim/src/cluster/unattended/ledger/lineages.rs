@@ -85,6 +85,12 @@ impl Lineages {
         !self.has_founders && voters.len() <= 1 && !voters.iter().any(|it| members.is_durable(it))
     }
 
+    /// Returns true if a lineage is known, and has never had a durable voter.
+    pub(super) fn is_diskless(&self, lineage: Lineage, members: &Members) -> bool {
+        let record = self.records.get(&lineage).filter(|record| record.was_led);
+        record.is_some_and(|record| !record.voters.iter().any(|it| members.is_durable(it)))
+    }
+
     /// Returns the lineages whose writes the guarantee of durability does not cover.
     pub(super) fn at_risk(&self, members: &Members) -> Vec<Lineage> {
         let is_at_risk =

@@ -50,8 +50,8 @@ pub(crate) struct View {
     pub(crate) bonds: BTreeSet<PeerId>,
     pub(crate) leads: bool,
     pub(crate) is_online: bool,
-    /// True if the lineage has lost a split brain.
-    pub(crate) is_stopped: bool,
+    /// The lineage against which this one has lost a split brain.
+    pub(crate) stopped_by: Option<Lineage>,
     pub(crate) has_commands: bool,
     pub(crate) keys: BTreeSet<u64>,
 }

@@ -205,3 +205,26 @@ fn a_write_is_lost_only_with_a_majority_and_a_refused_one_stays_absent() {
     ledger.writes.refuse(key);
     assert_eq!(settle(&mut ledger, OLD, &[0, key], None), Some(Rule::Durability));
 }
+
+#[test]
+fn a_forbidden_second_cluster_fails_with_its_first_write() {
+    for (has_commands, rule) in [(false, None), (true, Some(Rule::NoEmptyStart))] {
+        let mut ledger = group(3, 3, true);
+        ledger.forbids_rivals = Some("the seeds know the servers");
+        ledger.members.start(HostId(3), true, false);
+        let founder = View { leads: true, has_commands, bonds: BTreeSet::new(), ..in_new(3, &[]) };
+        assert_eq!(show(&mut ledger, 3, founder), rule);
+    }
+}
+
+#[test]
+fn older_disks_lose_a_split_brain_only_to_disks() {
+    for (has_disk, rule) in [(true, None), (false, Some(Rule::Durability))] {
+        let mut ledger = group(3, 3, true);
+        ledger.members.start(HostId(3), true, has_disk);
+        let rival = View { voters: [seat(3, 1)].into(), bonds: BTreeSet::new(), ..in_new(3, &[]) };
+        assert_eq!(show(&mut ledger, 3, rival), None);
+        let loser = View { stopped_by: Some(NEW), ..ledger.members.on(HostId(0)).view.clone() };
+        assert_eq!(show(&mut ledger, 0, loser), rule);
+    }
+}
