@@ -4,8 +4,12 @@
 //! Raft is abstracted: an entry reaches a quorum and all connected followers at once, or nobody. Every
 //! delay and every wait that can expire may have passed. From each state the network can heal, so the
 //! states in which nothing more happens are those that must work, or have a true reason not to.
+//!
+//! The inputs that this search leaves constant have the models in [`small`].
 
 mod faults;
+mod inputs;
+mod small;
 mod state;
 mod steps;
 
@@ -14,7 +18,10 @@ use core::hash::{Hash as _, Hasher};
 
 use mosaik_testkit::size;
 
-use self::state::{Budget, Bug, Setup, State};
+use self::{
+    inputs::Probe,
+    state::{Budget, Bug, Setup, State},
+};
 
 /// The name of a property that does not hold.
 type Violation = &'static str;
@@ -46,7 +53,7 @@ impl Hasher for Fingerprint {
 }
 
 /// Returns the number of states, or the first violation with the steps that lead to it.
-fn explore(setup: &Setup, budget: Budget) -> Result<usize, String> {
+fn explore(setup: &Setup, budget: Budget, probe: &mut Probe) -> Result<usize, String> {
     let mut seen = BTreeSet::new();
     let mut path: Vec<(&str, usize)> = Vec::new();
     let mut stack = vec![(0, ("start", 0), State::new(setup, budget))];
@@ -54,7 +61,7 @@ fn explore(setup: &Setup, budget: Budget) -> Result<usize, String> {
         path.truncate(depth);
         path.push(step);
         let next = state
-            .successors(setup)
+            .successors(setup, probe)
             .map_err(|violation| alloc::format!("{violation}: {setup:?} {path:?}\n{state:?}"))?;
         for (step, state) in next {
             // Fingerprints save memory. A collision among 10⁸ states has a chance of 1 in 3,000.
@@ -99,7 +106,8 @@ fn the_life_cycle_keeps_its_invariants() {
         (preset(setup("dddmm", 3)), SMALL),
     ];
     for (setup, budget) in size::pick(small, full) {
-        let states = explore(&setup, budget).unwrap_or_else(|violation| panic!("{violation}"));
+        let states = explore(&setup, budget, &mut Probe::default())
+            .unwrap_or_else(|violation| panic!("{violation}"));
         assert!(states > size::pick(100, 10_000), "only {states} states: {setup:?}");
     }
 }
@@ -116,7 +124,20 @@ fn each_known_fault_fails_the_model() {
         (Bug::NeedsAllVotersDead, setup("mmm", 3), crashes, "invariant 5"),
         (Bug::ForgetsSilentMembers, setup("mmmm", 3), Budget { writes: 0, ..SMALL }, "a recovery"),
     ] {
-        let violation = explore(&Setup { bug: Some(bug), ..setup }, budget).unwrap_err();
+        let violation =
+            explore(&Setup { bug: Some(bug), ..setup }, budget, &mut Probe::default()).unwrap_err();
         assert!(violation.starts_with(expected), "{violation}");
     }
+}
+
+#[test]
+fn every_input_varies_in_some_model() {
+    let mut probe = Probe::recording();
+    small::explore_all(&mut probe).unwrap_or_else(|violation| panic!("{violation}"));
+    let mistake = Budget { delays: 0, elections: 0, ..MISTAKE };
+    let crash = Budget { crashes: 1, partitions: 0, ..SMALL };
+    for (setup, budget) in [(setup("ddd", 3), mistake), (setup("mmr", 2), crash)] {
+        explore(&setup, budget, &mut probe).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+    assert_eq!(probe.constant_inputs(), [""; 0]);
 }

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use super::{
     Violation,
+    inputs::Probe,
     state::{Process, Role, Setup, State},
 };
 use crate::{
@@ -15,11 +16,15 @@ use crate::{
 type Successors = Vec<((&'static str, usize), State)>;
 
 impl State {
-    pub(super) fn successors(&self, setup: &Setup) -> Result<Successors, Violation> {
+    pub(super) fn successors(
+        &self,
+        setup: &Setup,
+        probe: &mut Probe,
+    ) -> Result<Successors, Violation> {
         let mut own = Successors::new();
         let mut external = Successors::new();
         for at in setup.all().filter(|at| self.processes[*at].is_alive()) {
-            let decision = self.decision(at, setup);
+            let decision = self.decision(at, setup, probe);
             let mut next = *self;
             if next.act(at, &decision.step, setup)? {
                 own.push((("decide", at), next));

@@ -99,7 +99,7 @@ pub(super) fn process_of(seat: &Seat) -> usize {
     seat.peer.as_bytes()[0].into()
 }
 
-const fn position(index: u8) -> Position {
+pub(super) const fn position(index: u8) -> Position {
     Position { term: Term(1), index: LogIndex(index as u64) }
 }
 

@@ -4,11 +4,12 @@ use alloc::vec::Vec;
 
 use super::{
     Violation,
+    inputs::Probe,
     state::{Log, Process, Role, Setup, State, process_of, seat},
 };
 use crate::{
     groups::{
-        lifecycle::{Decision, Discard, Origin, Policy, Step, decide},
+        lifecycle::{Decision, Discard, Origin, Policy, Step},
         precedence::{Beginning, wins_by_age},
         split_brain::{Negotiation, Weight},
     },
@@ -23,9 +24,9 @@ use crate::{
 const LIVELOCK: u8 = 40;
 
 impl State {
-    pub(super) fn decision(&self, at: usize, setup: &Setup) -> Decision {
+    pub(super) fn decision(&self, at: usize, setup: &Setup, probe: &mut Probe) -> Decision {
         let policy = Policy { autopilot: setup.autopilot };
-        decide(&self.view(at, setup), &policy)
+        probe.decide(self.view(at, setup), policy)
     }
 
     /// Carries out a decision. Returns false if it changes nothing.

@@ -1,0 +1,79 @@
+//! Watches the inputs of [`decide`], and can hide one of them from it.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use crate::groups::lifecycle::{
+    Census, Decision, MemberState, Policy, ReplicaState, View, Waits, decide,
+};
+
+/// Sets one input to its default.
+pub(super) type Mask = fn(&mut View);
+
+/// The way in which all models call [`decide`].
+#[derive(Default)]
+pub(super) struct Probe {
+    mask: Option<Mask>,
+    is_recording: bool,
+    first: Option<(View, Policy)>,
+    /// The inputs that have had a second value.
+    varied: BTreeSet<&'static str>,
+}
+
+impl Probe {
+    pub(super) fn recording() -> Self {
+        Self { is_recording: true, ..Self::default() }
+    }
+
+    pub(super) fn masking(mask: Mask) -> Self {
+        Self { mask: Some(mask), ..Self::default() }
+    }
+
+    pub(super) fn decide(&mut self, mut view: View, policy: Policy) -> Decision {
+        if let Some(mask) = self.mask {
+            mask(&mut view);
+        }
+        if self.is_recording {
+            let inputs = (view.clone(), policy);
+            compare(self.first.get_or_insert_with(|| inputs.clone()), &inputs, |name, differs| {
+                if differs {
+                    self.varied.insert(name);
+                }
+            });
+        }
+        decide(&view, &policy)
+    }
+
+    pub(super) fn constant_inputs(&self) -> Vec<&'static str> {
+        let first = self.first.as_ref().expect("a model has run");
+        let mut names = BTreeSet::new();
+        compare(first, first, |name, _| names.extend([name]));
+        names.difference(&self.varied).copied().collect()
+    }
+}
+
+/// Reports for each input whether it differs. A field that is missing here does not compile.
+fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'static str, bool)) {
+    macro_rules! fields {
+        ($a:expr, $b:expr, $name:ident: $($field:ident)*) => {{
+            let $name { $($field),* } = $b;
+            $(report(stringify!($name.$field), $a.$field != *$field);)*
+        }};
+    }
+    fields!(a.1, &b.1, Policy: autopilot);
+    let (a, b) = (&a.0, &b.0);
+    fields!(a.replica, &b.replica, ReplicaState:
+        last_write quorum has_proof is_provisional abandoned_by is_sole_voter has_stepped_down
+        needs_new_id is_deleted_elsewhere has_stale_leader unused_restore replaced_by);
+    fields!(a.waits, &b.waits, Waits:
+        knows_cluster network seeds search stores zone members handshakes possible_voters);
+    fields!(a.census, &b.census, Census:
+        reachable unreachable awaited ready is_calling_roll lacks_founders);
+    let View { own, peers, replica: _, waits: _, census: _, elapsed, is_forced } = b;
+    for member in peers.iter().chain([own]) {
+        fields!(a.own, member, MemberState:
+            peer can_vote is_durable lineage holds leads follows established is_stopped is_cache
+            commands end parent inherited ranks_by_count knows_proofs reluctance);
+    }
+    report("elapsed", a.elapsed != *elapsed);
+    report("is_forced", a.is_forced != *is_forced);
+}
