@@ -197,6 +197,7 @@ impl Fleet {
         for &host in hosts {
             if !self.world().is_running(host) {
                 self.note(format_args!("* start {host}"));
+                self.mailbox(host).network_exists = self.ledger.network_exists;
                 self.world().inject(Fault::Start(host));
                 self.starting.push(host);
                 self.crashed_servers.retain(|other| *other != host);

@@ -43,6 +43,8 @@ pub(super) struct Ledger {
     has_failed_handover: bool,
     /// The reason why no second cluster may get a write until the group next works.
     pub(super) forbids_rivals: Option<&'static str>,
+    /// True once the operator has declared that the network exists, for all later processes.
+    pub(super) network_exists: bool,
     discards: Vec<Discard>,
     starts: Vec<Start>,
 }
@@ -69,6 +71,7 @@ impl Ledger {
             home: None,
             has_failed_handover: false,
             forbids_rivals: None,
+            network_exists: false,
             discards: Vec::new(),
             starts: Vec::new(),
         }
@@ -133,7 +136,10 @@ impl Ledger {
     /// Returns why the group must resume by itself, or `None` if it may need an operator. The
     /// network must be whole.
     pub(super) fn demand(&self, promise: Option<Demand>) -> Option<Demand> {
-        self.binding(promise).or_else(|| Demand::of_the_living(&self.members, &self.lineages))
+        let demand =
+            self.binding(promise).or_else(|| Demand::of_the_living(&self.members, &self.lineages));
+        // GRP-165: in such a network, only an operator starts again after a total loss.
+        demand.filter(|demand| !(self.network_exists && *demand == Demand::NEW))
     }
 
     /// Checks the content of a group that works again, in `lineage`, and begins a new period.

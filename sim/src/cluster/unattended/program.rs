@@ -48,6 +48,8 @@ pub(super) enum Exit {
 pub(super) struct Mailbox {
     pub(super) handles: Option<Handles>,
     pub(super) exit: Exit,
+    /// True if the next process is told that its network exists.
+    pub(super) network_exists: bool,
     /// The time after which the next process gets its ticket, if it starts without one.
     pub(super) ticket_delay: Option<Duration>,
 }
@@ -110,6 +112,9 @@ impl Program {
         }
         if self.setup.has_domains && self.spec.is_writer {
             builder = builder.with_failure_domain(["a", "b", "c"][self.spec.zone]);
+        }
+        if lock(&self.mailbox).network_exists {
+            builder = builder.with_existing_network();
         }
         if self.setup.has_tickets {
             builder = builder.in_zone(&zone());

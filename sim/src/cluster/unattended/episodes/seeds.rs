@@ -66,6 +66,8 @@ fn grow_to(fleet: &mut Fleet, rng: &mut Rng, writers: usize) -> Flow {
 }
 
 fn start_in_existing_network(fleet: &mut Fleet, hosts: &[HostId]) {
+    fleet.note("* declare that the network exists");
+    fleet.ledger.network_exists = true;
     fleet.ledger.forbids_rivals = Some("the operator has followed the runbook");
     fleet.start(hosts);
 }

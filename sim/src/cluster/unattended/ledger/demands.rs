@@ -44,7 +44,7 @@ impl Demand {
     pub(crate) const UNHARMED: Self = Self::new(Rule::Progress, "no process has failed");
     pub(crate) const WORKERS: Self = Self::new(Rule::Progress, "only workers have failed");
     const QUORUM: Self = Self::new(Rule::Progress, "a quorum runs");
-    const NEW: Self = Self::new(Rule::Progress, "no running writer knows of any data");
+    pub(super) const NEW: Self = Self::new(Rule::Progress, "no running writer knows of any data");
     const HALF: Self =
         Self::new(Rule::SelfRecovery, "half of the voters run, and the others are proven dead");
     const PROVEN: Self = Self::new(Rule::SelfRecovery, "every writer runs or is proven dead");
