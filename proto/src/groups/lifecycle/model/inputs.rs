@@ -68,12 +68,11 @@ fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'stat
         knows_cluster network seeds search stores zone members handshakes possible_voters);
     fields!(a.census, &b.census, Census:
         reachable unreachable awaited ready is_calling_roll lacks_founders);
-    let View { own, peers, replica: _, waits: _, census: _, elapsed, is_forced } = b;
-    for member in peers.iter().chain([own]) {
-        fields!(a.own, member, MemberState:
-            peer can_vote is_durable lineage holds leads follows established is_stopped is_cache
-            commands end parent inherited ranks_by_count knows_proofs reluctance);
-    }
+    // Each peer is the `own` of another call.
+    let View { own, peers: _, replica: _, waits: _, census: _, elapsed, is_forced } = b;
+    fields!(a.own, own, MemberState:
+        peer can_vote is_durable lineage holds leads follows established is_stopped is_cache
+        commands end parent inherited ranks_by_count knows_proofs reluctance);
     report("elapsed", a.elapsed != *elapsed);
     report("is_forced", a.is_forced != *is_forced);
 }

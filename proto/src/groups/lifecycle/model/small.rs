@@ -109,7 +109,10 @@ fn each_small_model_holds_and_fails_without_any_one_of_its_inputs() {
         search(&mut Probe::default()).unwrap_or_else(|violation| panic!("{violation}"));
         for (input, mask) in needs.iter().enumerate() {
             let result = search(&mut Probe::masking(*mask));
-            assert!(result.is_err(), "model {model} holds without its input {input}");
+            assert!(
+                result.is_err_and(|it| !it.starts_with("livelock")),
+                "model {model} holds without its input {input}"
+            );
         }
     }
 }
