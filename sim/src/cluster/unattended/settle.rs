@@ -70,11 +70,17 @@ pub(super) fn settle(fleet: &mut Fleet, rng: &mut Rng, promise: Option<Demand>) 
 
 /// Requires that all processes pass their readiness probes, which also cover the unused map.
 pub(super) fn require_readiness(fleet: &mut Fleet) -> Flow {
-    // GRP-56: a server that is gone without a word may have taken the first write with it.
-    if fleet.setup.has_unused_map && !fleet.crashed_servers.is_empty() {
+    require_readiness_within(fleet, RESUME_TIMEOUT)
+}
+
+pub(super) fn require_readiness_within(fleet: &mut Fleet, time: Duration) -> Flow {
+    // GRP-56: a durable minority waits for silent servers, which may have taken the first write.
+    if fleet.setup.has_unused_map
+        && fleet.crashed_servers.len() >= fleet.durable_writers().len().max(1)
+    {
         return Ok(());
     }
-    fleet.run_until(RESUME_TIMEOUT, |fleet| fleet.unready().is_none())?;
+    fleet.run_until(time, |fleet| fleet.unready().is_none())?;
     let Some((host, why)) = fleet.unready() else { return Ok(()) };
     fleet.fail(Rule::Progress, format_args!("the group works, but {host} is not ready: {why}"))
 }

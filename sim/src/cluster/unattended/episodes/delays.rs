@@ -9,6 +9,7 @@ use crate::{
     clock::millis,
     cluster::{
         deployment::Flow,
+        ledger::Rule,
         unattended::{
             fleet::{Fleet, TICK, list},
             ledger::Demand,
@@ -58,12 +59,13 @@ pub(super) fn pause_during_rollout(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     for host in others {
         let redundant = fleet.processes[&last].admin.redundant();
         if fleet.within(secs(15), redundant)?.is_none() {
+            fleet.note("the rollout ends, because the group is not redundant");
             break;
         }
         fleet.stop(&[host], Exit::Shutdown)?;
         fleet.start(&[host]);
         if !fleet.run_until(secs(15), |fleet| fleet.starting.is_empty())? {
-            break;
+            return fleet.fail(Rule::Progress, format_args!("{host} does not start"));
         }
         last = host;
     }

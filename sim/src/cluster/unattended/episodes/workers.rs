@@ -11,7 +11,7 @@ use crate::{
             fleet::Fleet,
             ledger::Demand,
             program::{Exit, Spec},
-            settle::{require_readiness, settle},
+            settle::{require_readiness, require_readiness_within, settle},
             setup::{Discovery, ZONES, pick, secs},
         },
     },
@@ -39,7 +39,7 @@ pub(super) fn start_early(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
         };
     fleet.ledger.forbids_rivals = must_wait.then_some("the seeds are servers, or have known them");
     fleet.stop(&down, pick(rng, Exit::ALL))?;
-    fleet.run_for(millis(rng, 5_000, 30_000))?;
+    fleet.run_for(millis(rng, 0, 30_000))?;
     let workers = add(fleet, pick(rng, &[1, 2, 3, 5, 5]));
     fleet.run_for(secs(if outlasts_wait { 80 } else { 18 }))?;
     fleet.start(&down);
@@ -58,6 +58,10 @@ pub(super) fn die(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     fleet.remove(&workers);
     // The servers have to notice the deaths before their readiness says anything.
     fleet.run_for(secs(20))?;
+    // Workers do count in place of missing founders.
+    if fleet.durable_writers().len() >= fleet.setup.founders.unwrap_or(1) {
+        require_readiness_within(fleet, secs(10))?;
+    }
     settle(fleet, rng, Some(Demand::WORKERS))
 }
 
