@@ -65,7 +65,8 @@ fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'stat
         last_write quorum has_proof is_provisional abandoned_by is_sole_voter has_stepped_down
         needs_new_id is_deleted_elsewhere has_stale_leader unused_restore replaced_by);
     fields!(a.waits, &b.waits, Waits:
-        knows_cluster network seeds search stores zone members handshakes possible_voters);
+        knows_cluster network seeds search stores zone members handshakes possible_voters
+        fresh_search);
     fields!(a.census, &b.census, Census:
         reachable unreachable awaited ready is_calling_roll lacks_founders);
     // Each peer is the `own` of another call.

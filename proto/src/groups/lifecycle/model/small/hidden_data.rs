@@ -73,7 +73,14 @@ impl Model for HiddenData {
     }
 
     fn events(world: &World<Self>) -> Vec<World<Self>> {
-        let signs = [Sign::Seeds, Sign::Search, Sign::Zone, Sign::Store, Sign::Handshake];
+        let signs = [
+            Sign::ExistingNetwork,
+            Sign::Seeds,
+            Sign::Search,
+            Sign::Zone,
+            Sign::Store,
+            Sign::Handshake,
+        ];
         let mut events = signs.map(|sign| world.with(|it| it.facts.sign = Some(sign))).to_vec();
         events.extend([
             world.with(|it| it.facts.has_given_up |= it.facts.sign.take() == Some(Sign::Store)),

@@ -11,6 +11,8 @@ use crate::groups::lifecycle::{Decision, Origin, Quorum, View};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Survivors {
     is_proven: bool,
+    /// True after a search that followed the proof. Before it, there is no sign of a successor.
+    has_searched: bool,
     has_surviving_voter: bool,
     /// True if the dead have handed their votes to the third member.
     has_successor: bool,
@@ -22,6 +24,7 @@ impl Model for Survivors {
     const NEEDS: &[Mask] = &[
         |view| view.replica.has_proof = false,
         |view| view.replica.is_deleted_elsewhere = false,
+        |view| view.waits.fresh_search = false,
         |view| view.waits.handshakes = false,
         |view| view.census.lacks_founders = false,
     ];
@@ -56,7 +59,8 @@ impl Model for Survivors {
     fn observe(world: &World<Self>, at: usize, view: &mut View) {
         let facts = world.facts;
         view.waits.search = world.members[at].side != 0;
-        view.waits.handshakes = facts.has_successor && !world.is_connected();
+        view.waits.fresh_search = !facts.has_searched;
+        view.waits.handshakes = facts.has_successor && facts.has_searched && !world.is_connected();
         view.census.lacks_founders = facts.needs_three_founders && !world.is_connected();
         if view.own.lineage == Some(lineage(1)) && view.own.commands > 0 {
             view.replica.is_deleted_elsewhere = facts.is_deleted;
@@ -71,6 +75,7 @@ impl Model for Survivors {
     fn events(world: &World<Self>) -> Vec<World<Self>> {
         vec![
             world.with(|it| it.facts.is_proven = true),
+            world.with(|it| it.facts.has_searched = it.facts.is_proven),
             world.with(|it| it.facts.is_deleted = true),
             world.with(|it| it.members[2].side = 0),
         ]
@@ -113,7 +118,7 @@ impl Model for Survivors {
         }
         let needs_operator =
             !first.knows_proofs && (facts.has_surviving_voter || first.end > second.end);
-        let is_due = facts.is_proven && world.is_connected() && !needs_operator;
+        let is_due = facts.has_searched && world.is_connected() && !needs_operator;
         let works = world.members.iter().all(|it| it.is_passive || it.state.has_leader());
         require(works || !is_due, "invariant 5: the group does not resume")
     }
