@@ -268,7 +268,7 @@ fn parse_log(text: &str) -> Result<EnvFilter, Box<dyn Error>> {
         let levels = "off, error, warn, info, debug, trace or TARGET=LEVEL";
         return Err(format!("unknown level {word:?}; expected {levels}").into());
     }
-    Ok(EnvFilter::try_new(log_filter(&directives.join(",")))?)
+    Ok(EnvFilter::try_new(directives.join(","))?)
 }
 
 /// Returns the validator for `--require-ticket`, and its key file unless that is a pipe.
@@ -353,12 +353,6 @@ fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
         .collect()
 }
 
-/// Silences the DHT library unless the filter names it. It logs an error for every failed lookup,
-/// while the node reports lasting failures itself.
-fn log_filter(filter: &str) -> String {
-    if filter.contains("mainline") { filter.into() } else { format!("{filter},mainline=off") }
-}
-
 fn metrics_addr(text: &str) -> Result<SocketAddr, &'static str> {
     let addr = input::listen_addr_or(text, METRICS_PORT).ok().filter(|addr| addr.port() != 0);
     addr.ok_or("expected a port or an IP address, such as 9400 or 127.0.0.1:9400")
@@ -423,11 +417,5 @@ mod tests {
         assert_eq!(addrs(&["127.0.0.1", "0.0.0.0:1"]), ["127.0.0.1:4400", "0.0.0.0:1"]);
         assert_eq!(addrs(&["0.0.0.0:4400"]), ["0.0.0.0:4400"]);
         assert_eq!(addrs(&["4400", "[::1]:4400"]), ["0.0.0.0:4400", "[::1]:4400"]);
-    }
-
-    #[test]
-    fn the_dht_library_logs_only_on_request() {
-        assert_eq!(log_filter("info"), "info,mainline=off");
-        assert_eq!(log_filter("mainline=debug"), "mainline=debug");
     }
 }

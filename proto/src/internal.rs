@@ -92,6 +92,11 @@ pub mod delegation {
     pub use crate::discovery::entry::delegation::{authorized_id, delegate};
 }
 
+/// The client of the Mainline DHT.
+pub mod dht {
+    pub use crate::books::dht::{ext::*, rpc::*};
+}
+
 /// The checks of invariants.
 pub mod invariants {
     pub use crate::support::invariants::*;

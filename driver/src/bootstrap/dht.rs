@@ -3,7 +3,7 @@
 
 mod client;
 mod record;
-mod session;
+mod socket;
 
 use std::{
     future::{pending, poll_fn},
@@ -16,19 +16,17 @@ use futures_util::{FutureExt as _, StreamExt as _, future::select, stream::Futur
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
     books::dht::{Env, Event, Operation, Schedule},
+    internal::dht::guest_schedule,
     limits,
     rng::Rng,
-    time::earliest,
 };
 
 pub(crate) use self::client::Client;
 use crate::{
     runtime::{DynRuntime, Runtime, Timer as _},
+    sync::watch::lock,
     transport::nat_traversal::state::ReachState,
 };
-
-/// How long an idle session stays open. This covers the pauses between a node's first lookups.
-const SESSION_LINGER: Duration = Duration::from_secs(20);
 
 /// The least time between the lookups of repeated searches, for the DHT's rate limits.
 const REREAD_SPACING: Duration = Duration::from_secs(5);
@@ -62,9 +60,19 @@ impl Dht {
     }
 }
 
-/// Queues a DHT lookup for a peer that is being dialled without an address. If the queue is full,
-/// the next dial queues it.
-pub(crate) fn request_lookup(state: &ReachState, peer: PeerId) {
+/// Queues a read of a peer's record if it is dialled without an address, or once was: an address
+/// that has been learned since then may be stale. If the queue is full, the next dial queues it.
+pub(crate) fn on_dial(state: &ReachState, peer: PeerId, has_address: bool) {
+    let mut known_by_id = lock(&state.known_by_id);
+    if !known_by_id.contains(&peer) {
+        if has_address {
+            return;
+        }
+        if known_by_id.len() < limits::DHT_SOUGHT {
+            known_by_id.push(peer);
+        }
+    }
+    drop(known_by_id);
     state
         .unlocated
         .change(|peers| peers.extend((peers.len() < limits::DHT_SOUGHT).then_some(peer)));
@@ -90,18 +98,24 @@ async fn serve_rereads(runtime: &DynRuntime, state: &ReachState, client: &Client
 }
 
 async fn follow_schedule(runtime: &DynRuntime, state: &ReachState, client: &Client) {
-    let mut schedule = Schedule::new(Rng::new(runtime.entropy()), runtime.mono());
+    let new = if state.shared.me().is_guest() { guest_schedule } else { Schedule::new };
+    let mut schedule = new(Rng::new(runtime.entropy()), runtime.mono());
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());
     let (mut event, mut ids) = (Event::Changed, state.shared.discovery_ids());
-    let (mut looked_up, mut busy, mut release_at) = (false, false, None);
+    let mut looked_up = false;
+    let mut is_looking = false;
     while state.is_running() {
-        if matches!(event, Event::LookedUp) && !std::mem::replace(&mut looked_up, true) {
-            state.shared.on_source_scanned();
+        if matches!(event, Event::LookedUp | Event::Listed(_)) {
+            is_looking = false;
+            if !std::mem::replace(&mut looked_up, true) {
+                state.shared.on_source_scanned();
+            }
         }
         let (changed, catalog) = (state.status.listen(), state.shared.catalog());
-        let (members, open) =
-            (catalog.iter().count(), catalog.iter().filter(|peer| !peer.access().closed).count());
+        let nodes = || catalog.iter().filter(|peer| !peer.is_guest());
+        let members = nodes().count();
+        let open = nodes().filter(|peer| !peer.access().closed).count();
         let renamed = std::mem::replace(&mut ids, state.shared.discovery_ids()) != ids;
         for event in renamed.then_some(Event::Renamed).into_iter().chain([event]) {
             state.status.read(|reach| {
@@ -109,13 +123,13 @@ async fn follow_schedule(runtime: &DynRuntime, state: &ReachState, client: &Clie
             });
         }
 
-        running.extend(out.drain().map(|action| client.execute(action)));
-        if std::mem::replace(&mut busy, !running.is_empty()) || busy {
-            release_at = (!busy).then(|| runtime.mono() + SESSION_LINGER);
-        } else if release_at.take_if(|at| *at <= runtime.mono()).is_some() {
-            client.release();
+        for action in out.drain() {
+            // Lookups that wait for the rate limit must not pile up.
+            if action != Operation::LookUp || !std::mem::replace(&mut is_looking, true) {
+                running.push(client.execute(action));
+            }
         }
-        let deadline = earliest([schedule.deadline(), release_at]);
+        let deadline = schedule.deadline();
         let done = pin!(async {
             match running.next().await {
                 Some(event) => event,

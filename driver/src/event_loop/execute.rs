@@ -136,9 +136,7 @@ impl EventLoop {
 
     fn dial(&mut self, peer: PeerId, addrs: Vec<SocketAddr>) {
         #[cfg(feature = "dht")]
-        if addrs.is_empty() {
-            crate::bootstrap::dht::request_lookup(self.reach.state(), peer);
-        }
+        crate::bootstrap::dht::on_dial(self.reach.state(), peer, !addrs.is_empty());
         let urgent = self.node.is_missing_member(&peer);
         // The released action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();

@@ -402,7 +402,7 @@ fn spawn_background_tasks(
     }
     #[cfg(feature = "dht")]
     if let Some(dht) = peer_sources.dht.clone() {
-        let client = bootstrap::dht::Client::new(dht, key.clone(), transport, &state.shared);
+        let client = bootstrap::dht::Client::new(dht, key.clone(), runtime, state);
         spawn(Box::pin(bootstrap::dht::run(runtime.clone(), Arc::clone(state), client)));
     }
     // Custom address books isolate a node from its environment, as in tests and simulations.

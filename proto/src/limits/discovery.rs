@@ -59,10 +59,26 @@ pub const LAN_LISTED: usize = 8;
 pub const LAN_KNOWN: usize = 64;
 /// Nodes of one network that announce themselves in the DHT in one interval, on average.
 pub const DHT_LISTED: usize = 16;
-/// The maximum addresses that are tried from one DHT lookup.
+/// Unused, and kept for compatibility: [`CANDIDATES`] limits the addresses that are tried.
 pub const DHT_TRIED: usize = 64;
 /// The maximum concurrent DHT lookups of peers.
 pub const DHT_SOUGHT: usize = 32;
+/// The closest DHT nodes that a lookup reads and a write goes to (K in BEP 5).
+pub(crate) const DHT_HOLDERS: usize = 8;
+/// The maximum DHT nodes that one lookup asks.
+pub(crate) const DHT_ASKED: usize = 192;
+/// The maximum DHT nodes that a lookup learns of from one response.
+pub(crate) const DHT_REFERRALS: usize = 20;
+/// The maximum announced addresses that one DHT lookup collects.
+pub(crate) const DHT_ADDRS: usize = 1_024;
+/// The announced addresses from which a node that may be unreachable adds none. libtorrent stores
+/// 500, and then drops the announcements of reachable nodes too. A lookup then sees about 415.
+pub(crate) const DHT_CROWDED: usize = 400;
+/// The average time between two packets of a process to one DHT node. With the burst, that makes 36
+/// within 10 s, where libtorrent bans an IP address at 50.
+pub(crate) const DHT_PACKET_SPACING: Duration = Duration::from_millis(500);
+/// The maximum burst of packets from a process to one DHT node.
+pub(crate) const DHT_PACKETS_AT_ONCE: u32 = 16;
 /// The requested lifetime of a port mapping, and the longest that is accepted.
 pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 /// The maximum peers from address sources that are dialled at once.

@@ -31,6 +31,9 @@ pub(crate) struct ReachState {
     #[cfg(feature = "dht")]
     pub(crate) unlocated: Watched<Vec<mosaik_proto::PeerId>>,
     pub(crate) sources: SourceTasks,
+    /// The first peers that were dialled without an address, which include such seeds.
+    #[cfg(feature = "dht")]
+    pub(crate) known_by_id: Mutex<Vec<mosaik_proto::PeerId>>,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -44,6 +47,8 @@ impl ReachState {
             #[cfg(feature = "dht")]
             unlocated: Watched::default(),
             sources: SourceTasks::default(),
+            #[cfg(feature = "dht")]
+            known_by_id: Mutex::default(),
             shared: Arc::clone(shared),
         }
     }
