@@ -15,6 +15,9 @@ struct Host {
     reach: Reachability,
     members: usize,
     now: Instant,
+    /// The address at which the DHT sees the host, if the DHT responds.
+    own_ip: Option<Ipv4Addr>,
+    announcements: BTreeSet<SocketAddr>,
 }
 
 impl Host {
@@ -23,7 +26,18 @@ impl Host {
         reach.interfaces.insert(addr("10.0.0.2:4400"));
         reach.links.extend((members > 1).then_some((PEER, Way::Direct)));
         let now = Instant::from_millis(0);
-        Self { schedule: Schedule::new(Rng::new([seed; 32]), now), reach, members, now }
+        Self {
+            schedule: Schedule::new(Rng::new([seed; 32]), now),
+            reach,
+            members,
+            now,
+            own_ip: None,
+            announcements: BTreeSet::new(),
+        }
+    }
+
+    fn behind_nat(seed: u8, members: usize) -> Self {
+        Self { own_ip: Some([198, 18, 0, 1].into()), ..Self::new(seed, members) }
     }
 
     fn step(&mut self, event: Event) -> Vec<Operation> {
@@ -32,7 +46,13 @@ impl Host {
         let mut out = Outbox::new();
         self.schedule.handle(env, event, &mut out);
         if out.iter().any(|action| *action == Operation::LookUp) {
-            self.schedule.handle(env, Event::LookedUp, &mut out);
+            let listing = ext::listing(&self.announcements, self.own_ip, &self.reach);
+            let event =
+                if self.own_ip.is_some() { Event::Listed(listing) } else { Event::LookedUp };
+            self.schedule.handle(env, event, &mut out);
+        }
+        if out.iter().any(|action| *action == Operation::Announce(4400)) {
+            self.announcements.extend(self.own_ip.map(|ip| SocketAddr::from((ip, 4400))));
         }
         out.drain().collect()
     }
@@ -52,24 +72,31 @@ impl Host {
 
 #[test]
 fn reach_22_lookups_of_a_lone_node_back_off() {
-    assert_eq!(
-        Host::new(0, 1).times(&Operation::LookUp, 3_000),
-        [0, 5, 15, 30, 90, 210, 450, 930, 1_830, 2_730]
+    let times = Host::new(0, 1).times(&Operation::LookUp, 3_000);
+    assert_eq!(times[..4], [0, 5, 15, 30]);
+    assert!(
+        times.len() > 60 && times[3..].windows(2).all(|it| (30..=50).contains(&(it[1] - it[0])))
     );
     let mut host = Host::new(0, 2);
-    assert_eq!(host.times(&Operation::LookUp, 500), [0, 5, 15, 30]);
+    assert_eq!(host.times(&Operation::LookUp, 50), [0, 5, 15, 30]);
     host.reach.links.clear();
-    assert_eq!(host.times(&Operation::LookUp, 600), [501, 506, 516, 531, 591]);
+    assert_eq!(host.times(&Operation::LookUp, 100), [51, 56, 66, 81]);
 }
 
 #[test]
 fn reach_22_few_nodes_of_a_large_network_use_the_dht() {
-    let in_ten_hours = |action: Operation| {
-        let times = (0..250).flat_map(|seed| Host::new(seed, 250).times(&action, 36_100));
-        times.filter(|second| *second > 100).count()
+    let in_an_hour = |action: Operation, is_open: bool| {
+        let times = (0..250).flat_map(|seed| {
+            let mut host = Host::new(seed, 250);
+            host.reach.open = Some(is_open);
+            host.reach.via.extend((!is_open).then_some(PEER));
+            host.times(&action, 3_900)
+        });
+        times.filter(|second| *second > 300).count()
     };
-    assert!((14..=18).contains(&(in_ten_hours(Operation::Announce(4400)) / 40)));
-    assert!((40..=80).contains(&in_ten_hours(Operation::LookUp)));
+    assert!((10..=22).contains(&(in_an_hour(Operation::Announce(4400), true) / 4)));
+    assert!((20..=32).contains(&(in_an_hour(Operation::LookUp, true) / 90)));
+    assert!((1..=12).contains(&in_an_hour(Operation::LookUp, false)));
 }
 
 #[test]
@@ -152,7 +179,7 @@ fn reach_23_resolving_is_bounded() {
     };
     assert_eq!(
         (0..100).filter(|second| resolves(*second, PEER)).collect::<Vec<_>>(),
-        [0, 5, 15, 30, 90]
+        [0, 5, 15, 30, 70]
     );
     assert_eq!(
         (2..200).filter(|n| resolves(1_000, PeerId::from_bytes([*n; 32]))).count(),
@@ -166,4 +193,78 @@ fn link_24_a_node_is_announced_again_when_its_secrets_change() {
     assert_eq!(host.times(&Operation::Announce(4400), 100), [1]);
     host.step(Event::Renamed);
     assert_eq!(host.times(&Operation::Announce(4400), 200), [101]);
+}
+
+#[test]
+fn reach_22_a_site_that_has_lost_its_relay_keeps_looking() {
+    let mut host = Host::behind_nat(0, 2);
+    (host.reach.open, host.reach.via) = (Some(false), vec![PEER]);
+    assert!(host.times(&Operation::LookUp, 1_000).len() < 5);
+    host.reach.via.clear();
+    let times = host.times(&Operation::LookUp, 5_000);
+    assert!(times[0] <= 1_025 && times.len() >= 80, "{times:?}");
+    assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= 50));
+}
+
+#[test]
+fn reach_22_a_new_address_of_the_router_is_announced_and_published() {
+    let addrs = ["198.18.0.1:4400", "198.18.0.2:4400"].map(addr);
+    let publish = Operation::Publish(Record { addrs: addrs.into(), via: vec![] });
+    for members in [1, 2] {
+        for (write, until) in [(&Operation::Announce(4400), 352), (&publish, 402)] {
+            let mut host = Host::behind_nat(0, members);
+            (host.reach.open, host.reach.nat) = (Some(true), true);
+            host.reach.confirmed.insert(addrs[0]);
+            assert_eq!(host.times(&Operation::Announce(4400), 300), [1]);
+            host.own_ip = Some([198, 18, 0, 2].into());
+            assert_eq!(host.times(write, until).len(), 1);
+        }
+    }
+}
+
+#[test]
+fn reach_22_a_new_mapping_replaces_the_port_that_lost_peers_have_checked() {
+    let mut host = Host::behind_nat(0, 1);
+    host.reach.confirmed.insert(addr("198.18.0.1:4400"));
+    assert_eq!(host.times(&Operation::Announce(4400), 100), [1]);
+    host.reach.mapped = Some(addr("198.18.0.1:5500"));
+    assert_eq!(host.times(&Operation::Announce(5500), 102), [101]);
+}
+
+#[test]
+fn reach_22_the_only_member_that_uses_the_dht_stays_announced() {
+    assert!(Host::behind_nat(0, 1_000).times(&Operation::Announce(4400), 3_600).len() >= 4);
+}
+
+#[test]
+fn reach_22_unchecked_nodes_leave_room_for_reachable_ones() {
+    let mut host = Host::behind_nat(0, 1);
+    host.announcements.extend((1..420).map(|port| SocketAddr::from(([198, 19, 0, 1], port))));
+    assert!(host.times(&Operation::Announce(4400), 2_000).is_empty());
+    host.reach.stated.insert(addr("198.18.0.1:4400"));
+    assert_eq!(host.times(&Operation::Announce(4400), 2_100), [2_001]);
+}
+
+#[test]
+fn reach_35_hosts_behind_one_address_spread_their_lookups() {
+    let times = (0..24).flat_map(|seed| Host::behind_nat(seed, 1).times(&Operation::LookUp, 300));
+    let times = Vec::from_iter(times);
+    // Announcements add three eighths of a packet per host.
+    for start in 0..300 {
+        assert!(times.iter().filter(|at| (start..start + 10).contains(*at)).count() < 40);
+    }
+}
+
+#[test]
+fn reach_35_a_guest_waits_briefly_and_only_reads() {
+    let mut host = Host::behind_nat(0, 1);
+    host.schedule = ext::guest_schedule(Rng::new([0; 32]), host.now);
+    host.reach.stated.insert(addr("198.18.0.1:4400"));
+    assert!(host.step(Event::Wanted(PEER)).is_empty());
+    let mut next = || {
+        host.now = host.schedule.deadline().unwrap();
+        host.step(Event::Changed)
+    };
+    assert_eq!(next(), [Operation::LookUp, Operation::Resolve(PEER)]);
+    assert!((0..100).flat_map(|_| next()).all(|action| action == Operation::LookUp));
 }
