@@ -44,7 +44,7 @@ const WORKERS: usize = 4;
          list of peer ids [default: the administrators]"
     )),
     mut_arg("listen", |arg| arg.default_value(Resettable::Reset).help(
-        "The UDP port or address to listen on; may be repeated [default: 4400 with --bootstrap, \
+        "The UDP port or address to listen on; may be repeated [default: 4400 with --bootstrap or --dht, \
          and otherwise a free port on loopback]"
     )),
     mut_arg("bootstrap", |arg| arg.help(
@@ -113,7 +113,10 @@ fn memory_limit(text: &str) -> Result<u64, &'static str> {
 pub(crate) fn run(mut serve: Serve) -> Outcome {
     let has_listen = !serve.node.reach.listen.is_empty();
     if !has_listen {
-        let address = if serve.node.reach.bootstrap.is_empty() { "127.0.0.1:0" } else { "4400" };
+        let address = match (&serve.node.reach.bootstrap[..], &serve.node.reach.dht) {
+            ([], None) => "127.0.0.1:0",
+            _ => "4400",
+        };
         serve.node.reach.listen.push(node::listen(address)?);
     }
     let is_exposed = exposure::check(&serve.node, serve.gateway.http, has_listen)?;

@@ -1,16 +1,18 @@
 //! The options of every command that joins a network as a guest.
 
 use std::{
+    env,
     fs::{self, File},
     path::PathBuf,
+    sync::LazyLock,
     time::Duration,
 };
 
 use clap::{Args, builder::ArgPredicate};
 use mosaik::{
-    Network, NetworkBuilder, NetworkId, SecretKey,
+    Dht, Network, NetworkBuilder, NetworkId, SecretKey,
     discovery::Config,
-    driver::book::Books,
+    driver::book::{Books, HostBook},
     inspect::{self, Inspection},
     network::RelayMode,
     tickets::Ticket,
@@ -29,20 +31,41 @@ use crate::{
 /// The network of `mosaik serve`, unless `--network` is given.
 pub(crate) const DEFAULT_NETWORK: &str = "mosaik";
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The default timeout with `--dht`, which includes a lookup and the dials of stale addresses.
+const DHT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The network that `--dht` implies. `MOSAIK_DHT` may be set for the nodes of this host, so it turns
+/// a command neither away from them, nor to an open network of strangers while they are down.
+static DHT_NETWORK: LazyLock<Option<&str>> = LazyLock::new(|| {
+    let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
+    let is_passed = |flag: &str| {
+        let mut words = env::args_os().take_while(|word| word != "--");
+        words.any(|word| word.to_string_lossy().split('=').next() == Some(flag))
+    };
+    let has_secret =
+        is_set("MOSAIK_SECRET") || is_set("MOSAIK_SECRET_FILE") || is_passed("--secret-file");
+    let is_implied = is_passed("--dht")
+        || is_set("MOSAIK_DHT") && has_secret && HostBook::standard().nodes().is_empty();
+    is_implied.then_some(DEFAULT_NETWORK)
+});
 
 /// The options that select the networks to join and the identity to connect with.
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Options {
     /// The name or id of the network; `top` and `why` take several [default: those with nodes on
-    /// this host; with --bootstrap, that of `mosaik serve`]
+    /// this host; with --bootstrap or --dht, that of `mosaik serve`]
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
     #[arg(default_value_if("bootstrap", ArgPredicate::IsPresent, DEFAULT_NETWORK))]
+    #[arg(default_value_if("dht", ArgPredicate::IsPresent, *DHT_NETWORK))]
     pub(crate) network: Vec<String>,
     /// A seed node: HOST, HOST:PORT, tcp://HOST:PORT or PEER@HOST:PORT (default port 4400); may be repeated
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE")]
     #[arg(value_delimiter = ',', value_parser = input::seed)]
     pub(crate) bootstrap: Vec<String>,
+    /// Find nodes through a Mainline DHT: `public`, or HOST:PORT of your own DHT nodes. A seed may then be a PEER alone
+    #[arg(long, env = "MOSAIK_DHT", value_name = "NODES", value_parser = input::dht)]
+    dht: Option<Dht>,
     #[command(flatten)]
     secret: input::SecretOption,
     /// The private key file of this client; created if missing, except for an administrator. One command uses it at a time [default: one of a few reused keys]
@@ -51,7 +74,7 @@ pub(crate) struct Options {
     /// A JWT ticket for the key of --key, or a file that holds it; may be repeated
     #[arg(long, env = "MOSAIK_GUEST_TICKET", value_delimiter = ',')]
     pub(crate) ticket: Vec<String>,
-    /// Timeout for finding a node, and for each request [default: 5s; 30s for a call, for a batch
+    /// Timeout for finding a node, and for each request [default: 5s; 20s with --dht; 30s for a call, for a batch
     /// from standard input and for resuming a watch]
     #[arg(long, env = "MOSAIK_TIMEOUT", value_name = "DURATION")]
     pub(crate) timeout: Option<DurationArg>,
@@ -86,7 +109,13 @@ impl Options {
     }
 
     pub(crate) fn timeout_or(&self, default: Duration) -> Duration {
+        let default = if self.dht().is_some() { default.max(DHT_TIMEOUT) } else { default };
         self.timeout.map_or(default, |timeout| timeout.0)
+    }
+
+    /// Returns the DHT, unless the command is for the networks of this host, which may not use it.
+    fn dht(&self) -> Option<&Dht> {
+        self.dht.as_ref().filter(|_| !self.network.is_empty())
     }
 
     /// Returns true if `--key` is given.
@@ -147,6 +176,9 @@ impl Options {
             // If this client registered on the host, other clients would keep seeing the network.
             builder = builder.with_books(Books::isolated());
         }
+        if let Some(dht) = self.dht() {
+            builder = builder.with_dht(dht.clone());
+        }
         self.secret.apply(builder)
     }
 
@@ -164,6 +196,12 @@ impl Options {
                      and --bootstrap HOST:PORT.{demo}"
                 )
             }
+            (_, seeds) if self.dht.is_some() => format!(
+                "No node of the network {networks} was found through the DHT{}. Check the name, the secret \
+                 (--secret-file), that a publicly reachable node uses the same DHT, and that outgoing UDP is \
+                 allowed. DHT nodes ban an IP address for five minutes if it sends too many requests.",
+                String::from_iter(input::seeds(seeds).iter().map(|seed| format!(" or at {seed}")))
+            ),
             (_, []) => format!(
                 "No node of the network {networks} was found on this host or the LAN. Check the name \
                  and the secret (--secret-file), or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
@@ -175,5 +213,26 @@ impl Options {
                 input::seeds(seeds).join(", ")
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, CommandFactory as _};
+
+    /// Returns the number of commands that join a network, which are those that take a seed, or a
+    /// network and its secret.
+    fn check(command: &Command) -> usize {
+        let option = |name| command.get_arguments().find(|it| it.get_long() == Some(name));
+        let has = |name| option(name).is_some();
+        let joins = has("bootstrap") || has("network") && has("secret-file");
+        let variable = option("dht").and_then(|it| it.get_env()?.to_str());
+        assert_eq!(variable, joins.then_some("MOSAIK_DHT"), "{}", command.get_name());
+        usize::from(joins) + command.get_subcommands().map(check).sum::<usize>()
+    }
+
+    #[test]
+    fn every_command_that_joins_a_network_can_use_the_dht() {
+        assert!(check(&crate::Arguments::command()) > 20);
     }
 }

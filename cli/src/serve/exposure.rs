@@ -32,12 +32,12 @@ fn exposing_option(node: &Arguments, http: Option<SocketAddr>) -> Option<&'stati
     let is_remote = |addr: SocketAddr| !is_loopback(addr.ip());
     let options = [
         ("--bootstrap", input::seeds(&reach.bootstrap).iter().any(|seed| !is_local_seed(seed))),
+        ("--dht", reach.dht.is_some()),
         ("--listen", reach.listen.iter().any(|listen| is_remote(listen.addr))),
         ("--listen-tcp", reach.listen_tcp.iter().any(|listen| is_remote(listen.addr))),
         ("--http", http.is_some_and(is_remote)),
         ("--metrics", node.metrics.is_some_and(is_remote)),
         ("--external-addr", !reach.external_addr.is_empty()),
-        ("--dht", reach.dht.is_some()),
         ("--port-mapping", reach.port_mapping == Some(true)),
     ];
     options.into_iter().find_map(|(option, is_exposing)| is_exposing.then_some(option))
