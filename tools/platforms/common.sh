@@ -1,4 +1,4 @@
-# Sourced by wine.sh, arm64.sh and cgroups.sh, which `cargo xtask` starts with the directory for their tools.
+# Sourced by wine.sh, arm64.sh, cgroups.sh and ../dht/run.sh, which `cargo xtask` starts with the directory for their tools.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 scripts=$PWD/tools/platforms

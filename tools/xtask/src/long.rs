@@ -4,6 +4,7 @@ mod benchmarks;
 mod budget;
 mod checkout;
 mod deploy;
+mod dht;
 mod full_size;
 mod fuzz;
 mod instructions;
@@ -60,7 +61,7 @@ const MAY_SKIP_TESTS: [&str; 4] = ["tests", "stress", "old-releases", "release-t
 const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
 /// All parts, in their default order. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 19] = [
+pub(crate) const PARTS: [Part; 20] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -125,6 +126,11 @@ pub(crate) const PARTS: [Part; 19] = [
         name: "cgroups",
         about: "fill a member under the memory limits of cgroup v2, on User Mode Linux",
         check: Check::Whole(platforms::cgroups),
+    },
+    Part {
+        name: "dht",
+        about: "find peers through libtorrent's DHT nodes, while addresses change",
+        check: Check::Whole(dht::check),
     },
     Part {
         name: "package",

@@ -7,6 +7,6 @@ mod emulated;
 mod type_check;
 
 pub(crate) use self::{
-    emulated::{arm64, cgroups, wine},
+    emulated::{arm64, cgroups, native_cli, wine},
     type_check::type_check,
 };

@@ -61,7 +61,7 @@ fn missing(root: &Path, target: Option<&str>) -> Option<&'static str> {
 }
 
 /// Returns the CLI for this host, which is built unless `MOSAIK_BIN` names it.
-fn native_cli(root: &Path) -> Result<String, Finding> {
+pub(crate) fn native_cli(root: &Path) -> Result<String, Finding> {
     if let Some(path) = env::var_os("MOSAIK_BIN") {
         return Ok(root.join(path).display().to_string());
     }
