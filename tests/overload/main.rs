@@ -1,4 +1,5 @@
-//! Tests many nodes in one process that gets a small share of a processor (LINK-42).
+//! Tests many nodes in one process that gets a small share of a processor (LINK-42, LINK-48,
+//! DISC-80).
 //!
 //! `cargo test --release --test stress overload:: -- --ignored --nocapture` prints the times.
 //! `CPU_PERCENT=20` changes the share.

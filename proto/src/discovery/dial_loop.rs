@@ -8,7 +8,7 @@ mod table;
 mod window;
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 
 use self::{
     table::{Key, Name, Table},
@@ -87,6 +87,13 @@ impl DialLoop {
     pub(super) fn restart(&mut self, cause: Restart, cx: &Cx<'_>) {
         self.is_stale = true;
         self.table.restart(cause, cx);
+    }
+
+    /// Gives the attempts the time that their dials have gained (LINK-48).
+    pub(super) fn extend_attempts(&mut self, lost: Duration, now: Instant) {
+        for attempt in self.attempts.values_mut() {
+            attempt.since = now.min(attempt.since + lost);
+        }
     }
 
     pub(super) const fn on_timeout(&mut self) {

@@ -68,6 +68,15 @@ impl Dials {
         }
     }
 
+    /// Ends an attempt, unless this node's lag has prolonged its dial (LINK-48).
+    pub(super) fn on_timeout(&mut self, peer: PeerId, search: &mut Search, cx: &mut Cx<'_>) {
+        if cx.paths.is_lagging(cx.now.mono) && cx.paths.dialling_since(&peer).is_some() {
+            cx.arm(Timer::Hint(peer), limits::REDIAL_MIN);
+        } else {
+            self.end_hint(peer, search, cx);
+        }
+    }
+
     /// Stops dialling a peer from an address source, because it connected or the attempt timed out.
     pub(super) fn end_hint(&mut self, peer: PeerId, search: &mut Search, cx: &mut Cx<'_>) {
         if cx.wants(&peer, ConnectReason::Hint) {

@@ -118,6 +118,9 @@ impl Parts {
     pub(super) fn handle(&mut self, event: Input, cx: &mut Cx<'_>) {
         // First, because a stall is measured against the timers as the last step left them.
         self.detector.observe(cx.now, cx.timers.next());
+        if let Some(lost) = self.search.take_lost_time(cx) {
+            self.dial_loop.extend_attempts(lost, cx.now.mono);
+        }
         // Before the wall clock is observed, which would otherwise seem to have been set.
         if let Input::Suspended(time) = event {
             self.clocks.on_suspended(time);
@@ -316,7 +319,7 @@ impl Parts {
             }
             Timer::Redial(peer) => self.redials.redial(peer, cx),
             Timer::Redialled(peer) => self.redials.redialled(peer, cx),
-            Timer::Hint(peer) => self.dials.end_hint(peer, &mut self.search, cx),
+            Timer::Hint(peer) => self.dials.on_timeout(peer, &mut self.search, cx),
             Timer::Purge(peer) => {
                 let was_visible = cx.catalog.purge(cx.now.mono, peer);
                 self.on_record_removed(peer, was_visible, cx);

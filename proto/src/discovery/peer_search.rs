@@ -3,7 +3,7 @@
 //! address sources (DISC-51).
 
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 
 use super::{
     Candidate, CandidateSource, Catalog, Config, Output, Probe, SearchObstacles,
@@ -81,6 +81,8 @@ pub(super) struct Search {
     /// The number of the last failed handshake that was handled.
     last_failure: u64,
     started: Instant,
+    /// The part of the node's lost time that the search has accounted for.
+    lost_time: Duration,
     /// True once the first search has been followed by another.
     is_repeated: bool,
     solo: bool,
@@ -133,6 +135,7 @@ impl Search {
             obstacles: Obstacles::default(),
             last_failure: 0,
             started: now,
+            lost_time: Duration::ZERO,
             is_repeated: false,
             solo: false,
             fixed_port: false,
@@ -144,6 +147,23 @@ impl Search {
 
     pub(super) fn is_seed(&self, peer: &PeerId) -> bool {
         self.seeds.contains(peer)
+    }
+
+    /// Returns the time that the node has lost to lag since the last call. A search that is waiting
+    /// for peers lasts that much longer, as their dials do (LINK-48).
+    pub(super) fn take_lost_time(&mut self, cx: &Cx<'_>) -> Option<Duration> {
+        let total = cx.paths.lost_time;
+        if total == self.lost_time {
+            return None;
+        }
+        let lost = total.saturating_sub(core::mem::replace(&mut self.lost_time, total));
+        if let Sources::Read(at) = &mut self.sources
+            && self.status.looking == Some(true)
+            && !self.pending.is_empty()
+        {
+            *at = cx.now.mono.min(*at + lost);
+        }
+        Some(lost)
     }
 
     pub(super) const fn is_reading(&self) -> bool {

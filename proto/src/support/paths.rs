@@ -70,6 +70,8 @@ pub struct Paths {
     dials: SortedMap<PeerId, Instant>,
     /// Until when this node counts as short of processor time.
     lags_until: Instant,
+    /// All the time that late timers have taken from handshakes (LINK-48).
+    pub(crate) lost_time: Duration,
     pub(crate) refused: RefusedPeers,
 }
 
@@ -246,6 +248,7 @@ impl Paths {
     /// Takes the time that this node has `lost` off the age of its dials (LINK-48).
     pub(crate) fn on_lag(&mut self, lost: Duration, until: Instant, now: Instant) {
         self.lags_until = until;
+        self.lost_time += lost;
         for since in self.dials.values_mut() {
             *since = now.min(*since + lost);
         }
