@@ -338,8 +338,7 @@ impl LoopHandler {
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
-            // The event loop passes these to the process locks and the address books.
-            Report::CheckProcess { .. } | Report::RepeatSearch => {}
+            Report::CheckProcess { .. } | Report::RepeatSearch => {} // The event loop handles them.
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
