@@ -29,7 +29,7 @@ pub(crate) const SWEEPS: [Sweep; 16] = [
     Sweep { arguments: "orders", fixed: 11..21, full: 40 },
     Sweep { arguments: "product --twice", fixed: 1..3, full: 12 },
     Sweep { arguments: "product --pairs", fixed: 3..15, full: 800 },
-    Sweep { arguments: "unattended", fixed: 47..79, full: 500 },
+    Sweep { arguments: "unattended", fixed: 9..41, full: 500 },
     Sweep { arguments: "eventual", fixed: 1..51, full: 200 },
     Sweep { arguments: "eventual --replicas 100 --for 8", fixed: 0..0, full: 1 },
     Sweep { arguments: "lifecycle --loss-for 60 --round-trip 1", fixed: 0..0, full: 1 },
