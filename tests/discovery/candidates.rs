@@ -61,7 +61,7 @@ fn grp_162_a_node_without_its_ticket_waits_and_then_joins_at_once() {
     let _first = first_member(&mut nodes);
     let late = requiring(&mut nodes, "old");
     let map = open(&late);
-    nodes.assert_pending(200 * SECOND, &mut Box::pin(map.when().online()));
+    nodes.assert_pending(200 * SECOND, Box::pin(map.when().online()));
     assert!(is_refused(&map));
     Pass::new("old").grant([&late]);
     nodes.within(2 * SECOND, map.when().online()).expect("it joins");

@@ -133,7 +133,7 @@ impl Restore {
     }
 
     fn restore(&self, file: &Path) -> Result<(), Failure> {
-        crate::input::SecretOption::print_warnings();
+        input::SecretOption::print_warnings();
         let terminal = self.consent.terminal();
         let mut options =
             RestoreOptions::default().with_replace(self.replace).with_reinsert(self.reinsert);

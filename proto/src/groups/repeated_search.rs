@@ -38,7 +38,7 @@ impl NeededSearch {
         let Some(searches) = &mut shared.repeated else { return };
         let next = searches.finished + 1;
         if decision.waits_for(Blocker::FreshSearch) {
-            self.0.get_or_insert(next + u64::from(searches.is_running));
+            self.0.get_or_insert_with(|| next + u64::from(searches.is_running));
             if !core::mem::replace(&mut searches.is_running, true) {
                 shared.reports.push(Report::RepeatSearch);
             }

@@ -241,7 +241,7 @@ pub(in crate::groups) enum Halt {
 pub(in crate::groups) struct CatchUp {
     /// The last entry of the leader's snapshot, and the size of its content.
     pub(in crate::groups) snapshot: Option<(LogIndex, ContentSize)>,
-    /// The size of the leader's content. Only a member that is behind for memory is told.
+    /// The size of the leader's content. Sent only to a member that is behind for memory.
     pub(in crate::groups) content: Option<ContentSize>,
     /// True if the receiver is halted, and the usable voters are no quorum without it.
     pub(in crate::groups) is_needed: bool,

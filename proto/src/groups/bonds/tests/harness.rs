@@ -186,8 +186,12 @@ impl Side {
             self.act(|bonds, cx| match timer {
                 Timer::Bond(_, peer) => bonds.on_timer(&peer, cx),
                 Timer::Recheck(_, peer) => bonds.recheck(&peer, cx),
-                Timer::Group(_) | Timer::Probe(_) | Timer::Tombstones(_) | Timer::DeletedLeases => {
-                }
+                Timer::Group(_)
+                | Timer::Probe(_)
+                | Timer::Tombstones(_)
+                | Timer::DeletedLeases
+                | Timer::ExpireStores
+                | Timer::SaveStores => {}
             });
         }
     }
