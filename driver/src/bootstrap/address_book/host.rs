@@ -31,7 +31,7 @@
 //! - checks every [`REFRESH_INTERVAL`] that our files still exist, recreates deleted files and directories,
 //!   and retries failed writes (full disk, no file descriptors);
 //! - scans the directory while there are subscriptions: every [`FAST_SCAN_INTERVAL`] while one of them is
-//!   younger than [`FAST_SCAN_PERIOD`], otherwise every [`SLOW_SCAN_INTERVAL`]. One scan serves all subscriptions. It
+//!   younger than [`FAST_SCAN_PERIOD`], otherwise every [`SLOW_SCAN_INTERVAL`], and less often if there are many files. One scan serves all subscriptions. It
 //!   skips this book's own files, because the process book already knows those nodes.
 //!
 //! Only [`resolve`](AddressBook::resolve) reads on the caller's thread. It lists the directory and
@@ -77,6 +77,10 @@ const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_SCAN_PERIOD: Duration = Duration::from_secs(30);
 /// The interval between directory scans once no subscription is new.
 const SLOW_SCAN_INTERVAL: Duration = Duration::from_secs(3);
+/// The average time between two file reads by the scans of all processes together.
+const READ_SPACING: Duration = Duration::from_micros(500);
+/// The longest interval between directory scans.
+const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The interval at which our own files are checked and failed writes are retried.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of files that one scan reads. Further files are ignored.
@@ -315,14 +319,16 @@ impl Inner {
         }
     }
 
-    /// Scans the directory and reports changes to the subscriptions.
-    fn serve(&self, subscriptions: &[Arc<Subscription>], files: &mut Files) {
+    /// Scans the directory and reports changes to the subscriptions. Returns the number of records.
+    fn serve(&self, subscriptions: &[Arc<Subscription>], files: &mut Files) -> u32 {
         let mut listed: SortedMap<_, _> = subscriptions
             .iter()
             .map(|subscription| (subscription.network, Listing::new()))
             .collect();
         let own = files.nodes.values().map(|node| node.name.clone()).collect();
+        let mut records = 0;
         self.read("", &own, |Contents { record, .. }, same_netns| {
+            records += 1;
             if same_netns
                 && let Some(listing) = record.network.and_then(|network| listed.get_mut(&network))
                 && !record.addrs.is_empty()
@@ -340,6 +346,7 @@ impl Inner {
         subscriptions
             .iter()
             .for_each(|subscription| subscription.compare(&files.listed[&subscription.network]));
+        records
     }
 
     /// Writes a node's record to its file.
@@ -428,6 +435,13 @@ fn read_records(
     }
 }
 
+/// Every process reads every file, so a fixed interval would let a few hundred overload the host. A
+/// new node does not depend on the scans of the others: it dials those that its own first scan finds.
+fn scan_interval(is_eager: bool, records: u32) -> Duration {
+    let least = if is_eager { FAST_SCAN_INTERVAL } else { SLOW_SCAN_INTERVAL };
+    (READ_SPACING * records * records).clamp(least, SCAN_INTERVAL_MAX)
+}
+
 impl Job for Inner {
     fn round(&self) -> Option<Instant> {
         let mut files = lock(&self.files);
@@ -465,11 +479,11 @@ impl Job for Inner {
             files.read_at = None;
             files.listed.clear();
         } else if fresh || due(files.read_at) {
-            self.serve(&subscriptions, files);
+            let records = self.serve(&subscriptions, files);
             let eager = subscriptions
                 .iter()
                 .any(|subscription| now.duration_since(subscription.since) < FAST_SCAN_PERIOD);
-            files.read_at = Some(now + if eager { FAST_SCAN_INTERVAL } else { SLOW_SCAN_INTERVAL });
+            files.read_at = Some(now + scan_interval(eager, records));
         }
         [files.refresh_at, files.read_at].into_iter().flatten().min()
     }
@@ -528,5 +542,19 @@ impl Drop for SubscriptionGuard {
         // Drop the callback outside the lock, because its destructor may use the book.
         let subscription = lock(&self.book.0.requests).subscriptions.remove(&self.token);
         drop(subscription);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scans_of_many_processes_read_few_files_per_second() {
+        assert_eq!(scan_interval(true, 30), FAST_SCAN_INTERVAL);
+        for processes in [50, 200, 300] {
+            let reads = f64::from(processes * processes);
+            assert!(reads / scan_interval(true, processes).as_secs_f64() < 2_001.0);
+        }
     }
 }
