@@ -212,6 +212,9 @@ fn disc_79_only_a_slow_answer_pauses_the_probes() {
             throttle.on_step(now, now);
             assert_eq!(throttle.allows(seed, false, now), allows, "{result:?} at {now:?}");
         }
+        throttle.on_result(seed, Err(DialError::Timeout), false, Instant::from_millis(10_000));
+        assert_eq!(throttle.allows(seed, false, Instant::from_millis(19_999)), !pauses);
+        assert!(throttle.allows(seed, false, Instant::from_millis(20_000)));
     }
 }
 

@@ -13,12 +13,22 @@ use crate::{
 /// How long probes do not overlap after a timer has fired late.
 const LAG_MEMORY: Duration = Duration::from_secs(10);
 
+/// The longest pause between the probes of a busy seed.
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+
 /// The signs that this node or its seed is overloaded.
 #[derive(Debug)]
 pub(super) struct Throttle {
-    /// Until when each address with a busy node gets no probe.
-    busy: SortedMap<SocketAddr, Instant>,
+    /// The addresses at which a node has answered slowly.
+    busy: SortedMap<SocketAddr, Pause>,
     lags_until: Instant,
+}
+
+/// A time without probes.
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    length: Duration,
+    until: Instant,
 }
 
 impl Throttle {
@@ -27,7 +37,7 @@ impl Throttle {
     }
 
     pub(super) fn on_step(&mut self, deadline: Instant, now: Instant) {
-        self.busy.retain(|_, until| now < *until);
+        self.busy.retain(|_, pause| now < pause.until + PAUSE_MAX);
         if now.since(deadline) > limits::LAG_MIN {
             self.lags_until = now + LAG_MEMORY;
         }
@@ -41,15 +51,26 @@ impl Throttle {
         has_others: bool,
         now: Instant,
     ) {
-        // After a slow answer, the dial needs the seed's time more than another probe does.
+        let last = self.busy.get(&addr).copied();
         let is_answer = matches!(result, Ok(_) | Err(DialError::Closed(CloseCode::BUSY)));
-        if is_answer && (has_others || !self.allows_overlap(now)) {
-            self.busy.insert(addr, now + race::TIMEOUT);
-        }
+        let length = match last {
+            Some(pause) if now < pause.until => return,
+            Some(pause) if result.is_err() => PAUSE_MAX.min(2 * pause.length),
+            // After a slow answer, the dial needs the seed's time more than another probe does.
+            _ if is_answer && (has_others || !self.allows_overlap(now)) => race::TIMEOUT,
+            _ => {
+                self.busy.remove(&addr);
+                return;
+            }
+        };
+        self.busy.insert(addr, Pause { length, until: now + length });
     }
 
     pub(super) fn allows(&self, addr: SocketAddr, has_others: bool, now: Instant) -> bool {
-        !self.busy.contains_key(&addr) && (self.allows_overlap(now) || !has_others)
+        match self.busy.get(&addr) {
+            Some(pause) => now >= pause.until && !has_others,
+            None => self.allows_overlap(now) || !has_others,
+        }
     }
 
     fn allows_overlap(&self, now: Instant) -> bool {
