@@ -488,6 +488,9 @@ impl LinksCore {
         reason: DialError,
         out: &mut Outbox<Output>,
     ) {
+        if reason == DialError::Closed(CloseCode::BUSY) {
+            self.on_busy(&peer, env.now.mono);
+        }
         self.paths.set_dialling(peer, None);
         let answered = matches!(reason, DialError::Closed(_));
         let urgent = !answered && self.urgent.contains(&peer);

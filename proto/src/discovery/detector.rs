@@ -22,6 +22,8 @@ use crate::{
 
 /// The interval at which reports that wait for a check are looked at again.
 const BACKLOG_POLL: Duration = Duration::from_millis(100);
+/// The suspected peers at which an overloaded node starts no further check.
+const OVERLOAD_CHECKS: usize = 4;
 
 /// This node's failure detector. Its state is local and never replicated.
 #[derive(Debug)]
@@ -93,8 +95,8 @@ impl Detector {
         let Some(queue) = cx.connections.queue_mut(link) else { return };
         queue.silent = silent;
         let peer = queue.peer;
-        // A lagging node reports the peer only if the connection times out too (DISC-80).
-        if silent && !topology.is_small(cx) && !cx.paths.is_lagging(cx.now.mono) {
+        // An overloaded node reports the peer only if the connection times out too (DISC-80).
+        if silent && !topology.is_small(cx) && !cx.paths.is_overloaded(cx.now.mono) {
             self.report_silence(peer, topology, cx);
         }
     }
@@ -107,7 +109,8 @@ impl Detector {
         topology: &Topology,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let verdict = self.liveness.on_deadline(peer, &self.reports, cx);
+        let verdict =
+            self.liveness.on_deadline(peer, &self.reports, is_overloaded(topology, cx), cx);
         if verdict == Verdict::Report {
             self.report_silence(peer, topology, cx);
         }
@@ -156,7 +159,7 @@ impl Detector {
         let link = cx.connections.link(&peer).and_then(|link| cx.connections.queue(link));
         let silent = link.map_or_else(
             || self.liveness.is_reported(&peer),
-            |queue| queue.silent && !cx.paths.is_lagging(cx.now.mono),
+            |queue| queue.silent && !cx.paths.is_overloaded(cx.now.mono),
         );
         let checking = link.is_some() || self.liveness.is_silent(&peer);
         if checking && topology.is_small(cx) {
@@ -164,7 +167,7 @@ impl Detector {
         }
         if silent {
             self.on_alarm(peer, version, None, topology, cx);
-        } else if checking || self.reports.take_check(cx.now.mono) {
+        } else if checking || !is_overloaded(topology, cx) && self.reports.take_check(cx.now.mono) {
             self.reports.remember(peer, version, Level::Suspected, cx);
             self.check(peer, topology, cx);
         } else if !topology.is_small(cx) {
@@ -215,7 +218,9 @@ impl Detector {
                 self.reports.remove_from_backlog(&peer);
                 continue;
             }
-            let room = self.liveness.suspects() < limits::CHECKS_AT_ONCE;
+            let most =
+                if is_overloaded(topology, cx) { OVERLOAD_CHECKS } else { limits::CHECKS_AT_ONCE };
+            let room = self.liveness.suspects() < most;
             if !room || !self.reports.take_check(cx.now.mono) {
                 if !cx.is_armed(Timer::Backlog) {
                     cx.arm(Timer::Backlog, BACKLOG_POLL);
@@ -270,4 +275,9 @@ impl Detector {
             topology.review_seeds(&self.liveness, cx);
         }
     }
+}
+
+/// Returns true if failure detection has to slow down. The checks of a small network cost little.
+fn is_overloaded(topology: &Topology, cx: &Cx<'_>) -> bool {
+    cx.paths.is_overloaded(cx.now.mono) && !topology.is_small(cx)
 }

@@ -70,7 +70,7 @@ impl Dials {
 
     /// Ends an attempt, unless this node's lag has prolonged its dial (LINK-48).
     pub(super) fn on_timeout(&mut self, peer: PeerId, search: &mut Search, cx: &mut Cx<'_>) {
-        if cx.paths.is_lagging(cx.now.mono) && cx.paths.dialling_since(&peer).is_some() {
+        if cx.paths.is_overloaded(cx.now.mono) && cx.paths.dialling_since(&peer).is_some() {
             cx.arm(Timer::Hint(peer), limits::REDIAL_MIN);
         } else {
             self.end_hint(peer, search, cx);

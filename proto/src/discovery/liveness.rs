@@ -23,8 +23,8 @@ const STORM_WINDOW: Duration = Duration::from_secs(5);
 const STORM_LIFE: Duration = Duration::from_secs(30);
 /// How long a peer may be unreachable before the suspicion is gossiped.
 const SUSPECT_DELAY: Duration = Duration::from_secs(1);
-/// The same on a lagging node, unless a dial fails.
-const LAGGING_DELAY: Duration = Duration::from_secs(30);
+/// The same on an overloaded node, which also marks no peer down sooner.
+const OVERLOAD_DELAY: Duration = Duration::from_secs(30);
 /// How many times the check of a gossiped suspicion is extended while its dial is still pending.
 const CHECK_ROUNDS: u8 = 4;
 /// How many times the check of an alarm waits [`SUSPECT_DELAY`] for its dial to start.
@@ -148,6 +148,7 @@ impl Liveness {
         &mut self,
         peer: PeerId,
         reports: &Reports,
+        is_overloaded: bool,
         cx: &mut Cx<'_>,
     ) -> Verdict {
         let late = self.late;
@@ -161,10 +162,11 @@ impl Liveness {
         } else if let Some(version) = version.filter(|version| *version != silent.version) {
             (silent.version, silent.since, silent.told) = (version, now, false);
             Some(SUSPECT_DELAY)
+        } else if is_overloaded && now.since(silent.since) < OVERLOAD_DELAY {
+            // A false report makes every node dial, which adds to the overload (DISC-80).
+            Some(SUSPECT_DELAY)
         } else if let Some(alarm) = reports.alarm(&peer, silent.version) {
             silent.after_alarm(alarm, cx.paths.dialling_since(&peer), now)
-        } else if cx.paths.is_lagging(now) && silent.may_delay_report(now) {
-            Some(SUSPECT_DELAY)
         } else if !silent.told {
             silent.told = true;
             let deadline = silent.since + limits::SILENCE_MAX;
@@ -228,12 +230,6 @@ impl Liveness {
 }
 
 impl Suspect {
-    /// Returns true if a lagging node waits for its dial. A false report would make every node dial,
-    /// which adds to the overload that caused it (DISC-80).
-    fn may_delay_report(&self, now: Instant) -> bool {
-        !self.told && self.evidence < Evidence::Failed && now.since(self.since) < LAGGING_DELAY
-    }
-
     /// Returns how much longer to wait after an alarm, or `None` to decide now. `dial` is the start
     /// of this node's unanswered dial, which counts as failed after [`limits::CHECK_TIMEOUT`].
     fn after_alarm(

@@ -71,6 +71,10 @@ pub const DIALS: usize = 128;
 pub const STRANGER_DIALS: usize = 96;
 /// A timer that fires later than this indicates that the node is short of processor time.
 pub const LAG_MIN: Duration = Duration::from_millis(100);
+/// The time that each sign of overload adds to that for which a node counts as overloaded.
+pub(crate) const OVERLOAD_STEP: Duration = Duration::from_secs(3);
+/// The longest time for which it does after the last sign.
+pub(crate) const OVERLOAD_MAX: Duration = Duration::from_secs(20);
 /// The answered outgoing handshakes at which such a node starts no further dial.
 pub(crate) const PACED_HANDSHAKES: usize = 2;
 /// The longest pause between two dials of such a node.

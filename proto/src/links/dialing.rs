@@ -4,7 +4,7 @@ use alloc::{
     collections::{BTreeSet, VecDeque},
     vec::Vec,
 };
-use core::net::SocketAddr;
+use core::{net::SocketAddr, time::Duration};
 
 use super::pacing::Pacer;
 use crate::{
@@ -239,8 +239,9 @@ impl Dialing {
         self.paced_until(now).is_some() && !self.has_failed(peer)
     }
 
-    pub(super) const fn pacer(&mut self) -> &mut Pacer {
-        &mut self.pacer
+    /// See [`Pacer::on_lag`].
+    pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) -> Duration {
+        self.pacer.on_lag(lag, now)
     }
 
     /// Removes a dial from the queue and reschedules it for `until`.

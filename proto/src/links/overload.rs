@@ -15,15 +15,25 @@ const HANDSHAKE_POLL: Duration = Duration::from_millis(250);
 
 impl LinksCore {
     pub(super) fn on_lag(&mut self, lag: Duration, now: Instant) {
-        let pacer = self.dialing.pacer();
-        let lost = race::lost_time(pacer.on_lag(lag, now));
-        self.paths.on_lag(lost, pacer.recovers_at(), now);
+        let lost = race::lost_time(self.dialing.on_lag(lag, now));
+        if lost.is_zero() {
+            return;
+        }
+        self.paths.on_lag(lost, now);
+        self.paths.on_overload(now);
         // A trial measures its path, and a working connection stays if it fails.
         for (link, _) in self.links.iter().filter(|(_, it)| !matches!(it.phase, Phase::Trial)) {
             let timer = Timer::Handshake(*link);
             if let Some(at) = self.timers.at(&timer) {
                 self.timers.set(timer, Some((at + lost).min(now + self.limits.handshake_timeout)));
             }
+        }
+    }
+
+    /// Notes a refusal that came too late to be that of a node which shuts down (LINK-47).
+    pub(super) fn on_busy(&mut self, peer: &PeerId, now: Instant) {
+        if self.paths.dialling_since(peer).is_some_and(|at| now.since(at) > limits::ACCEPT_WAIT) {
+            self.paths.on_overload(now);
         }
     }
 

@@ -47,11 +47,6 @@ impl Pacer {
         lag
     }
 
-    /// Returns when the pause ends without further lag.
-    pub(super) fn recovers_at(&self) -> Instant {
-        self.late_at + self.pause * RECOVERY
-    }
-
     pub(super) const fn on_dial(&mut self, now: Instant) {
         self.last_dial = Some(now);
     }

@@ -68,8 +68,8 @@ pub struct Paths {
     redirected: BTreeSet<PeerId>,
     /// When each dial that has not been answered yet began.
     dials: SortedMap<PeerId, Instant>,
-    /// Until when this node counts as short of processor time.
-    lags_until: Instant,
+    /// Until when this node counts as overloaded.
+    overloaded_until: Instant,
     /// All the time that late timers have taken from handshakes (LINK-48).
     pub(crate) lost_time: Duration,
     pub(crate) refused: RefusedPeers,
@@ -240,14 +240,19 @@ impl Paths {
         self.dials.get(peer).copied()
     }
 
-    /// Returns true if silence may be this node's own fault, because its timers fire late.
-    pub(crate) fn is_lagging(&self, now: Instant) -> bool {
-        now < self.lags_until
+    /// Returns true if silence may be due to overload (DISC-80).
+    pub(crate) fn is_overloaded(&self, now: Instant) -> bool {
+        now < self.overloaded_until
+    }
+
+    /// Records a sign of overload. Only repeated ones have a lasting effect.
+    pub(crate) fn on_overload(&mut self, now: Instant) {
+        let until = self.overloaded_until.max(now) + limits::OVERLOAD_STEP;
+        self.overloaded_until = until.min(now + limits::OVERLOAD_MAX);
     }
 
     /// Takes the time that this node has `lost` off the age of its dials (LINK-48).
-    pub(crate) fn on_lag(&mut self, lost: Duration, until: Instant, now: Instant) {
-        self.lags_until = until;
+    pub(crate) fn on_lag(&mut self, lost: Duration, now: Instant) {
         self.lost_time += lost;
         for since in self.dials.values_mut() {
             *since = now.min(*since + lost);
