@@ -296,8 +296,10 @@ impl Halting {
     fn can_replay(member: &LocalMember, credit: &MemoryCredit, bytes: u64) -> bool {
         let memory = &member.memory;
         let fits = |size| memory.fits(size, Self::obsolete_log(member));
-        let is_worthwhile =
-            bytes <= memory.growth() || Self::catch_up(member).content.is_none_or(fits);
+        // Nobody tells a leader how large the content is, but its successor will.
+        let hands_over = member.cluster.leads() && member.faults.halt().is_some();
+        let is_worthwhile = bytes <= memory.growth()
+            || !hands_over && Self::catch_up(member).content.is_none_or(fits);
         bytes <= credit.allowance(member) && is_worthwhile && !member.snapshots.is_fetching()
     }
 
