@@ -332,7 +332,9 @@ impl Collection {
             if channel.is_ready() {
                 channel.sender.report_backlog(state, tail, cx);
             }
-            if channel.sender.announcement().is_some_and(|at| at <= cx.now()) {
+            // Neighbours record what a closing replica has (GRP-120).
+            let is_closing = self.close_by.is_some();
+            if channel.sender.announcement().is_some_and(|at| is_closing || at <= cx.now()) {
                 channel.sender.announce(state.content(), cx);
             }
         }
