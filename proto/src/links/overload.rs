@@ -24,7 +24,7 @@ impl LinksCore {
         // A trial measures its path, and a working connection stays if it fails.
         for (link, _) in self.links.iter().filter(|(_, it)| !matches!(it.phase, Phase::Trial)) {
             let timer = Timer::Handshake(*link);
-            if let Some(at) = self.timers.at(&timer) {
+            if let Some(at) = self.timers.at(&timer).filter(|at| *at > now) {
                 self.timers.set(timer, Some((at + lost).min(now + self.limits.handshake_timeout)));
             }
         }

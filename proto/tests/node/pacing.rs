@@ -134,8 +134,8 @@ fn link_48_a_lagging_node_runs_two_handshakes_and_gives_them_their_time() {
     node.run_until(2, LAG);
     node.answer(0);
     node.answer(1);
-    // Each lag counts for 100 ms of the 5 s.
-    for _ in 0..49 {
+    // Each lag counts for 100 ms of the 5 s, until one outlasts the rest.
+    for _ in 0..45 {
         node.run_late();
     }
     assert_eq!((node.dials.len(), node.closed), (2, 0));
