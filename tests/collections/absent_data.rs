@@ -270,3 +270,17 @@ fn grp_165_one_recovery_starts_a_network_that_has_lost_its_data() {
         fleet.assert_writes_soon(map);
     }
 }
+
+#[test]
+fn grp_165_data_that_was_taken_for_lost_wins_when_it_returns() {
+    let mut fleet = Fleet::new(false);
+    fleet.crash(fleet.server);
+    let others = [(); 3].map(|()| fleet.add_existing(Role::Server, "stock").1);
+    fleet.cluster.pass(SOON);
+    fleet.cluster.wait(others[0].admin().recover([])).expect("it waits");
+    fleet.assert_writes_soon(&others[0]);
+    fleet.cluster.wait_until(|| others[0].admin().status().voters.len() == 3);
+    let stock = fleet.start(fleet.server, "stock");
+    fleet.cluster.wait_until(|| matches!(blocked(&others[0]), Some(Blocked::Stopped(_))));
+    fleet.assert_writes_soon(&stock);
+}

@@ -29,13 +29,13 @@ impl ClusterState {
     pub(in crate::groups) fn found(
         &mut self,
         config: &GroupConfig,
-        bonds: &Bonds,
+        has_absent_data: bool,
         now: Now,
     ) -> Option<Replica> {
         let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
         self.timer = DelayTimer::default();
         let mut lineage = Lineage::new(half(&mut self.rng), now.wall);
-        if bonds.gave_up_on_store() {
+        if has_absent_data {
             lineage = Beginning::DespiteStore.mark(lineage);
         }
         let raft = RaftCore::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);

@@ -115,10 +115,13 @@ impl LocalMember {
 
     /// GRP-10: bootstraps a new lineage with this member as its only voter.
     pub(in crate::groups) fn found(&mut self, cx: &mut Cx<'_>) {
+        // An operator who takes the network's data for lost may be wrong (GRP-165).
+        let lacks_network = self.evaluate(cx).1.waits.network;
         if self.cluster.replica().is_some() {
             self.discard_replica(Discard::Empty, cx);
         }
-        if let Some(replica) = self.cluster.found(&self.config, &self.bonds, cx.env.now) {
+        let has_absent_data = lacks_network || self.bonds.gave_up_on_store();
+        if let Some(replica) = self.cluster.found(&self.config, has_absent_data, cx.env.now) {
             self.enter(replica, cx);
             self.raft(raft::Input::Timeout, cx);
         }
