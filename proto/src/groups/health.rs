@@ -302,8 +302,9 @@ pub enum Blocked {
     MemoryFull,
     /// With autopilot, the group does not bootstrap while the node's DHT has never answered.
     #[error(
-        "waiting up to {timeout:?} for the DHT to answer before bootstrapping; check that UDP traffic \
-         reaches its bootstrap nodes, or the group then starts empty"
+        "waiting up to {timeout:?} for the DHT to list a peer or confirm that there is none; if that \
+         takes over 30 s, check that UDP traffic reaches its bootstrap nodes, or the group then \
+         starts empty"
     )]
     #[non_exhaustive]
     AwaitingDht {
