@@ -5,6 +5,7 @@ use std::time::Duration;
 use mosaik_proto::{
     PeerId,
     raft::{Seat, SeatId},
+    time::UnixMillis,
 };
 
 use super::*;
@@ -219,12 +220,18 @@ fn a_forbidden_second_cluster_fails_with_its_first_write() {
 
 #[test]
 fn older_disks_lose_a_split_brain_only_to_disks() {
+    let younger = Some(Lineage::new([2; 16], UnixMillis(1)));
     for (has_disk, rule) in [(true, None), (false, Some(Rule::Durability))] {
         let mut ledger = group(3, 3, true);
         ledger.members.start(HostId(3), true, has_disk);
-        let rival = View { voters: [seat(3, 1)].into(), bonds: BTreeSet::new(), ..in_new(3, &[]) };
+        let rival = View {
+            lineage: younger,
+            voters: [seat(3, 1)].into(),
+            bonds: BTreeSet::new(),
+            ..in_new(3, &[])
+        };
         assert_eq!(show(&mut ledger, 3, rival), None);
-        let loser = View { stopped_by: Some(NEW), ..ledger.members.on(HostId(0)).view.clone() };
+        let loser = View { stopped_by: younger, ..ledger.members.on(HostId(0)).view.clone() };
         assert_eq!(show(&mut ledger, 0, loser), rule);
     }
 }
