@@ -21,7 +21,10 @@ pub use crate::{
         write_history::WriteHistory,
     },
     inspect::topic::InspectCollectionExt,
-    links::rtt_monitor::{RttMonitor, RttReport},
+    links::{
+        accept_queue::{AcceptQueue, Turn},
+        rtt_monitor::{RttMonitor, RttReport},
+    },
     node::{ext::NodeCoreExt, inspect::NodeCoreQueues},
     raft::placement::Placement,
     reach::{advertisement::ReachConfigExt, flow::ext::FlowExt, transports::Transports},

@@ -63,6 +63,7 @@
 //! References: `docs/spec/wire.md` (LINK rules); RFC 9000 §2 (streams are not ordered relative to
 //! each other), RFC 7250 (raw public keys).
 
+pub(crate) mod accept_queue;
 mod admission;
 mod channels;
 mod compat;

@@ -15,10 +15,12 @@ pub const LINKS_MOST: usize = 65_536;
 pub const HANDSHAKES: usize = 512;
 /// The highest limit on concurrent handshakes that can be configured.
 pub const HANDSHAKES_MOST: usize = 4_096;
-/// How long a connection attempt may wait for the node to start its handshake.
-pub const ACCEPT_WAIT: Duration = Duration::from_secs(1);
-/// The most recent connection attempts that may wait longer, so that a slow node still admits some.
-pub const ACCEPT_BACKLOG: usize = 16;
+/// How long a connection attempt may wait before the node counts as having fallen behind.
+pub(crate) const ACCEPT_WAIT: Duration = Duration::from_secs(1);
+/// The most recent connection attempts that are never shed, so that a slow node still admits some.
+pub(crate) const ACCEPT_BACKLOG: usize = 16;
+/// How long connection attempts must wait without a break before the node refuses any for its load.
+pub(crate) const ACCEPT_OVERLOAD: Duration = Duration::from_secs(10);
 /// Time for the handshake of the transport, and again from there to admission.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest handshake timeout that an operator may set: a round trip around the earth must fit.

@@ -3,7 +3,12 @@
 
 use std::sync::Arc;
 
-use mosaik_proto::{ids::LinkId, internal::sorted::SortedMap, time::Instant, wire::CloseCode};
+use mosaik_proto::{
+    ids::LinkId,
+    internal::{Turn, sorted::SortedMap},
+    time::Instant,
+    wire::CloseCode,
+};
 use quinn::ConnectionError;
 
 use super::local_endpoint::LocalEndpoint;
@@ -35,11 +40,20 @@ impl IncomingHandshakes {
     #[cold]
     fn accept_next(&mut self, engine: &mut Engine, now: Instant) -> bool {
         let handshakes = &self.local.handshakes;
-        while let Some(attempt) = engine.next_stale_attempt(now) {
-            handshakes.report_refused(CloseCode::BUSY);
-            engine.refuse(attempt);
-        }
-        let Some(attempt) = engine.next_attempt() else { return false };
+        let attempt = loop {
+            match engine.next_turn(now) {
+                None => return false,
+                Some(Turn::Serve(attempt)) => break attempt,
+                Some(Turn::Refuse(attempt)) => {
+                    handshakes.report_refused(CloseCode::BUSY);
+                    engine.refuse(attempt);
+                }
+                Some(Turn::Ignore(attempt)) => {
+                    handshakes.report_refused(CloseCode::TIMEOUT);
+                    engine.ignore(attempt);
+                }
+            }
+        };
         let (ip, over_tcp) = (attempt.remote().ip(), engine.is_over_tcp(&attempt));
         match handshakes.take(ip, over_tcp || attempt.validated()) {
             Ok(permit) => {

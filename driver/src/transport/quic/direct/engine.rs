@@ -49,7 +49,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use mosaik_proto::{
     ids::LinkId,
-    internal::{RttReport, sorted::SortedMap, tcp::watchdog},
+    internal::{AcceptQueue, RttReport, sorted::SortedMap, tcp::watchdog},
     time::{Instant, TimerQueue},
     wire::CloseCode,
 };
@@ -90,7 +90,7 @@ pub(super) struct Engine {
     /// Connections that may have packets to send.
     unsent: VecDeque<LinkId>,
     /// Incoming connection attempts that have not been accepted or refused yet.
-    attempts: VecDeque<Attempt>,
+    attempts: AcceptQueue<Attempt>,
     /// Connections whose peer has migrated, with the new address.
     migrated: SortedMap<LinkId, SocketAddr>,
     /// Connections that have lost packets, with their counters.
@@ -111,7 +111,6 @@ pub(super) struct Engine {
 pub(super) struct Attempt {
     port: usize,
     incoming: Incoming,
-    arrived: Instant,
 }
 
 impl Attempt {
@@ -144,7 +143,7 @@ impl Engine {
             next_id: 0,
             eventful: VecDeque::new(),
             unsent: VecDeque::new(),
-            attempts: VecDeque::new(),
+            attempts: AcceptQueue::default(),
             migrated: SortedMap::new(),
             losses: SortedMap::new(),
             rtts: SortedMap::new(),
@@ -225,9 +224,9 @@ impl Engine {
         None
     }
 
-    /// Returns the next incoming connection attempt. The caller must accept, refuse or retry it.
+    /// Returns the oldest incoming connection attempt. The caller must accept, refuse or retry it.
     pub(super) fn next_attempt(&mut self) -> Option<Attempt> {
-        self.attempts.pop_front()
+        self.attempts.pop_oldest()
     }
 
     /// Returns the next connection whose peer has migrated, with the new address.
@@ -339,6 +338,11 @@ impl Engine {
         self.reply.clear();
         let transmit = port.endpoint.refuse(attempt.incoming, &mut self.reply);
         port.reply(&transmit, &self.reply);
+    }
+
+    /// Drops a connection attempt without a response.
+    pub(super) fn ignore(&mut self, attempt: Attempt) {
+        self.ports[attempt.port].endpoint.ignore(attempt.incoming);
     }
 
     /// Sends a QUIC Retry to validate the sender's address. Refuses the attempt if the address is
@@ -558,7 +562,7 @@ impl Engine {
                 }
             }
             Some(DatagramEvent::NewConnection(incoming)) => {
-                self.attempts.push_back(Attempt { port: at, incoming, arrived: now });
+                self.attempts.push(Attempt { port: at, incoming }, now);
             }
             Some(DatagramEvent::Response(transmit)) => port.reply(&transmit, &self.reply),
             None => {}
@@ -609,8 +613,8 @@ impl Engine {
 
 impl Drop for Engine {
     fn drop(&mut self) {
-        for Attempt { port, incoming, .. } in self.attempts.drain(..) {
-            self.ports[port].endpoint.ignore(incoming);
+        while let Some(attempt) = self.attempts.pop_oldest() {
+            self.ignore(attempt);
         }
     }
 }

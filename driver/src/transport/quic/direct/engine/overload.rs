@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{limits, reach::race, time::Instant};
+use mosaik_proto::{internal::Turn, reach::race, time::Instant};
 
 use super::{Attempt, Engine};
 
@@ -14,19 +14,11 @@ impl Engine {
         }
     }
 
-    /// Returns the next connection attempt that has waited too long (LINK-47). If the rest have too,
-    /// moves the newest to the front: the diallers of the oldest may have given up.
-    pub(in crate::transport::quic::direct) fn next_stale_attempt(
+    /// Returns the next connection attempt, and whether it is served or shed (LINK-47).
+    pub(in crate::transport::quic::direct) fn next_turn(
         &mut self,
         now: Instant,
-    ) -> Option<Attempt> {
-        if now.since(self.attempts.front()?.arrived) <= limits::ACCEPT_WAIT {
-            None
-        } else if self.attempts.len() > limits::ACCEPT_BACKLOG {
-            self.attempts.pop_front()
-        } else {
-            self.attempts.rotate_right(1);
-            None
-        }
+    ) -> Option<Turn<Attempt>> {
+        self.attempts.next_turn(now)
     }
 }

@@ -6,7 +6,7 @@ mod sim_network;
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use mosaik_proto::{Digest, ids::LinkId, limits, rng::Rng, time::Instant, wire::CloseCode};
+use mosaik_proto::{Digest, ids::LinkId, rng::Rng, time::Instant, wire::CloseCode};
 use quinn::{ConnectionError, Dir, StreamId, TransportErrorCode};
 use quinn_proto::{ConnectionIdGenerator, Event, StreamEvent};
 
@@ -281,21 +281,4 @@ fn a_peer_may_migrate_repeatedly_on_a_lossy_path() {
             assert!(deadline.is_none_or(|deadline| deadline > net.now), "seed {seed}");
         }
     }
-}
-
-#[test]
-fn link_47_a_listener_that_falls_behind_keeps_only_the_latest_attempts() {
-    let mut net = Net::new(1);
-    for _ in 0..limits::ACCEPT_BACKLOG + 5 {
-        net.dial();
-        net.deliver_now(0);
-    }
-    let listener = &mut net.nodes[1].engine;
-    while listener.receive(net.now) {}
-    assert!(listener.next_stale_attempt(net.now + limits::ACCEPT_WAIT).is_none());
-    for _ in 0..5 {
-        let attempt = listener.next_stale_attempt(MINUTE).expect("a stale attempt");
-        listener.refuse(attempt);
-    }
-    assert!(listener.next_stale_attempt(MINUTE).is_none() && listener.has_attempts());
 }
