@@ -2,8 +2,8 @@
 
 use std::{
     sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -15,8 +15,8 @@ use crate::sync::watch::lock;
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 static HOOKS: Mutex<Vec<Arc<Hook>>> = Mutex::new(Vec::new());
-/// The id of the process that has installed the handler.
-static OWNER: OnceLock<u32> = OnceLock::new();
+/// The id of the process whose hooks those are, or 0 until the handler is installed.
+static OWNER: AtomicU32 = AtomicU32::new(0);
 
 /// Work for the exit of the process, which is cancelled on drop.
 pub(super) struct ExitHook(Arc<Hook>);
@@ -29,12 +29,16 @@ struct Hook {
 impl ExitHook {
     /// Registers `work`, which runs only if `is_needed` is set at the exit.
     pub(super) fn new(is_needed: Arc<AtomicBool>, work: impl Fn() + Send + Sync + 'static) -> Self {
-        OWNER.get_or_init(|| {
-            install();
-            std::process::id()
-        });
         let hook = Arc::new(Hook { is_needed, work: Box::new(work) });
-        lock(&HOOKS).push(Arc::clone(&hook));
+        let me = std::process::id();
+        let mut hooks = lock(&HOOKS);
+        match OWNER.swap(me, Ordering::SeqCst) {
+            0 => install(),
+            // A forked child has inherited these. Dropping one could end a copy of its parent's loop.
+            owner if owner != me => hooks.drain(..).for_each(std::mem::forget),
+            _ => {}
+        }
+        hooks.push(Arc::clone(&hook));
         Self(hook)
     }
 }
@@ -57,7 +61,7 @@ fn install() {
 
 extern "C" fn on_exit() {
     // A forked child inherits the handler, and must not speak for a parent that still runs.
-    if OWNER.get() == Some(&std::process::id()) {
+    if OWNER.load(Ordering::SeqCst) == std::process::id() {
         _ = std::panic::catch_unwind(run_hooks);
     }
 }
