@@ -6,6 +6,7 @@
 //!
 //! Unlike with `std`, only its owner can use a new file, unless [`OpenOptions::mode`] says otherwise.
 
+mod access;
 mod busy;
 mod file;
 

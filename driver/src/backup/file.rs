@@ -107,6 +107,13 @@ impl<'a> Writer<'a> {
     pub fn finish(mut self) -> Result<(), Error> {
         let failed = Error::io(self.path);
         self.file.flush().map_err(failed)?;
+        if !self.file.get_ref().take_access_of(self.path).map_err(failed)? {
+            tracing::warn!(
+                file = ?self.path,
+                "the new backup could not keep the owner, group or mode of the file that it replaces; \
+                 check who needs to read it"
+            );
+        }
         self.file.get_ref().sync_all().map_err(failed)?;
         fs::rename(&self.temporary, self.path).map_err(failed)?;
         sync_name(self.path, Fsync::directory)

@@ -25,7 +25,7 @@ use crate::data_dir;
 /// [`Network::backup`](crate::Network::backup) lets it catch up first.
 ///
 /// The file appears atomically and is readable only by its owner. An earlier backup at that path is
-/// replaced.
+/// replaced, and on Unix passes on its owner, group and mode.
 ///
 /// ```no_run
 /// # use mosaik_driver::backup;
