@@ -1,4 +1,4 @@
-# The README's tests on three platforms, and for a tag the release archives. The full checks are `.ci/run`.
+# The README's tests on four platforms, and for a tag a release with their archives. The full checks are `.ci/run`.
 name: ci
 
 on:
@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         # A Linux binary needs the glibc of its builder, and that of Ubuntu 22.04 is older than Debian 12's.
-        os: [ubuntu-22.04, macos-latest, windows-latest]
+        os: [ubuntu-22.04, ubuntu-22.04-arm, macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 120
     steps:
@@ -34,3 +34,27 @@ jobs:
           name: mosaik-${{ runner.os }}-${{ runner.arch }}
           path: target/dist
           if-no-files-found: error
+
+  release:
+    if: github.ref_type == 'tag'
+    needs: test
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+      TAG: ${{ github.ref_name }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: dist
+          merge-multiple: true
+      - run: sha256sum --check ./*.sha256
+        working-directory: dist
+      # The artifacts of a run expire. The release is a draft until it is complete, so the job can be repeated.
+      - run: |
+          gh release view "$TAG" || gh release create "$TAG" --draft --verify-tag --title "$TAG" --notes "CHANGELOG.md in each archive lists the changes."
+          gh release upload "$TAG" dist/* --clobber
+          gh release edit "$TAG" --draft=false
