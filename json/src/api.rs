@@ -19,11 +19,12 @@ use mosaik_driver::{
     Datum, Network, functions::handler::BuilderError, internal::WriteContext,
     streams::consumer::Consumer,
 };
-use mosaik_proto::tickets::Zone;
+use mosaik_proto::tickets::{TicketValidator, Zone};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
+    access::{Access, Policy},
     audience::{Audience, warn_replaced_zone},
     memory::Buffers,
     resource::{Context, Resource, names::Names},
@@ -37,6 +38,8 @@ use crate::{
 /// Nobody has access until [`readers`](Self::readers) and [`writers`](Self::writers) say so. Serve
 /// the same names on several nodes for failover, and several `Api`s on one node for different
 /// audiences. Setting an audience or the zone again replaces it, with a warning.
+///
+/// Refusals and destructive operations are logged under the `tracing` target `mosaik::audit`.
 ///
 /// **The serving node acts with its own rights.** Clients need none of the tickets that an exposed
 /// collection, stream or function requires, and a function sees this node as its caller.
@@ -57,9 +60,7 @@ use crate::{
 #[must_use = "nothing is served until `serve()` is called"]
 pub struct Api {
     network: Network,
-    readers: Audience,
-    writers: Audience,
-    creators: Audience,
+    policy: Policy,
     zone: Option<Zone>,
     resources: Vec<(String, Resource)>,
     store: Option<Store>,
@@ -91,9 +92,7 @@ impl Api {
     pub fn new(network: &Network) -> Self {
         Self {
             network: network.clone(),
-            readers: Audience::nobody(),
-            writers: Audience::nobody(),
-            creators: Audience::nobody(),
+            policy: Policy::default(),
             zone: None,
             resources: Vec::new(),
             store: None,
@@ -102,24 +101,54 @@ impl Api {
 
     /// Sets who may read: `get`, `list`, `watch`, `ttl`, `stats`, `dead_letters`, `jobs`, `read`, `lag` and `tail`.
     pub fn readers(mut self, audience: Audience) -> Self {
-        self.readers.warn_replaced("Api::readers");
-        self.readers = audience;
+        self.policy.readers.warn_replaced("Api::readers");
+        self.policy.readers = audience;
         self
     }
 
     /// Sets who may use all other operations. It does not include the reads, but the results of
     /// conditions, `pop`, `take` and `add` reveal data too.
     pub fn writers(mut self, audience: Audience) -> Self {
-        self.writers.warn_replaced("Api::writers");
-        self.writers = audience;
+        self.policy.writers.warn_replaced("Api::writers");
+        self.policy.writers = audience;
         self
     }
 
     /// Sets who may create names in the [store](Self::with_store), and drop them with their data.
     /// It includes neither reads nor writes.
     pub fn creators(mut self, audience: Audience) -> Self {
-        self.creators.warn_replaced("Api::creators");
-        self.creators = audience;
+        self.policy.creators.warn_replaced("Api::creators");
+        self.policy.creators = audience;
+        self
+    }
+
+    /// Limits each peer of the audiences to the names that its JWT tickets grant. The claims `read` and
+    /// `write` list names and prefixes, as in `"mails,config*"` or `["*"]`. A malformed claim grants nothing.
+    ///
+    /// `write` does not include `read`. A request that returns or compares a stored value, such as `take` or
+    /// a conditional `put`, needs both. Creating and dropping a name need `write`. A peer's open
+    /// requests end when its ticket expires, is revoked or is replaced by a narrower one.
+    ///
+    /// **Set this on every node that serves the names**, because a client that is refused tries the others.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// use mosaik::{collections::Map, json::{Api, Audience}, tickets::Jwt};
+    ///
+    /// # fn example(network: &mosaik::Network, issuer: Jwt) -> Result<(), Box<dyn std::error::Error>> {
+    /// let api = Api::new(network)
+    ///     .readers(Audience::anybody())
+    ///     .writers(Audience::anybody())
+    ///     .rights(issuer)
+    ///     .with("stock", Map::<String, u32>::new(network, "stock"));
+    /// tokio::spawn(api.serve()?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn rights(mut self, validator: impl TicketValidator) -> Self {
+        if self.policy.rights.replace(Arc::new(validator)).is_some() {
+            tracing::warn!("`Api::rights` replaces an earlier validator, which has no effect");
+        }
         self
     }
 
@@ -196,16 +225,18 @@ impl Api {
     /// [`ServeError`] if a name is invalid or used twice, two names are one stream, or there are too many.
     pub fn serve(self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
-        let Self { network, readers, writers, creators, zone, resources, store } = self;
-        if store.is_none() && !creators.is_nobody() {
+        let Self { network, policy, zone, resources, store } = self;
+        if store.is_none() && !policy.creators.is_nobody() {
             tracing::warn!("`Api::creators` has no effect without `with_store`");
         }
-        let is_open = (writers.is_anybody() || creators.is_anybody()) && zone.is_none();
+        let is_open = policy.lets_anybody_write() && zone.is_none();
+        let can_refuse = policy.can_refuse(store.is_some());
         let (stop, stopping) = oneshot::channel();
         let (tasks, spawned) = mpsc::channel(OPEN_STREAMS);
         let tasks = Arc::new(Mutex::new(tasks));
         let spawn = Context::spawner(&tasks);
         let clock = network.local().clone();
+        let access = Arc::new(Access::new(policy, &network, &spawn));
         let table = Arc::default();
         let fixed = resources.iter().map(|(name, _)| name.clone()).collect();
         let names = store.map(|store| Arc::new(Names::new(&network, store, zone.clone(), fixed)));
@@ -213,13 +244,11 @@ impl Api {
         let publisher = Publisher {
             node: network.local().id(),
             functions: network.functions().clone(),
-            readers,
-            creators,
             zone,
             context: Context {
                 clock,
                 directory,
-                writers,
+                access,
                 groups: network.groups().clone(),
                 stopping: stopping.shared(),
                 buffers: Buffers::of(&network),
@@ -235,7 +264,7 @@ impl Api {
             let resource = resource.kept_open(&publisher.context);
             served.push(publisher.publish(&name, resource).map_err(|why| not_served(&name, &why))?);
         }
-        let listing = publisher.serve_listing().map_err(ServeError::TooMany)?;
+        let listing = publisher.serve_listing(can_refuse).map_err(ServeError::TooMany)?;
         let keeper = names.map(|names| Keeper::new(names, publisher));
         let mut keeper = keeper.transpose().map_err(|why| not_served(NAMES, &why))?;
         let tasks = spawned.for_each_concurrent(None, |task| task).boxed();
@@ -285,9 +314,10 @@ impl Api {
 impl fmt::Debug for Api {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Api")
-            .field("readers", &self.readers)
-            .field("writers", &self.writers)
-            .field("creators", &self.creators)
+            .field("readers", &self.policy.readers)
+            .field("writers", &self.policy.writers)
+            .field("creators", &self.policy.creators)
+            .field("has_rights", &self.policy.rights.is_some())
             .field("resources", &self.resources)
             .finish_non_exhaustive()
     }

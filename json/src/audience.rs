@@ -1,6 +1,6 @@
 //! The peers that may read, write or administer.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt, slice, sync::Arc};
 
 use mosaik_driver::{
     Datum, OneOrMany,
@@ -11,6 +11,7 @@ use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     tickets::{TicketValidator, Zone},
+    time::UnixMillis,
 };
 
 /// The peers that may read or write through an [`Api`](crate::Api), or use
@@ -63,6 +64,23 @@ impl Audience {
 
     pub(crate) const fn is_anybody(&self) -> bool {
         matches!(self.0, Rule::Anybody)
+    }
+
+    /// Checks a peer's record as the functions do at this time.
+    pub(crate) fn includes_at(&self, peer: &PeerEntry, now: UnixMillis) -> bool {
+        match &self.0 {
+            Rule::Ticket(validator) => {
+                peer.validate_tickets(slice::from_ref(validator), now).is_ok()
+            }
+            Rule::Nobody | Rule::Anybody | Rule::Peers(_) => self.includes(peer),
+        }
+    }
+
+    pub(crate) fn validator(&self) -> Option<&dyn TicketValidator> {
+        match &self.0 {
+            Rule::Ticket(validator) => Some(&**validator),
+            Rule::Nobody | Rule::Anybody | Rule::Peers(_) => None,
+        }
     }
 
     /// Returns `None` for nobody, and for anybody, who must not administer a node.

@@ -1,5 +1,6 @@
 //! [`Client`], which sends requests to whichever nodes serve a name.
 
+mod denials;
 pub(crate) mod forwarder;
 mod ids;
 pub(crate) mod import;
@@ -120,6 +121,11 @@ impl Client {
     /// # Errors
     /// As for [`request`](Self::request).
     pub async fn kind(&self, name: &str) -> Result<Kind> {
+        self.kind_before(name, KIND).await
+    }
+
+    /// Asks for the kind. A refusal is reported as one of the operation that was to follow.
+    async fn kind_before(&self, name: &str, operation: &str) -> Result<Kind> {
         #[derive(Deserialize)]
         struct Response {
             kind: Kind,
@@ -127,12 +133,18 @@ impl Client {
         let request = new_request(name, KIND, "")?;
         let read = pin!(lines::read_one(self, name, &request));
         let write = pin!(Write::of_kind(&request).send(self, name));
-        let line = match select(read, write).await {
-            Either::Left((Ok(line), _)) | Either::Right((Ok(line), _)) => line,
-            Either::Left((Err(error), write)) => write.await.map_err(|_| error)?,
-            Either::Right((Err(_), read)) => read.await?,
+        let result = match select(read, write).await {
+            Either::Left((Ok(line), _)) | Either::Right((Ok(line), _)) => Ok(line),
+            Either::Left((Err(read), write)) => write.await.map_err(|write| [read, write]),
+            Either::Right((Err(write), read)) => read.await.map_err(|read| [read, write]),
         };
-        Ok(parse::<Response>(&line)?.kind)
+        let error = match result {
+            Ok(line) => return Ok(parse::<Response>(&line)?.kind),
+            // A function is not served for reading at all.
+            Err([read, write]) if write.is_denial() && read.kind() == write.kind() => write,
+            Err([read, _]) => read,
+        };
+        Err(denials::report(&self.router, name, &new_request(name, operation, "")?, error).await)
     }
 
     /// Sends a request of `docs/spec/json.md`. `arguments` is a JSON object.
@@ -222,6 +234,10 @@ pub trait ClientExt {
     /// Returns true if a node that serves an `Api` is connected, or connects within a second.
     fn is_connected(&self) -> impl Future<Output = bool>;
 
+    /// Like [`kind`](Client::kind), before a request with this verb. The audit log has a refusal
+    /// as one of that request.
+    fn kind_for(&self, name: &str, verb: Verb) -> impl Future<Output = Result<Kind>>;
+
     /// Like [`request_one`](Client::request_one) with the operation `take`, but stops waiting for a job
     /// when `cancelled` resolves, and then returns `None`.
     fn request_take(
@@ -243,6 +259,10 @@ pub trait ClientExt {
 impl ClientExt for Client {
     async fn is_connected(&self) -> bool {
         self.router.is_connected().await
+    }
+
+    async fn kind_for(&self, name: &str, verb: Verb) -> Result<Kind> {
+        self.kind_before(name, verb.name()).await
     }
 
     async fn request_take(

@@ -36,6 +36,9 @@ struct Details {
     /// True if a collection has refused the write for lack of memory.
     #[serde(skip)]
     is_memory_full: bool,
+    /// True if a node has refused the call without seeing its request.
+    #[serde(skip)]
+    is_denial: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,7 +65,7 @@ pub enum ErrorKind {
     Invalid,
     /// The request or its write exceeds a limit.
     TooLarge,
-    /// This node is not in the audience, or the name is served without such operations.
+    /// This node is not in the audience or lacks a right, or the name is served without such operations.
     NotPermitted,
     /// Nodes serve JSON access, but none serves this name.
     UnknownName,
@@ -84,6 +87,7 @@ impl Error {
             key: None,
             value: None,
             is_memory_full: false,
+            is_denial: false,
         }))
     }
 
@@ -103,6 +107,22 @@ impl Error {
         let mut error = Self::unavailable(why);
         error.0.is_memory_full = true;
         error
+    }
+
+    pub(crate) fn denial(why: impl fmt::Display) -> Self {
+        let mut error = Self::new(ErrorKind::NotPermitted, why);
+        error.0.is_denial = true;
+        error
+    }
+
+    /// Returns true for the errors of [`denial`](Self::denial).
+    pub(crate) const fn is_denial(&self) -> bool {
+        self.0.is_denial
+    }
+
+    /// Returns true if the message says which right on a name is missing, so that no advice helps more.
+    pub(crate) fn names_a_right(&self) -> bool {
+        self.message().contains("` needs the right to ")
     }
 
     /// MEM-34: adds the member to an error of [`memory_full`](Self::memory_full).

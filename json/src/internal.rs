@@ -2,14 +2,17 @@
 
 pub use crate::{
     audience::AudienceExt,
+    audit::{AUDIT_TARGET, Audit, AuditEntry, Caller},
     client::{
         ClientExt,
         forwarder::{Forwarder, Pieces, Reply},
         import::{ClientImports, Import},
         lines::LinesExt,
-        scope::{is_delegate_accepted, members_are_limited},
+        scope::{ignores_rights, is_delegate_accepted, members_are_limited},
     },
     memory::Reservation,
     operations::{Class, Verb},
+    rights::{InvalidNames, NameSet, Rights},
+    surrogates::LoneSurrogate,
     wire::MAX_BATCH_BYTES,
 };

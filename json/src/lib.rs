@@ -26,10 +26,12 @@
 //! # }
 //! ```
 
+mod access;
 mod administration;
 mod api;
 mod arguments;
 mod audience;
+mod audit;
 mod client;
 mod convert;
 mod document;
@@ -42,6 +44,7 @@ mod memory;
 mod operations;
 pub mod remote;
 mod resource;
+mod rights;
 mod server;
 mod wait;
 mod wire;

@@ -47,8 +47,8 @@ use self::{
     transaction::Participant,
 };
 use crate::{
+    access::Access,
     arguments::{Arguments, Json},
-    audience::Audience,
     convert::{Object, encode},
     error::{Error, ErrorKind, Result, unknown_outcome},
     memory::{Buffers, Item, Marker, Spawn},
@@ -69,6 +69,8 @@ pub struct Resource {
     pub(crate) write: Option<Operations<Write>>,
     /// Responds with a line whenever a queue has a job for the caller, or it is its turn at a lock.
     pub(crate) wait: Option<Wait>,
+    /// Returns true if a write takes a lock from another client.
+    pub(crate) is_forced: Option<Operations<bool>>,
     /// The stream of a producer, if only the type of its items identifies it.
     pub(crate) unnamed_stream: Option<StreamId>,
     /// `None` if no response reads from a snapshot.
@@ -114,7 +116,7 @@ pub(crate) struct Context {
     pub(crate) clock: LocalNode,
     pub(crate) groups: Groups,
     pub(crate) directory: Directory,
-    pub(crate) writers: Audience,
+    pub(crate) access: Arc<Access>,
     /// Resolves when the node begins to shut down, so that no open request delays that.
     pub(crate) stopping: Shared<oneshot::Receiver<()>>,
     /// Tasks for the `serve` future to run. It is not cloned, because each clone has a slot of its own.
@@ -156,6 +158,7 @@ impl Resource {
             read: None,
             write: None,
             wait: None,
+            is_forced: None,
             unnamed_stream: None,
             marker: None,
             reopen: None,

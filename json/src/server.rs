@@ -22,7 +22,9 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{
+    access::Identity,
     arguments::Arguments,
+    audit::AuditEntry,
     convert::Object,
     error::{Error, ErrorKind, Result},
     memory::{
@@ -77,12 +79,16 @@ impl Server {
         let streams = Arc::clone(&self.streams);
         let open = async move {
             let _reserved = self.admit(&request, MEMORY_PATIENCE).await?;
-            match self.open(function, &request, &caller).await {
+            let caller = self.context.access.identify(&caller);
+            let entry = self.context.access.begin(&caller, &self.name, function, &request);
+            let result = match self.open(function, &request, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
                     self.open(function, &request, &caller).await
                 }
                 result => result,
-            }
+            };
+            entry.finish(&result);
+            result
         };
         let frames = stream::once(open).try_flatten().boxed();
         let sender = Sender { frames, clock, buffers, streams, unpaced_bytes: 0 };
@@ -103,12 +109,19 @@ impl Server {
         let accepted = self.context.clock.uptime();
         let result = match self.receive(upload, accepted).await {
             Ok((request, mut reserved)) => {
-                match self.execute(&request, &caller, accepted, &mut reserved).await {
+                // The tickets are checked now, because an upload can take any time.
+                let access = &self.context.access;
+                let caller = access.identify(&caller);
+                let mut entry = access.begin(&caller, &self.name, Function::Write, &request);
+                let first = self.execute(&request, &caller, accepted, &mut reserved, &mut entry);
+                let result = match first.await {
                     Err(error) if self.outlasts_election(&error).await => {
-                        self.execute(&request, &caller, accepted, &mut reserved).await
+                        self.execute(&request, &caller, accepted, &mut reserved, &mut entry).await
                     }
                     result => result,
-                }
+                };
+                entry.finish(&result);
+                result
             }
             Err(error) => Err(error),
         };
@@ -179,10 +192,12 @@ impl Server {
     async fn execute(
         &self,
         sent: &wire::Request,
-        caller: &PeerEntry,
+        caller: &Identity<'_>,
         accepted: Duration,
         reserved: &mut Reservation,
+        entry: &mut AuditEntry,
     ) -> Result<String> {
+        let peer = caller.peer.id();
         if sent.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
@@ -190,7 +205,7 @@ impl Server {
         if sent.operation == REVOKE
             && let Some(validity) = validity
         {
-            return revocation::revoke(&self.resource.replica, caller.id(), validity).boxed().await;
+            return revocation::revoke(&self.resource.replica, peer, validity).boxed().await;
         }
         let request = self.parse(sent, caller, true)?;
         let successor = self.resource.successor()?;
@@ -207,8 +222,9 @@ impl Server {
             return Object::default().finish();
         }
         resource.replica.check()?;
-        let peer = caller.id();
-        tracing::debug!(%peer, name = self.name, operation = request.verb.name(), "JSON write");
+        if resource.is_forced.as_ref().map_or(Ok(false), |is_forced| is_forced(&request))? {
+            entry.mark_destructive();
+        }
         let time = validity.map(|validity| validity.time);
         let write = match &request.id {
             Some(id) => {
@@ -233,22 +249,14 @@ impl Server {
             }
             Replica::Eventual(_) | Replica::None => write.await?,
         };
-        // The frame needs a few bytes too.
-        if line.len() + 16 > limits::CALL_BYTES {
-            let why = format!(
-                "the request took effect, but its result of {} bytes is too large",
-                line.len()
-            );
-            return Err(Error::new(ErrorKind::Unconvertible, why));
-        }
-        Ok(line)
+        fitting(line)
     }
 
     async fn open(
         &self,
         function: Function,
         request: &wire::Request,
-        caller: &PeerEntry,
+        caller: &Identity<'_>,
     ) -> Result<BoxStream<'static, Result<Frame>>> {
         if function == Function::Read && request.operation == KIND {
             let response = Response::one(Object::of(KIND, &self.resource.kind))?;
@@ -282,11 +290,12 @@ impl Server {
         Ok(self.frames(replica, response, stale, open))
     }
 
-    /// Checks the request against the table, so that no argument is ever ignored (JSON-02).
+    /// Checks the request against the table, so that no argument is ever ignored (JSON-02), and against
+    /// the caller's rights (JSON-51). No operation runs without a `Request`, which only this builds.
     fn parse<'a>(
         &'a self,
         request: &'a wire::Request,
-        caller: &'a PeerEntry,
+        caller: &Identity<'a>,
         writes: bool,
     ) -> Result<Request<'a>> {
         wire::check_size(&request.arguments)?;
@@ -304,6 +313,7 @@ impl Server {
             let why = format!("`{name}` is a {kind}, which has no `{asked}` (it has: {names})");
             Error::new(ErrorKind::Invalid, why)
         })?;
+        caller.check(&self.name, operation.verb, &request.arguments)?;
         let arguments = Arguments::parse(&request.arguments)?;
         arguments.only(&operation.arguments.iter().map(|it| it.name).collect::<Vec<_>>())?;
         if let Some(missing) =
@@ -315,7 +325,7 @@ impl Server {
             verb: operation.verb,
             arguments,
             cursor: request.cursor,
-            caller,
+            caller: caller.peer,
             batch,
             stage: header.as_ref().and_then(|header| header.stage),
             id: header.and_then(|header| header.id),
@@ -359,6 +369,17 @@ impl Server {
         });
         stream::iter([Ok(Frame::Open(node, cursor))]).chain(frames).boxed()
     }
+}
+
+/// Fails if the result of a write does not fit a response.
+fn fitting(line: String) -> Result<String> {
+    // The frame needs a few bytes too.
+    if line.len() + 16 > limits::CALL_BYTES {
+        let why =
+            format!("the request took effect, but its result of {} bytes is too large", line.len());
+        return Err(Error::new(ErrorKind::Unconvertible, why));
+    }
+    Ok(line)
 }
 
 impl Sender {

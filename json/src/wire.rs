@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
     error::{Error, ErrorKind, Result},
-    operations::Kind,
+    operations::{Kind, Verb},
 };
 
 /// The maximum size of the arguments of one request, in bytes.
@@ -24,6 +24,8 @@ pub const MAX_NAMES: usize = 256;
 pub(crate) const NAMES: &str = "_names";
 /// The function that returns whether a name was created.
 pub(crate) const EXISTS: &str = "mosaik.json/exists";
+/// The function whose presence shows that a node with created names checks rights (JSON-55).
+pub(crate) const CHECKS_RIGHTS: &str = "mosaik.json/rights";
 /// What [`is_valid_name`] accepts.
 pub(crate) const NAME_RULE: &str = "use 1 to 128 ASCII letters, digits, `_`, `-`, `.` or `:`, and \
                                     start with a letter, a digit or `_`";
@@ -70,7 +72,7 @@ pub struct Description {
 pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
 
 /// The functions that serve a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Function {
     Read,
     Write,
@@ -169,13 +171,25 @@ pub fn is_valid_name(name: &str) -> bool {
 }
 
 impl Function {
-    pub(crate) fn of(self, name: &str) -> String {
-        let function = match self {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
             Self::Read => "read",
             Self::Write => "write",
             Self::Wait => "wait",
-        };
-        format!("mosaik.json/{function}/{name}")
+        }
+    }
+
+    pub(crate) fn of(self, name: &str) -> String {
+        format!("mosaik.json/{}/{name}", self.name())
+    }
+}
+
+impl Request {
+    /// Returns the verb, also if it is in a header.
+    pub(crate) fn verb(&self) -> Option<Verb> {
+        let batch = BatchHeader::from_operation(&self.operation).map(|batch| batch.operation);
+        let header = || WriteHeader::from_operation(&self.operation).map(|it| it.operation);
+        batch.or_else(header).as_ref().unwrap_or(&self.operation).parse().ok()
     }
 }
 
@@ -253,6 +267,11 @@ pub(crate) fn refuses_batches(error: &Error) -> bool {
 
 pub(crate) fn listing_name(slot: usize) -> String {
     format!("mosaik.json/ls/{slot}")
+}
+
+/// Returns the function to which a client reports that it was refused (JSON-58).
+pub(crate) fn report_name(slot: usize) -> String {
+    format!("mosaik.json/denied/{slot}")
 }
 
 pub(crate) fn check_size(arguments: &str) -> Result<()> {

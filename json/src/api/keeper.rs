@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    future::pending,
+    future::{pending, ready},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -36,6 +36,8 @@ pub(super) struct Keeper {
     has_caught_up: Arc<AtomicBool>,
     _operations: Published,
     _exists: Served,
+    /// Served for longer than `_exists`, so that no record of this node has only that (JSON-55).
+    _checks_rights: Option<Served>,
 }
 
 /// A name that is served.
@@ -49,6 +51,11 @@ struct Kept {
 impl Keeper {
     /// Serves the operations on names. The names themselves are served while [`run`](Self::run) runs.
     pub(super) fn new(names: Arc<Names>, publisher: Publisher) -> Result<Self, BuilderError> {
+        let checks_rights = publisher.context.access.policy.rights.as_ref().map(|_| {
+            let handler = publisher.handler(wire::CHECKS_RIGHTS.into());
+            handler.serve(|(): (), _| ready(Ok::<_, ()>(()))).map(|it| Box::new(it) as Served)
+        });
+        let checks_rights = checks_rights.transpose()?;
         let operations = publisher.publish(NAMES, Resource::names(Arc::clone(&names)))?;
         let asked = Arc::clone(&names);
         let exists = publisher.handler(wire::EXISTS.into()).serve(move |name: String, _| {
@@ -62,6 +69,7 @@ impl Keeper {
             has_caught_up: Arc::default(),
             _operations: operations,
             _exists: Box::new(exists),
+            _checks_rights: checks_rights,
         })
     }
 

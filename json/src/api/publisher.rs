@@ -21,8 +21,6 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, tickets::Zone};
 
 use crate::{
-    audience::{Audience, AudienceExt},
-    operations::Kind,
     resource::{Context, Directory, Resource, names::Names, not_open},
     server::Server,
     wait::lock,
@@ -38,8 +36,6 @@ pub(super) type Table = Mutex<Vec<Arc<Server>>>;
 pub(super) struct Publisher {
     pub(super) node: PeerId,
     pub(super) functions: Functions,
-    pub(super) readers: Audience,
-    pub(super) creators: Audience,
     pub(super) zone: Option<Zone>,
     pub(super) context: Context,
     /// The number of open streams of all names.
@@ -78,11 +74,11 @@ impl Publisher {
     fn serve_functions(&self, server: &Arc<Server>) -> Result<Vec<Served>, BuilderError> {
         let mut served = Vec::<Served>::new();
         let streams = [
-            (Function::Read, &self.readers, server.resource.read.is_some()),
-            (Function::Wait, &self.context.writers, server.resource.wait.is_some()),
+            (Function::Read, server.resource.read.is_some()),
+            (Function::Wait, server.resource.wait.is_some()),
         ];
-        for (function, audience, _) in streams.into_iter().filter(|(.., is_served)| *is_served) {
-            let handler = audience.restrict(self.handler(function.of(&server.name)));
+        for (function, _) in streams.into_iter().filter(|(_, is_served)| *is_served) {
+            let handler = self.restricted(server, function);
             let server = Arc::clone(server);
             let read = move |request, call: CallContext| {
                 let mut frames =
@@ -92,9 +88,7 @@ impl Publisher {
             served.push(Box::new(handler.serve_stream(read)?));
         }
         if server.resource.write.is_some() {
-            let is_names = server.resource.kind == Kind::Names;
-            let audience = if is_names { &self.creators } else { &self.context.writers };
-            let handler = audience.restrict(self.handler(Function::Write.of(&server.name)));
+            let handler = self.restricted(server, Function::Write);
             let server = Arc::clone(server);
             let write = move |upload, call: CallContext| {
                 WriteContext::EXEMPT.run(Arc::clone(&server).write(upload, call.into_caller()))
@@ -104,33 +98,51 @@ impl Publisher {
         Ok(served)
     }
 
-    /// Serves the first listing function that no other `Api` of this node has.
-    pub(super) fn serve_listing(&self) -> Result<Served, String> {
+    fn restricted<Req: Datum, Res: Datum, E: Datum>(
+        &self,
+        server: &Server,
+        function: Function,
+    ) -> Builder<'_, Req, Res, E> {
+        let handler = self.handler(function.of(&server.name));
+        self.context.access.restrict(handler, &server.name, server.resource.kind, function)
+    }
+
+    /// Serves the first listing function that no other `Api` of this node has. With `takes_reports`,
+    /// also serves the function for reports with the same number.
+    pub(super) fn serve_listing(&self, takes_reports: bool) -> Result<Served, String> {
         for slot in 0..LISTINGS {
             let table = Arc::clone(&self.table);
             let is_complete = Arc::clone(&self.is_complete);
-            let audiences =
-                [&self.readers, &self.context.writers, &self.creators].map(Audience::clone);
+            let access = Arc::clone(&self.context.access);
             let list = move |(): (), call: CallContext| {
                 if !is_complete.load(Ordering::Acquire) {
                     return ready(Err(()));
                 }
-                let [reads, writes, creates] =
-                    audiences.each_ref().map(|audience| audience.includes(call.caller()));
-                let servers = lock(&table).clone();
-                let names = servers.iter().filter_map(|server| {
-                    let is_names = server.resource.kind == Kind::Names;
-                    describe(server, reads, if is_names { creates } else { writes })
-                });
-                ready(serde_json::to_string(&Vec::from_iter(names)).map_err(drop))
+                let names = lock(&table).iter().map(|server| describe(server)).collect();
+                ready(serde_json::to_string(&access.narrow(call.caller(), names)).map_err(drop))
             };
             match self.handler(wire::listing_name(slot)).serve(list) {
-                Ok(handler) => return Ok(Box::new(handler)),
+                Ok(handler) => {
+                    let reports = takes_reports.then(|| self.serve_reports(slot));
+                    return Ok(Box::new((handler, reports)));
+                }
                 Err(BuilderError::AlreadyExists) => {}
                 Err(error) => return Err(error.to_string()),
             }
         }
         Err(format!("a node serves at most {LISTINGS} `Api`s"))
+    }
+
+    /// JSON-58. If the node cannot advertise this function, refusals are audited without their operation.
+    fn serve_reports(&self, slot: usize) -> Option<Served> {
+        let table = Arc::clone(&self.table);
+        let access = Arc::clone(&self.context.access);
+        let on_report = move |(name, request): (String, wire::Request), call: CallContext| {
+            let kind = lock(&table).iter().find(|it| it.name == name).map(|it| it.resource.kind);
+            let missing = kind.and_then(|it| access.on_report(call.caller(), &name, it, &request));
+            ready(Ok::<_, ()>(missing))
+        };
+        Some(Box::new(self.handler(wire::report_name(slot)).serve(on_report).ok()?))
     }
 
     pub(super) fn handler<Req: Datum, Res: Datum, E: Datum>(
@@ -168,18 +180,17 @@ pub(super) fn directory(table: &Arc<Table>, names: Option<Arc<Names>>) -> Direct
     })
 }
 
-/// Describes a name for a caller that is in these audiences, unless it may do nothing (JSON-01).
-fn describe(server: &Server, reads: bool, writes: bool) -> Option<Description> {
+/// Describes a name with all operations that its handle has.
+fn describe(server: &Server) -> Description {
     let resource = &server.resource;
-    let reads = reads && resource.read.is_some();
-    let writes = writes && resource.write.is_some();
-    let permitted =
-        resource.kind.operations().iter().filter(|it| if it.writes { writes } else { reads });
-    (reads || writes).then(|| Description {
+    let is_served =
+        |writes| if writes { resource.write.is_some() } else { resource.read.is_some() };
+    let operations = resource.kind.operations().iter().filter(|it| is_served(it.writes));
+    Description {
         name: server.name.clone(),
         kind: resource.kind,
         rust_type: resource.rust_type.name.clone(),
-        operations: permitted.map(|operation| operation.name.into()).collect(),
+        operations: operations.map(|operation| operation.name.into()).collect(),
         nodes: vec![server.node],
-    })
+    }
 }

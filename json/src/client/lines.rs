@@ -16,7 +16,7 @@ use mosaik_driver::{LocalNode, functions::Answers, internal::CallerStreaming};
 use mosaik_proto::PeerId;
 
 use super::{
-    Client, new_request,
+    Client, denials, new_request,
     retries::{Effect, Event, Setback},
     router::Route,
     run::Run,
@@ -189,8 +189,11 @@ async fn read<T, F: Future<Output = Result<T, Setback>>>(
             Ok(response) => run.step(&route, consume(response)).await?,
             Err(setback) => Err(setback),
         };
-        if let Some(value) = run.conclude(&route, result).await? {
-            return Ok(value);
+        match run.conclude(&route, result).await {
+            Ok(Some(value)) => return Ok(value),
+            Ok(None) => {}
+            Err(error) if request.verb().is_none() => return Err(error),
+            Err(error) => return Err(denials::report(&client.router, name, request, error).await),
         }
     }
 }

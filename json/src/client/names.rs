@@ -64,6 +64,7 @@ impl Client {
                 ErrorKind::UnknownName,
                 "no node can create or drop names, as `mosaik serve` does; nothing changed",
             ),
+            ErrorKind::NotPermitted if error.names_a_right() => error,
             ErrorKind::NotPermitted if error.message() != NAME_THE_MEMBERS => Error::new(
                 ErrorKind::NotPermitted,
                 format_args!("{error}. Only its `creators` may create and drop names"),

@@ -276,16 +276,15 @@ impl Route {
 
     /// Classifies the error of an attempt.
     pub(super) fn on_error(&self, error: CallError<Failure>) -> Setback {
-        let not_permitted = |why| Error::new(ErrorKind::NotPermitted, why);
         let error = match error {
             CallError::Application((node, json)) => {
                 return self.on_answer(node, Error::from_json(&json));
             }
             CallError::Unavailable => return Setback::NoNode,
             CallError::Rejected(why) if is_shut_out(why.error_code) => {
-                not_permitted(format!("not permitted: {why}"))
+                Error::new(ErrorKind::NotPermitted, format_args!("not permitted: {why}"))
             }
-            CallError::Rejected(why) if is_denial(why.error_code) => not_permitted(format!(
+            CallError::Rejected(why) if is_denial(why.error_code) => Error::denial(format_args!(
                 "not permitted: {why}; check the `readers` and `writers` of the service"
             )),
             CallError::Rejected(why) => Error::unavailable(why),

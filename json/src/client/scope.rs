@@ -17,7 +17,7 @@ use crate::{
     audience::{Audience, AudienceExt},
     error::{Error, ErrorKind},
     wait::before,
-    wire::Function,
+    wire::{CHECKS_RIGHTS, EXISTS, Function},
 };
 
 /// The tag of a node whose clients have to name the members (JSON-35).
@@ -118,6 +118,13 @@ pub async fn is_delegate_accepted(client: &Client, name: &str) -> Result<bool, E
     // A node can answer before it has sent the records of the others.
     before(client.router.clock.sleep(client.timeout), scope.sync(&function)).await;
     Ok(!scope.network.discovery().catalog().iter().any(is_older))
+}
+
+/// Returns true if a peer serves created names without [rights](crate::Api::rights), as every earlier
+/// release does (JSON-55).
+#[must_use]
+pub fn ignores_rights(peer: &PeerEntry) -> bool {
+    peer.serves(&FunctionId::from(EXISTS)) && !peer.serves(&FunctionId::from(CHECKS_RIGHTS))
 }
 
 async fn until_peer(network: &Network, matches: impl Fn(&PeerEntry) -> bool) {

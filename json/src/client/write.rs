@@ -9,7 +9,7 @@ use mosaik_driver::{
 use mosaik_proto::{PeerId, wire::CloseCode};
 
 use super::{
-    Client, publish,
+    Client, denials, publish,
     retries::{Effect, Event, Setback},
     router::Route,
     run::Run,
@@ -21,7 +21,7 @@ use crate::{
     resource::once::is_recorded,
     wait::{SECOND, before},
     wire::{
-        self, Failure, Frame, Function, KEY_FIELD, REVOKE, Request, Stage, Validity,
+        self, Failure, Frame, Function, KEY_FIELD, KIND, REVOKE, Request, Stage, Validity,
         WRITE_TIME_MAX, WriteHeader, WriteId,
     },
 };
@@ -166,7 +166,10 @@ impl<'a> Write<'a> {
                         let time = until.saturating_sub(client.uptime()).min(WRITE_TIME_MAX);
                         Box::pin(invalidate(client, name, Validity { time, tag })).await;
                     }
-                    return Err(error);
+                    if self.request.operation == KIND {
+                        return Err(error);
+                    }
+                    return Err(denials::report(&client.router, name, self.request, error).await);
                 }
             }
         }

@@ -39,7 +39,8 @@ macro_rules! verbs {
         }
 
         impl Verb {
-            const ALL: &[Self] = &[$(Self::$variant),*];
+            /// All verbs.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
 
             /// Returns the name that requests have.
             pub const fn name(self) -> &'static str {

@@ -14,7 +14,7 @@ use crate::{
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{
-        Kind, LOCK_TTL, PROVISIONAL_TTL,
+        Kind, LOCK_TTL, PROVISIONAL_TTL, Verb,
         subsets::{LockRead, LockWrite},
     },
     wire::Stage,
@@ -43,6 +43,12 @@ impl<const W: bool> From<Lock<W>> for Resource {
         let mut resource = resource
             .writes(move |verb, request| any_write(written.clone(), verb, request))
             .in_transactions(claims.clone());
+        let held = claims.lock().clone();
+        resource.is_forced = Some(Box::new(move |request| {
+            Ok(request.verb == Verb::Unlock
+                && held.client_token() == request.arguments.optional("token")?
+                && held.holder() != Some(request.caller.id()))
+        }));
         resource.wait = Some(Box::new(move |_, token| wait(claims.clone(), token.unwrap_or(0))));
         resource
     }

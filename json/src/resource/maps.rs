@@ -76,8 +76,10 @@ fn get<K: Key + Json, V: Value + Json, const W: bool>(
     // JSON-22: a writer needs the version for a compare-and-swap. Enabling versions is a write that
     // cannot be undone, so a caller that may only read has to ask for it.
     let is_stale = arguments.flag("stale")?;
-    let may_enable =
-        || !is_stale && (wants_version || request.context.writers.includes(request.caller));
+    let may_enable = || {
+        !is_stale
+            && (wants_version || request.context.access.policy.writers.includes(request.caller))
+    };
     let Some(map) = map.as_writer().filter(|_| may_enable()) else {
         return Response::value(value, NO_KEY);
     };

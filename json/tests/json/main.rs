@@ -5,6 +5,7 @@
 mod access;
 mod administration;
 mod audience;
+mod audit;
 mod collections;
 mod conditions;
 mod costs;
@@ -22,6 +23,7 @@ mod names;
 mod pauses;
 mod queues;
 mod retries;
+mod rights;
 mod runtimes;
 mod shapes;
 mod streams;
