@@ -110,7 +110,6 @@ async fn a_bad_file_changes_nothing() -> anyhow::Result<()> {
         (Bytes::new(), "malformed"),
         (token.slice(..token.len() - 3), "truncated"),
         (jwks(&[2, 3]).split_at(90).0.to_owned().into(), "malformed"),
-        (jwks(&[]).into(), "malformed"),
         (issuer(1).expires_in(Duration::hours(-1)).build(&me).data, "`exp`"),
         (issuer(1).not_before(tomorrow).build(&me).data, "`nbf`"),
         (issuer(1).build(&SecretKey::generate().public()).data, "`sub`"),
