@@ -31,7 +31,7 @@ const FILE_BYTES: u64 = 4 << 20;
 /// changes.
 ///
 /// Each constructor loads the file, which blocks briefly. Spawn [`watch`](Self::watch) to follow
-/// later changes. A file that is missing, half-written or invalid changes nothing and is logged.
+/// later changes. A file that is missing, half-written or damaged changes nothing and is logged.
 ///
 /// A file can have up to 4 MiB.
 ///
@@ -64,14 +64,17 @@ impl WatchedFile {
     /// Replaces the contents of `keys` with the keys in a file, such as a JWKS. The formats and
     /// `algorithm` are those of [`VerifyingKey::read_all`](mosaik_tickets::VerifyingKey::read_all).
     ///
+    /// Later, a well-formed file without a usable key [empties the set](KeySet::load). So does a
+    /// watched file that stays blank for five seconds, unless it held JSON.
+    ///
     /// # Errors
-    /// Returns [`FileError`] if the file cannot be read or has no usable key.
+    /// Returns [`FileError`] if the file cannot be read or has no usable key at first.
     pub fn keys(
         path: impl AsRef<Path>,
         keys: &KeySet,
         algorithm: Option<&str>,
     ) -> Result<Self, FileError> {
-        Self::open(path.as_ref(), Keys { keys: keys.clone(), algorithm: algorithm.map(Into::into) })
+        Self::open(path.as_ref(), Keys::new(keys, algorithm))
     }
 
     /// Publishes the JWT in a file as a ticket of this node. Other tickets of the node are kept.
@@ -145,6 +148,13 @@ impl WatchedFile {
         };
         if repeats % RETRY_POLLS == 1 {
             let loaded = contents.clone().map_err(Cause::from).and_then(|new| self.load(new));
+            let loaded = loaded.or_else(|error| match &contents {
+                Ok(new) if repeats > RETRY_POLLS && self.target.load_settled(new) => {
+                    self.loaded = Some(new.clone());
+                    Ok(true)
+                }
+                _ => Err(error),
+            });
             let file = self.path.display();
             match loaded {
                 Ok(true) => tracing::info!(%file, "reloaded the file"),

@@ -2,7 +2,10 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mosaik::{
-    tickets::{Duration, Hs256, Jwt, JwtTicketBuilder, KeySet, SigningKey, Ticket, WatchedFile},
+    tickets::{
+        Duration, EdDsaSigningKey, Hs256, Jwt, JwtTicketBuilder, KeySet, SigningKey, Ticket,
+        WatchedFile,
+    },
     *,
 };
 use mosaik_testkit::{TempDir, eventually, eventually_async, soon};
@@ -89,6 +92,29 @@ async fn a_peer_is_admitted_once_its_key_is_known() -> anyhow::Result<()> {
     assert!(file.reload()?);
     soon(guarded.when().subscribed()).await;
     soon(open.when().subscribed()).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn tkt_14_removing_the_last_key_ends_its_subscriptions() -> anyhow::Result<()> {
+    let ([n0, n1], dir, keys) = (nodes().await, TempDir::new(), KeySet::new("provider"));
+    let key = EdDsaSigningKey::random();
+    let point = key.verifying_key().to_string();
+    let ticket = JwtTicketBuilder::new(key).expires_in(Duration::hours(1));
+    n1.discovery().add_ticket(ticket.build(&n1.local().id()))?;
+    dir.write("keys", &point);
+    tokio::spawn(WatchedFile::keys(dir.join("keys"), &keys, Some("EdDSA"))?.watch(&n0));
+    let producer =
+        n0.streams().producer::<Data1>().require_ticket(Jwt::with_keys(&keys)).build()?;
+    let _consumer = n1.streams().consume::<Data1>();
+    for emptied in [jwks(&[]), String::new()] {
+        soon(producer.when().subscribed()).await;
+        dir.write("keys", emptied);
+        soon(producer.when().unsubscribed()).await;
+        assert!(keys.keys().is_empty());
+        dir.write("keys", &point);
+    }
+    soon(producer.when().subscribed()).await;
     Ok(())
 }
 

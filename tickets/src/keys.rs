@@ -115,6 +115,9 @@ impl VerifyingKey {
     /// Keys that cannot verify tickets are skipped, as RFC 7517 recommends: encryption keys, keys of
     /// an unknown type or invalid value, and keys that are not for `algorithm`.
     ///
+    /// To follow an issuer's changes, use [`KeySet::load`], which also applies the removal of its
+    /// last key.
+    ///
     /// ```
     /// use mosaik::tickets::{Jwt, KeySet, VerifyingKey};
     ///

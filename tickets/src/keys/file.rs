@@ -43,7 +43,25 @@ impl Key {
 pub(super) fn usable<T>(keys: Vec<Result<T, KeyError>>) -> Result<Vec<T>, KeyError> {
     let error = keys.iter().find_map(|key| key.as_ref().err().copied());
     let keys: Vec<T> = keys.into_iter().flatten().collect();
-    if keys.is_empty() { Err(error.unwrap_or(KeyError::Empty)) } else { Ok(keys) }
+    if keys.is_empty() { Err(error.unwrap_or(KeyError::NoKeys)) } else { Ok(keys) }
+}
+
+/// Returns true if a file is complete although it has no usable key, for the reason `error`. Such a
+/// file no longer lists the earlier keys (TKT-14).
+pub(super) fn is_well_formed(file: &[u8], error: KeyError) -> bool {
+    let text = encoding::text(file).unwrap_or_default();
+    let is_comment = |line: &str| line.trim_start().chars().next().is_none_or(|first| first == '#');
+    match error {
+        KeyError::Empty => false,
+        // JSON and PEM show where they end, so a key that fails in them was written that way.
+        _ if jwk::is_jwk(&text) => jwk::decode(&text).is_ok(),
+        KeyError::Encrypted => text.ends_with("-----") && text.contains("-----END "),
+        _ if text.contains("-----BEGIN ") => pem_blocks(&text).is_ok(),
+        KeyError::Algorithm { .. } | KeyError::Kind | KeyError::OpenSsh | KeyError::RsaSize(_) => {
+            true
+        }
+        _ => !text.is_empty() && text.lines().all(is_comment),
+    }
 }
 
 /// Decodes each PEM block, except the parameters that `openssl ecparam` writes.
@@ -65,5 +83,6 @@ fn pem_blocks(text: &str) -> Result<Vec<Result<Key, KeyError>>, KeyError> {
                 _ => pkcs::decode(block.contents()).unwrap_or(Err(KeyError::Kind)).map(Key::from),
             }
         });
-    Ok(keys.collect())
+    let keys: Vec<_> = keys.collect();
+    if keys.is_empty() { Err(KeyError::Empty) } else { Ok(keys) }
 }

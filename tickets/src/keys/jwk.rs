@@ -14,15 +14,17 @@ use super::{
 /// public, so it must never be taken for a shared secret.
 pub(super) fn is_jwk(text: &str) -> bool {
     let object = text.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'));
-    object || text.contains("\"kty\"")
+    let list = text.strip_prefix('[').is_some_and(|rest| rest.trim_start() == "]");
+    object || list || text.contains("\"kty\"")
 }
 
-/// Decodes a JWK, or each key of a JWKS.
+/// Decodes a JWK, or each key of a JWKS, which may have none.
 pub(super) fn decode(text: &str) -> Result<Vec<Result<Key, KeyError>>, KeyError> {
     let json: Value = serde_json::from_str(text)
         .map_err(|error| KeyError::Json { line: error.line(), column: error.column() })?;
     match json.get("keys").unwrap_or(&json) {
-        Value::Array(keys) if keys.is_empty() => Err(KeyError::NoKeys),
+        // Go encodes an empty list like this.
+        Value::Null => Ok(Vec::new()),
         Value::Array(keys) => Ok(keys.iter().map(key).collect()),
         one if one.get("kty").is_some() => Ok(vec![key(one)]),
         _ => Err(KeyError::NoKeys),

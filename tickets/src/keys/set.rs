@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
-use super::VerifyingKey;
+use super::{KeyError, VerifyingKey, file};
 
 /// A named set of an issuer's keys, for key rotation. Clones share the same set.
 ///
@@ -62,7 +62,43 @@ impl KeySet {
         })
     }
 
-    /// Atomically replaces all keys, for example with those of a newly downloaded JWKS.
+    /// Atomically replaces all keys with those of a file, such as a newly downloaded JWKS. The formats
+    /// and `algorithm` are those of [`VerifyingKey::read_all`].
+    ///
+    /// A well-formed file without a usable key, such as `{"keys":[]}`, empties the set and so
+    /// revokes every ticket.
+    ///
+    /// ```
+    /// use mosaik::tickets::{Hs256, KeySet};
+    ///
+    /// let keys = KeySet::new("login.example");
+    /// keys.add(Hs256::random());
+    /// assert!(keys.load(br#"{"keys":["#, None).is_err());
+    /// assert_eq!(keys.keys().len(), 1);
+    /// keys.load(br#"{"keys":[]}"#, None)?;
+    /// assert!(keys.keys().is_empty());
+    /// # Ok::<(), mosaik_tickets::KeyError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`KeyError`] if the file is blank or damaged, or `algorithm` is unknown. The set is
+    /// then unchanged.
+    #[doc(alias("jwks", "reload"))]
+    pub fn load(&self, file: &[u8], algorithm: Option<&str>) -> Result<(), KeyError> {
+        super::parse(algorithm)?;
+        match VerifyingKey::read_all(file, algorithm) {
+            Ok(keys) => self.replace(keys),
+            Err(cause) if file::is_well_formed(file, cause) => {
+                self.replace([]);
+                let set = self.name();
+                tracing::warn!(set, %cause, "the key file has no usable key, so every ticket is now rejected");
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Atomically replaces all keys.
     pub fn replace(&self, keys: impl IntoIterator<Item = VerifyingKey>) {
         let new = keys.into_iter().collect();
         self.change(|keys| *keys = new);

@@ -6,6 +6,7 @@ mod formats;
 mod holders;
 mod hostile;
 mod issuing;
+mod key_sets;
 mod keys;
 mod providers;
 mod revocation;

@@ -1,0 +1,73 @@
+//! Tests that a key file replaces the keys of a set unless it is damaged (TKT-14).
+
+use mosaik_tickets::{EdDsaSigningKey, KeySet};
+
+const POINT: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
+const PEM: &str = "-----BEGIN PUBLIC KEY-----\n\
+                   MCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=\n\
+                   -----END PUBLIC KEY-----";
+const SSH: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINdamAGCsQq31Uv+08lkBzoO4XLz2qYjJa8CGmj3B1Ea";
+
+fn jwk(more: &str) -> String {
+    format!(r#"{{"kty":"OKP","crv":"Ed25519","x":"{POINT}"{more}}}"#)
+}
+
+fn jwks(key: &str) -> String {
+    format!(r#"{{"keys":[{key}]}}"#)
+}
+
+/// Loads a file into a set with another key. Returns the number of keys, or `None` if it was refused.
+fn load(file: impl AsRef<[u8]>, algorithm: Option<&str>) -> Option<usize> {
+    let keys = KeySet::new("issuer");
+    keys.add(EdDsaSigningKey::random().verifying_key());
+    let old = keys.keys();
+    let loaded = keys.load(file.as_ref(), algorithm);
+    assert_eq!(keys.keys().contains(&old[0]), loaded.is_err());
+    loaded.ok().map(|()| keys.keys().len())
+}
+
+#[test]
+fn tkt_14_a_well_formed_file_without_a_usable_key_empties_the_set() {
+    let block = |label| format!("-----BEGIN {label}-----\nMAA=\n-----END {label}-----\n");
+    for file in [
+        jwks(""),
+        r#"{"keys":null,"spiffe_sequence":2}"#.into(),
+        "[ ]".into(),
+        jwks(&jwk(r#","use":"enc""#)),
+        jwks(&jwk(r#","use":"x509-svid""#)),
+        jwks(&jwk(r#","key_ops":["wrapKey"]"#)),
+        jwks(&jwk(r#","alg":"ES512""#)),
+        jwks(r#"{"kty":"AKP","alg":"ML-DSA-44","pub":"AA"}"#),
+        jwks(r#"{"kty":"OKP","crv":"Ed25519","x":"AA"}"#),
+        jwk(r#","use":"enc""#),
+        block("CERTIFICATE"),
+        block("PUBLIC KEY"),
+        block("ENCRYPTED PRIVATE KEY"),
+        "ssh-rsa AAAAB3NzaC1yc2EAAAADAQAB".into(),
+        "# issuers\n\n# none\n".into(),
+    ] {
+        let windows = format!("\u{feff}{}\r\n", file.replace('\n', "\r\n"));
+        let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [file.as_bytes(), windows.as_bytes(), &utf16] {
+            assert_eq!(load(saved, None), Some(0), "{file}");
+        }
+    }
+    for file in [&jwks(&jwk("")), PEM, SSH] {
+        assert_eq!(load(file, Some("ES256")), Some(0), "{file}");
+    }
+}
+
+#[test]
+fn tkt_14_a_damaged_file_changes_nothing() {
+    for file in [&jwks(&jwk("")), PEM, SSH] {
+        assert_eq!(load(file, None), Some(1), "{file}");
+        assert_eq!(load(file, Some("unknown")), None, "{file}");
+        for end in 0..file.len() {
+            assert_eq!(load(&file[..end], None), None, "{}", &file[..end]);
+        }
+    }
+    for file in ["{}", r#"{"error":"unavailable"}"#, r#"{"keys":"none"}"#, "<html>502</html>"] {
+        assert_eq!(load(file, None), None, "{file}");
+    }
+}
