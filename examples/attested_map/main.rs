@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! cargo run --example attested-map --features tdx -- inside --collateral collateral.json
-//! cargo run --example attested-map --features tdx -- outside --collateral collateral.json --mrtd <what inside prints>
+//! cargo run --example attested-map --features tdx -- outside --collateral collateral.json <what inside prints>
 //! ```
 //!
 //! `inside` needs an Intel TDX machine, and `outside` runs anywhere. Without such a machine,
@@ -44,8 +44,17 @@ struct Options {
     /// The firmware measurement that peers must have; `inside` always uses this machine's
     #[arg(long, value_name = "HEX")]
     mrtd: Option<Measurement>,
+    /// The RTMR1 (kernel) that peers must have; `inside` always uses this machine's
+    #[arg(long, value_name = "HEX")]
+    rtmr1: Option<Measurement>,
+    /// The RTMR2 (command line and initrd) that peers must have; likewise
+    #[arg(long, value_name = "HEX")]
+    rtmr2: Option<Measurement>,
+    /// The MRCONFIGID (on dstack, the application) that peers must have; likewise
+    #[arg(long, value_name = "HEX")]
+    mrconfigid: Option<Measurement>,
     /// Simulate a TDX machine with a recorded quote, which is not secure
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["collateral", "mrtd"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["collateral", "mrtd", "rtmr1", "rtmr2", "mrconfigid"])]
     recorded: Option<PathBuf>,
 }
 
@@ -83,9 +92,15 @@ async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Erro
         let machine = network.local().blocking(Measurements::local).await;
         let machine = machine
             .map_err(|error| format!("{error}; pass --recorded to simulate a TDX machine"))?;
-        println!("this machine has --mrtd {}", machine.mrtd());
+        println!("this machine has --mrtd {} --rtmr1 {}", machine.mrtd(), machine.rtmr1());
+        println!("  --rtmr2 {} --mrconfigid {}", machine.rtmr2(), machine.mrconfigid());
+        let image = MeasurementsCriteria::default()
+            .require_mrtd(machine.mrtd())
+            .require_rtmr1(machine.rtmr1())
+            .require_rtmr2(machine.rtmr2())
+            .require_mrconfigid(machine.mrconfigid());
         tokio::spawn(network.tdx().keep_ticket());
-        Arc::new(image(network, options, machine.mrtd())?)
+        Arc::new(validator(network, options, image)?)
     };
     let config = CollectionConfig::default().require_ticket(Arc::clone(&attested));
     let map = Map::<String, u64>::new_with_config(network, "attested", config);
@@ -106,7 +121,7 @@ async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Erro
 async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Error>> {
     let attested: Arc<dyn TicketValidator> = match (&options.recorded, options.mrtd) {
         (Some(folder), _) => Arc::new(Recorded::find(folder)?),
-        (None, Some(mrtd)) => Arc::new(image(network, options, mrtd)?),
+        (None, Some(mrtd)) => Arc::new(validator(network, options, image(options, mrtd))?),
         (None, None) => {
             return Err("--mrtd is required: it names the firmware of trusted machines".into());
         }
@@ -120,12 +135,23 @@ async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-/// Returns a validator that accepts TDX machines with the given firmware. The collateral file is
+/// Returns the image that the options name. MRTD alone admits any software on that firmware.
+fn image(options: &Options, mrtd: Measurement) -> MeasurementsCriteria {
+    let image = MeasurementsCriteria::default().require_mrtd(mrtd);
+    let image = options.rtmr1.map_or(image, |kernel| image.require_rtmr1(kernel));
+    let image = options.rtmr2.map_or(image, |initrd| image.require_rtmr2(initrd));
+    options.mrconfigid.map_or(image, |application| image.require_mrconfigid(application))
+}
+
+/// Returns a validator that accepts TDX machines with the given image. The collateral file is
 /// reloaded when it changes.
-fn image(network: &Network, options: &Options, mrtd: Measurement) -> Result<Tdx, Box<dyn Error>> {
+fn validator(
+    network: &Network,
+    options: &Options,
+    image: MeasurementsCriteria,
+) -> Result<Tdx, Box<dyn Error>> {
     let file = options.collateral.as_ref().ok_or("--collateral is required")?;
     let collaterals = Collaterals::new();
     tokio::spawn(WatchedFile::collateral(file, &collaterals)?.watch(network));
-    let image = MeasurementsCriteria::default().require_mrtd(mrtd);
     Ok(Tdx::baseline(image).with_collaterals(collaterals))
 }

@@ -9,9 +9,11 @@
 //! - [`TdxTicket`] is a quote bound to a peer, a network and a validity period.
 //!
 //! Event logs are not parsed; only the final register values are compared. SGX and AMD SEV-SNP
-//! quotes are rejected. To support them, implement [`QuoteProvider`] and `TicketValidator`.
+//! quotes are rejected. To support them, implement [`QuoteProvider`] and `TicketValidator`. Azure is
+//! not supported either, because only its vTPM measures the guest and attests the guest's data.
 
 mod attestation;
+mod azure;
 mod binding;
 mod collateral;
 mod collateral_signatures;
@@ -20,6 +22,7 @@ mod configfs;
 mod criteria;
 mod error;
 mod expiry_monitor;
+mod identity;
 mod measurement;
 mod measurements;
 mod pcs_responses;

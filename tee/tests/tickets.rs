@@ -304,3 +304,25 @@ fn each_register_requirement_checks_its_own_register() {
 fn no_dependency_changes_the_order_of_a_programs_json() {
     assert_eq!(serde_json::json!({ "b": 1, "a": 2 }).to_string(), r#"{"a":2,"b":1}"#);
 }
+
+#[test]
+fn tdx_05_applications_on_one_operating_system_differ_in_mrconfigid() {
+    let peer = entry(1, "a");
+    let store = collaterals(&Published::default());
+    let judge = |tdx: Tdx, application| {
+        let machine = Machine { mrconfigid: [application; 48], ..Machine::default() };
+        let ticket = ticket(&machine, &peer, NOW, day());
+        trusting(tdx, &store).judge(&ticket.data, &peer, at(NOW)).map(|_| ())
+    };
+    let ours = MeasurementsCriteria::new().require_mrconfigid([1; 48]);
+    let system = || Tdx::baseline(image());
+    for tdx in [system().require_mrconfigid([1; 48]), system().allow_variant(ours)] {
+        assert_eq!(judge(tdx.clone(), 1), Ok(()));
+        assert_eq!(judge(tdx.clone(), 2), Err(Refusal::Measurement));
+        assert_eq!(judge(tdx, 0), Err(Refusal::Measurement));
+    }
+    // Any host can set the field for any software.
+    for tdx in [Tdx::baseline(ours), Tdx::new().allow_variant(image()).allow_variant(ours)] {
+        assert_eq!(judge(tdx, 1), Err(Refusal::Measurement));
+    }
+}

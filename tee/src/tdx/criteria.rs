@@ -2,9 +2,13 @@
 
 use mosaik_proto::{UniqueId, ids::Digest};
 
-use super::{IntoMeasurement, Measurement, Measurements};
+use super::{
+    IntoMeasurement, Measurement, Measurements,
+    identity::{Field, padded},
+};
 
-/// The register values that a trust domain must have. Other registers may hold any value.
+/// The values that a trust domain's registers and other identity fields must have. The rest may hold
+/// any value.
 ///
 /// ```
 /// # mod mosaik { pub use mosaik_tee::tdx; }
@@ -22,12 +26,13 @@ use super::{IntoMeasurement, Measurement, Measurements};
 pub struct MeasurementsCriteria {
     mrtd: Option<Measurement>,
     rtmr: [Option<Measurement>; 4],
+    identity: [Option<Measurement>; Field::COUNT],
 }
 
 impl MeasurementsCriteria {
     /// Creates criteria with no requirements.
     pub const fn new() -> Self {
-        Self { mrtd: None, rtmr: [None; 4] }
+        Self { mrtd: None, rtmr: [None; 4], identity: [None; Field::COUNT] }
     }
 
     /// Requires MRTD, which measures the firmware, to equal `measurement`.
@@ -65,19 +70,65 @@ impl MeasurementsCriteria {
         self
     }
 
-    /// Returns true if no register is required, so that every image matches.
+    /// Requires MRCONFIGID, the id of the configuration that the host has set at launch, to equal
+    /// `measurement`.
+    ///
+    /// On dstack, it identifies the application. A host can set any value, so also require the
+    /// registers of an operating system that checks it.
+    pub fn require_mrconfigid(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::ConfigId, measurement.into_measurement())
+    }
+
+    /// Requires MROWNER, the id of the owner that the host has set at launch, to equal `measurement`.
+    pub fn require_mrowner(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::Owner, measurement.into_measurement())
+    }
+
+    /// Requires MROWNERCONFIG, the owner's configuration that the host has set at launch, to equal
+    /// `measurement`.
+    pub fn require_mrownerconfig(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::OwnerConfig, measurement.into_measurement())
+    }
+
+    /// Requires MRSEAM, which measures the TDX module, to equal `measurement`.
+    pub fn require_mrseam(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::Seam, measurement.into_measurement())
+    }
+
+    /// Requires MRSIGNERSEAM, which names the TDX module's signer and is zero for Intel, to equal
+    /// `measurement`.
+    pub fn require_mrsignerseam(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::SignerSeam, measurement.into_measurement())
+    }
+
+    /// Requires MRSERVICETD, which is zero unless a service TD is bound, to equal `measurement`.
+    pub fn require_mrservicetd(self, measurement: impl IntoMeasurement) -> Self {
+        self.require_field(Field::ServiceTd, measurement.into_measurement())
+    }
+
+    /// Requires TDATTRIBUTES, the bit field with the debug and migration flags, to equal `bits`.
+    pub fn require_attributes(self, bits: u64) -> Self {
+        self.require_field(Field::Attributes, padded(&bits.to_le_bytes()).into())
+    }
+
+    /// Requires XFAM, the bit field of the enabled CPU features, to equal `bits`.
+    pub fn require_xfam(self, bits: u64) -> Self {
+        self.require_field(Field::Xfam, padded(&bits.to_le_bytes()).into())
+    }
+
+    /// Returns true if nothing is required, so that every image matches.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::new()
     }
 
-    /// Returns true if every required register has the expected value.
+    /// Returns true if every required field has the expected value.
     #[must_use]
     pub fn matches(&self, measurements: &Measurements) -> bool {
         self.mismatch(measurements).is_none()
     }
 
-    /// Returns the name of the first register that does not have the expected value.
+    /// Returns the name of the first field that does not have the expected value.
     #[must_use]
     pub fn mismatch(&self, found: &Measurements) -> Option<&'static str> {
         const NAMES: [&str; 4] = ["RTMR0", "RTMR1", "RTMR2", "RTMR3"];
@@ -85,7 +136,11 @@ impl MeasurementsCriteria {
             return Some("MRTD");
         }
         let wrong = |at: &usize| self.rtmr[*at].is_some_and(|wanted| wanted != found.rtmr(*at));
-        (0..4).find(wrong).map(|at| NAMES[at])
+        let differs = |field: &Field| {
+            self.identity[*field as usize].is_some_and(|wanted| wanted != found.field(*field))
+        };
+        let register = (0..4).find(wrong).map(|at| NAMES[at]);
+        register.or_else(|| Field::ALL.into_iter().find(differs).map(Field::name))
     }
 
     /// Returns a hash of the criteria. Equal criteria have equal hashes.
@@ -96,7 +151,29 @@ impl MeasurementsCriteria {
             bytes.push(u8::from(register.is_some()));
             bytes.extend(register.unwrap_or(Measurement::new([0; 48])).as_bytes());
         }
+        // TDX-05: criteria without these fields keep the hash that all versions compute.
+        for (number, value) in (0..).zip(&self.identity) {
+            if let Some(value) = value {
+                bytes.push(number);
+                bytes.extend(value.as_bytes());
+            }
+        }
         Digest::hash(&bytes)
+    }
+
+    /// Returns true if a register is required. The other fields alone say nothing about the software.
+    pub(super) fn names_image(&self) -> bool {
+        self.mrtd.is_some() || self.rtmr.iter().any(Option::is_some)
+    }
+
+    /// Returns true if a field is required in which dstack records the application.
+    pub(super) const fn names_application(&self) -> bool {
+        self.identity[Field::ConfigId as usize].is_some() || self.rtmr[3].is_some()
+    }
+
+    fn require_field(mut self, field: Field, value: Measurement) -> Self {
+        require(&mut self.identity[field as usize], value);
+        self
     }
 }
 
@@ -111,10 +188,10 @@ fn require(register: &mut Option<Measurement>, measurement: Measurement) {
     }
 }
 
-/// Creates criteria that require all five registers to have these values.
+/// Creates criteria that require all five registers to have these values, and no other field.
 impl From<Measurements> for MeasurementsCriteria {
     fn from(found: Measurements) -> Self {
         let rtmr = [0, 1, 2, 3].map(|index| Some(found.rtmr(index)));
-        Self { mrtd: Some(found.mrtd()), rtmr }
+        Self { mrtd: Some(found.mrtd()), rtmr, ..Self::new() }
     }
 }

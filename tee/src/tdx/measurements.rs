@@ -1,19 +1,32 @@
-//! The measurement registers of one trust domain.
+//! The measurement registers and the other identity fields of one trust domain.
 
-use super::{Measurement, ProviderError, QuoteProvider, provider};
+use std::hash::{Hash, Hasher};
 
-/// The five measurement registers that identify the software in a trust domain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+use super::{Measurement, ProviderError, QuoteProvider, identity::Field, provider};
+
+/// What identifies the software in a trust domain: five measurement registers, and fields that its
+/// host or the TDX module has set.
+///
+/// `==` compares only the five registers. To compare other fields, use
+/// [`MeasurementsCriteria`](super::MeasurementsCriteria).
+#[derive(Clone, Copy, Debug)]
 pub struct Measurements {
     mrtd: Measurement,
     rtmr: [Measurement; 4],
+    identity: [Measurement; Field::COUNT],
 }
 
 impl Measurements {
-    /// Creates a set of measurements from MRTD and the four run-time registers.
+    /// Creates a set of measurements from MRTD and the four run-time registers. The other fields
+    /// are zero.
     #[must_use]
     pub const fn new(mrtd: Measurement, rtmr: [Measurement; 4]) -> Self {
-        Self { mrtd, rtmr }
+        Self { mrtd, rtmr, identity: [Measurement::new([0; 48]); Field::COUNT] }
+    }
+
+    /// Takes the other fields from a TD report.
+    pub(super) fn with_identity(self, report: &[u8]) -> Self {
+        Self { identity: Field::ALL.map(|field| field.read(report).into()), ..self }
     }
 
     /// Reads this machine's registers by generating a quote. Blocks; see [`QuoteProvider`].
@@ -61,5 +74,78 @@ impl Measurements {
     #[must_use]
     pub const fn rtmr3(&self) -> Measurement {
         self.rtmr[3]
+    }
+
+    /// Returns MRCONFIGID, the id of the configuration that the host has set at launch.
+    #[must_use]
+    pub const fn mrconfigid(&self) -> Measurement {
+        self.field(Field::ConfigId)
+    }
+
+    /// Returns MROWNER, the id of the owner that the host has set at launch.
+    #[must_use]
+    pub const fn mrowner(&self) -> Measurement {
+        self.field(Field::Owner)
+    }
+
+    /// Returns MROWNERCONFIG, the owner's configuration that the host has set at launch.
+    #[must_use]
+    pub const fn mrownerconfig(&self) -> Measurement {
+        self.field(Field::OwnerConfig)
+    }
+
+    /// Returns MRSEAM, which measures the TDX module.
+    #[must_use]
+    pub const fn mrseam(&self) -> Measurement {
+        self.field(Field::Seam)
+    }
+
+    /// Returns MRSIGNERSEAM, which names the TDX module's signer and is zero for Intel.
+    #[must_use]
+    pub const fn mrsignerseam(&self) -> Measurement {
+        self.field(Field::SignerSeam)
+    }
+
+    /// Returns MRSERVICETD, which is zero unless a service TD is bound.
+    #[must_use]
+    pub const fn mrservicetd(&self) -> Measurement {
+        self.field(Field::ServiceTd)
+    }
+
+    /// Returns TDATTRIBUTES, the bit field with the debug and migration flags.
+    #[must_use]
+    pub const fn attributes(&self) -> u64 {
+        self.bits(Field::Attributes)
+    }
+
+    /// Returns XFAM, the bit field of the enabled CPU features.
+    #[must_use]
+    pub const fn xfam(&self) -> u64 {
+        self.bits(Field::Xfam)
+    }
+
+    pub(super) const fn field(&self, field: Field) -> Measurement {
+        self.identity[field as usize]
+    }
+
+    const fn bits(&self, field: Field) -> u64 {
+        let [a, b, c, d, e, f, g, h, ..] = *self.field(field).as_bytes();
+        u64::from_le_bytes([a, b, c, d, e, f, g, h])
+    }
+}
+
+// Programs compare a quote's measurements with those from `new`, which has only the registers.
+impl PartialEq for Measurements {
+    fn eq(&self, other: &Self) -> bool {
+        self.mrtd == other.mrtd && self.rtmr == other.rtmr
+    }
+}
+
+impl Eq for Measurements {}
+
+impl Hash for Measurements {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.mrtd.hash(state);
+        self.rtmr.hash(state);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use super::{ConfigFs, Measurements, Quote, QuoteError};
+use super::{ConfigFs, Measurements, Quote, QuoteError, azure};
 
 /// Generates TDX quotes.
 ///
@@ -10,7 +10,8 @@ use super::{ConfigFs, Measurements, Quote, QuoteError};
 /// from the `mosaik` crate, or a separate thread.
 ///
 /// Implement this trait for other hardware or for tests. A provider does not have to be trusted,
-/// because a [`Verifier`](super::Verifier) rejects quotes that are not genuine.
+/// because a [`Verifier`](super::Verifier) rejects quotes that are not genuine. It must put the
+/// report data into the quote unchanged, which is impossible on Azure.
 pub trait QuoteProvider: Send + Sync {
     /// Generates a quote that contains `report_data`, and returns its raw bytes.
     ///
@@ -25,7 +26,11 @@ pub trait QuoteProvider: Send + Sync {
     fn tdx_quote(&self, report_data: &[u8; 64]) -> Result<Quote, ProviderError> {
         let quote = Quote::parse(&self.quote(report_data)?).map_err(ProviderError::Odd)?;
         if quote.report_data() != *report_data {
-            return Err(ProviderError::Interference);
+            return Err(if azure::is_quote(&quote) {
+                ProviderError::Unavailable(azure::QUOTE.into())
+            } else {
+                ProviderError::Interference
+            });
         }
         Ok(quote)
     }
@@ -74,7 +79,8 @@ pub fn local() -> Result<Box<dyn QuoteProvider>, ProviderError> {
     }
     Err(ProviderError::Unavailable(
         "configfs-tsm is missing: this is not a TDX guest, its kernel is older than 6.7, configfs is \
-         not mounted, or the cloud provides quotes only through a vTPM"
+         not mounted, or the cloud provides quotes only through a vTPM, as Azure does, which is not \
+         supported"
             .into(),
     ))
 }
@@ -104,7 +110,8 @@ pub enum ProviderError {
     Unavailable(String),
     /// The hardware is busy. Trying again later may help.
     Busy,
-    /// Another process requested a quote in the same report directory at the same time.
+    /// The quote is for other report data. Another process requested a quote in the same report
+    /// directory at the same time, or a custom provider changes the data.
     Interference,
     /// The quote exceeds the kernel's size limit.
     TooLarge,
@@ -127,7 +134,10 @@ impl fmt::Display for ProviderError {
         match self {
             Self::Unavailable(why) => write!(f, "cannot generate TDX quotes: {why}"),
             Self::Busy => f.write_str("the quote provider is busy; try again later"),
-            Self::Interference => f.write_str("another process is using the same report directory"),
+            Self::Interference => f.write_str(
+                "the quote has other report data than was requested: another process is using the \
+                 same report directory, or the provider changes the data",
+            ),
             Self::TooLarge => f.write_str("the quote exceeds the kernel's size limit"),
             Self::Io { step, error } => write!(f, "failed to generate a quote ({step}): {error}"),
             Self::Odd(error) => write!(f, "the provider returned an invalid quote: {error}"),

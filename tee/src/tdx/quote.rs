@@ -1,10 +1,10 @@
 //! Parses the binary format of a TDX quote, without verifying it.
 
-use std::fmt;
+use std::{fmt, ops::Range};
 
 use dcap_qvl::{config::PckCa, intel, quote::Quote as Parsed};
 
-use super::{Measurement, Measurements, QuoteError, collateral_store::Platform};
+use super::{Measurement, Measurements, QuoteError, azure, collateral_store::Platform};
 
 /// The size limit for a quote. Real quotes have 5 to 8 kB.
 pub(super) const QUOTE_BYTES: usize = 16 * 1024;
@@ -19,8 +19,8 @@ const TDX: u32 = 0x81;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Quote {
     bytes: Vec<u8>,
-    /// The offset of the TD report in `bytes`.
-    report: usize,
+    /// The place of the TD report in `bytes`.
+    report: Range<usize>,
 }
 
 impl Quote {
@@ -30,6 +30,12 @@ impl Quote {
     /// # Errors
     /// Returns [`QuoteError::TooLarge`], [`QuoteError::Malformed`] or [`QuoteError::NotTdx`].
     pub fn parse(bytes: &[u8]) -> Result<Self, QuoteError> {
+        Self::parse_frame(bytes).map_err(|error| {
+            if azure::is_evidence(bytes) { QuoteError::Malformed(azure::EVIDENCE) } else { error }
+        })
+    }
+
+    fn parse_frame(bytes: &[u8]) -> Result<Self, QuoteError> {
         if bytes.len() > QUOTE_BYTES {
             return Err(QuoteError::TooLarge { bytes: bytes.len() });
         }
@@ -63,7 +69,7 @@ impl Quote {
         if !is_framed(quote, signatures + 4, length) {
             return Err(QuoteError::Malformed("unsupported certification data"));
         }
-        Ok(Self { bytes: quote.to_vec(), report })
+        Ok(Self { bytes: quote.to_vec(), report: report..signatures })
     }
 
     /// Returns the bytes of the quote, without trailing padding.
@@ -72,11 +78,11 @@ impl Quote {
         &self.bytes
     }
 
-    /// The measurement registers.
+    /// The measurement registers, and the other fields that identify the trust domain.
     #[must_use]
     pub fn measurements(&self) -> Measurements {
         let rtmr = [328, 376, 424, 472].map(|at| self.register(at));
-        Measurements::new(self.register(136), rtmr)
+        Measurements::new(self.register(136), rtmr).with_identity(&self.bytes[self.report.clone()])
     }
 
     /// Returns the 64 bytes of report data that the trust domain put into the quote.
@@ -88,13 +94,13 @@ impl Quote {
     /// Returns the `TDATTRIBUTES` bit field, which includes the debug and migration flags.
     #[must_use]
     pub fn attributes(&self) -> u64 {
-        u64::from_le_bytes(self.field(120))
+        self.measurements().attributes()
     }
 
-    /// The measurement of the TDX module.
+    /// The measurement of the TDX module, MRSEAM.
     #[must_use]
     pub fn module(&self) -> Measurement {
-        self.register(16)
+        self.measurements().mrseam()
     }
 
     /// Returns the FMSPC, Intel's identifier of the platform type, from the quote's certificate.
@@ -134,7 +140,7 @@ impl Quote {
 
     /// A field of the report. `parse` has made sure that the report is there.
     fn field<const N: usize>(&self, at: usize) -> [u8; N] {
-        array(&self.bytes, self.report + at).expect("`parse` checked the report's length")
+        array(&self.bytes, self.report.start + at).expect("`parse` checked the report's length")
     }
 }
 

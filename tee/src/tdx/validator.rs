@@ -4,7 +4,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -50,9 +50,9 @@ fn cache() -> Arc<Mutex<Recent<Arc<Verified>>>> {
 /// and the current time, and if its registers match the baseline and, when there are variants, one
 /// of them.
 ///
-/// Every ticket is rejected until two things are configured: at least one required measurement,
-/// because otherwise anyone who rents a TDX machine would be admitted, and Intel's collateral,
-/// which expires after 30 days.
+/// Every ticket is rejected until two things are configured: at least one required register (MRTD
+/// or an RTMR), because otherwise anyone who rents a TDX machine would be admitted, and Intel's
+/// collateral, which expires after 30 days.
 ///
 /// Verification takes ten signature checks and up to a millisecond, and a repeated ticket less than
 /// a microsecond. Each peer is limited to 8 verifications a second, with bursts of 64. Connected
@@ -70,6 +70,7 @@ pub struct Tdx {
     cache: Arc<Mutex<Recent<Arc<Verified>>>>,
     /// The Unix time in milliseconds before which no further configuration error is logged.
     quiet_until: Arc<AtomicU64>,
+    has_warned: Arc<AtomicBool>,
 }
 
 impl Default for Tdx {
@@ -91,6 +92,7 @@ impl Tdx {
             max_lifetime: DEFAULT_MAX_LIFETIME,
             cache: cache(),
             quiet_until: Arc::default(),
+            has_warned: Arc::default(),
         }
     }
 
@@ -151,6 +153,13 @@ impl Tdx {
         self.require_rtmr(3, measurement)
     }
 
+    /// Requires [MRCONFIGID](MeasurementsCriteria::require_mrconfigid), which identifies the
+    /// application on dstack, to equal `measurement`. [`MeasurementsCriteria`] has the other fields.
+    pub fn require_mrconfigid(mut self, measurement: impl IntoMeasurement) -> Self {
+        self.baseline = self.baseline.require_mrconfigid(measurement);
+        self
+    }
+
     /// Requires MRTD to equal this machine's. Blocks, like [`from_local`](Self::from_local).
     ///
     /// # Errors
@@ -189,6 +198,14 @@ impl Tdx {
     /// Returns [`ProviderError`] if this machine is not a TDX guest.
     pub fn require_own_rtmr3(self) -> Result<Self, ProviderError> {
         Ok(self.require_rtmr3(Measurements::local()?.rtmr3()))
+    }
+
+    /// Requires MRCONFIGID to equal this machine's. Blocks, like [`from_local`](Self::from_local).
+    ///
+    /// # Errors
+    /// Returns [`ProviderError`] if this machine is not a TDX guest.
+    pub fn require_own_mrconfigid(self) -> Result<Self, ProviderError> {
+        Ok(self.require_mrconfigid(Measurements::local()?.mrconfigid()))
     }
 
     fn require_rtmr(mut self, index: usize, measurement: impl IntoMeasurement) -> Self {
@@ -253,11 +270,11 @@ impl Tdx {
     /// Checks the measurements against the baseline and the variants.
     fn check_image(&self, found: &Measurements, now: UnixMillis) -> Result<(), Refusal> {
         let variants = &self.variants;
-        let named = !self.baseline.is_empty()
-            || !variants.is_empty() && !variants.iter().any(MeasurementsCriteria::is_empty);
+        let named = self.baseline.names_image()
+            || !variants.is_empty() && variants.iter().all(MeasurementsCriteria::names_image);
         if !named && !self.any_image {
             self.log_config_error(
-                &"no measurement is required; call `require_mrtd` or `allow_any_image`",
+                &"no measurement register is required; call `require_mrtd` or `allow_any_image`",
                 now,
             );
             return Err(Refusal::Measurement);
@@ -306,12 +323,27 @@ impl Tdx {
             }
             error.refusal()
         })?;
+        self.warn_of_unchecked_application(attestation.measurements());
         let renewal = self.verifier.collaterals().next_start(now);
         let until = renewal.into_iter().fold(attestation.until(), UnixMillis::min);
         let verified =
             Arc::new(Verified { quote: quote.into(), version, at: now, until, attestation });
         cache().insert(name, Arc::clone(&verified));
         Ok(verified)
+    }
+
+    /// Warns once if an accepted peer names an application that the criteria do not ask for.
+    fn warn_of_unchecked_application(&self, found: &Measurements) {
+        let mut met = self.variants.iter().filter(|one| one.matches(found)).chain([&self.baseline]);
+        let is_checked = self.any_image || met.any(MeasurementsCriteria::names_application);
+        let mrconfigid = found.mrconfigid();
+        if !is_checked && !mrconfigid.is_zero() && !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                %mrconfigid,
+                "a Tdx validator has accepted a quote without checking its MRCONFIGID; on dstack, \
+                 that admits every application. Call `require_mrconfigid`"
+            );
+        }
     }
 
     /// Logs a configuration error, at most once a minute.
