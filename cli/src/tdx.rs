@@ -2,6 +2,7 @@
 
 mod collateral;
 mod fetch;
+mod identity;
 mod inspect;
 mod proxy;
 mod quote;
@@ -100,21 +101,28 @@ fn root(file: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
     Ok(decoded(pem.as_bytes()).ok_or("--root: expected a certificate in PEM or DER")?)
 }
 
-/// Returns the name and hex value of each measurement register.
-fn registers(found: &Measurements) -> [(&'static str, String); 5] {
-    [
+/// Returns the name and hex value of each measurement register and each other identity field.
+fn fields(found: &Measurements) -> impl Iterator<Item = (&'static str, String)> {
+    let registers = [
         ("mrtd", found.mrtd().to_string()),
         ("rtmr0", found.rtmr0().to_string()),
         ("rtmr1", found.rtmr1().to_string()),
         ("rtmr2", found.rtmr2().to_string()),
         ("rtmr3", found.rtmr3().to_string()),
-    ]
+    ];
+    registers.into_iter().chain(identity::fields(found))
 }
 
-/// Returns the measurement registers as a JSON object.
+fn print_fields(found: &Measurements) {
+    for (name, value) in fields(found) {
+        outln!("{name:<11} {value}");
+    }
+}
+
+/// Returns the same fields as a JSON object.
 fn measurements(found: &Measurements) -> Value {
-    let registers = registers(found).map(|(name, value)| (name.to_owned(), value.into()));
-    Value::Object(Map::from_iter(registers))
+    let named = fields(found).map(|(name, value)| (name.to_owned(), value.into()));
+    Value::Object(Map::from_iter(named))
 }
 
 fn hexadecimal(bytes: &[u8]) -> String {

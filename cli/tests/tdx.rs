@@ -108,6 +108,40 @@ fn a_rejected_quote_exits_with_one_and_a_reason() {
     assert_eq!(code, 2);
 }
 
+/// TDX-05
+#[test]
+fn verify_can_require_every_field_that_inspect_prints() {
+    let dir = with_collateral();
+    let machine = Machine {
+        xfam: 0x0602e7,
+        mrconfigid: [1; 48],
+        mrowner: [2; 48],
+        mrownerconfig: [3; 48],
+        ..Machine::default()
+    };
+    dir.write("quote", Maker::default().quote(&machine));
+    let text = run(&dir, "inspect quote").1;
+    let json: Value = serde_json::from_str(&run(&dir, "inspect quote --json").1).unwrap();
+    let fields = json["measurements"].as_object().unwrap();
+    assert_eq!((fields.len(), &fields["xfam"]), (13, &"e702060000000000".into()));
+    let mut all = String::new();
+    for (name, value) in fields {
+        let value = value.as_str().unwrap();
+        assert!(text.lines().any(|line| line.split_whitespace().eq([name, value])), "{text}");
+        all += &format!(" --{name} {value}");
+        let (code, answer) = verify(&dir, "quote", &format!("--{name} ff{}", &value[2..]));
+        assert_eq!((code, &answer["reason"]), (1, &"measurement".into()), "{name}");
+        let expected = format!("{} is {value},", name.to_uppercase());
+        assert!(answer["text"].as_str().unwrap().starts_with(&expected), "{answer}");
+    }
+    assert_eq!(verify(&dir, "quote", &all).1["measurements"], json["measurements"]);
+    assert_eq!(verify(&dir, "quote", "--xfam 0xE702060000000000").0, 0);
+    let trust =
+        format!("verify --quote quote --collateral collateral.json --root root.der --at {NOW}");
+    assert!(run(&dir, &trust).1.contains("--mrconfigid"));
+    assert_eq!(run(&dir, &format!("{trust} --mrconfigid 0101")).0, 2);
+}
+
 #[test]
 fn a_ticket_is_bound_to_its_peer() {
     let dir = with_collateral();
@@ -250,6 +284,26 @@ fn collateral_is_fetched_and_verified_before_it_replaces_a_file() {
     let (code, err) = fetch(&url, "--fmspc 000000000000");
     assert!(code == 2 && err.contains("404"), "{err}");
     assert_eq!(fs::read(dir.join("collateral.json")).unwrap(), good);
+}
+
+#[cfg(unix)]
+#[test]
+fn renewed_collateral_keeps_its_owner_group_mode_and_link() {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+    let dir = with_collateral();
+    let file = dir.join("collateral.json");
+    symlink("collateral.json", dir.join("link")).unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+    // Only root can do this. For other users, the test covers the mode and the link.
+    _ = chown(&file, Some(4400), Some(4401));
+    let old = fs::metadata(&file).unwrap();
+    let url = pccs(&Maker::default().collateral(&Published::default()), 0);
+    let options = format!("--url {url} --root root.der --at {NOW} --fmspc f00102030405");
+    let (code, _, err) = run(&dir, &format!("collateral {options} --output link"));
+    assert!(code == 0 && !err.contains("warning"), "{err}");
+    let new = fs::metadata(&file).unwrap();
+    assert_ne!(new.ino(), old.ino());
+    assert_eq!((new.uid(), new.gid(), new.mode()), (old.uid(), old.gid(), old.mode()));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! `mosaik tdx collateral`: fetches collateral, or builds it from saved responses, and verifies it.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::{self, ExitCode},
@@ -9,6 +9,7 @@ use std::{
 
 use chrono::Utc;
 use clap::{ArgGroup, Args};
+use mosaik_host::internal::fs::File;
 use mosaik_proto::tickets::Expiration;
 use mosaik_tee::tdx::Collateral;
 
@@ -133,12 +134,30 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
         return Err(io::Error::other("--output must be a regular file"));
     }
     let temporary = file.with_added_extension(format!("{}.tmp", process::id()));
-    let mut output = File::create_new(&temporary)?;
+    // Collateral is public, but the file's owner may have restricted it.
+    let mode = if old.is_some() { 0o600 } else { 0o666 };
+    let mut output = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
     let written = writeln!(output, "{text}")
-        .and_then(|()| old.map_or(Ok(()), |old| output.set_permissions(old.permissions())))
-        .and_then(|()| mosaik_host::internal::Fsync::file(&output))
+        .and_then(|()| keep_access(&output, &file))
+        .and_then(|()| output.sync_all())
         .and_then(|()| fs::rename(&temporary, &file));
     written.inspect_err(|_| _ = fs::remove_file(&temporary))
+}
+
+/// Lets the readers of `old` read `new`, and warns if that is not certain.
+fn keep_access(new: &File, old: &Path) -> io::Result<()> {
+    if new.take_access_of(old)? {
+        return Ok(());
+    }
+    let mode = mosaik_host::internal::fs::metadata(old)?.mode.unwrap_or_default();
+    if mode & 0o444 == 0o444 && new.set_mode(mode & 0o644).is_ok() {
+        return Ok(());
+    }
+    errln!(
+        "warning: {} could not keep its owner, group or mode; check that the service can still read it",
+        crate::format::printable(&old.display().to_string())
+    );
+    Ok(())
 }
 
 fn fmspc(text: &str) -> Result<[u8; 6], &'static str> {

@@ -6,7 +6,7 @@ use clap::Args;
 use mosaik_tee::tdx::Quote;
 use serde_json::json;
 
-use super::{Evidence, format_time, hexadecimal, measurements, registers};
+use super::{Evidence, format_time, hexadecimal, identity, measurements, print_fields};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -32,6 +32,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         }
     };
     let quote = evidence.quote();
+    identity::note_if_unmeasured(&quote.measurements());
     let times = match &evidence {
         Evidence::Quote(_) => None,
         Evidence::Ticket(ticket) => {
@@ -61,9 +62,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         return Ok(ExitCode::SUCCESS);
     }
     outln!("{:<12}{}", "platform", platform.as_deref().unwrap_or("unknown"));
-    for (name, value) in registers(&quote.measurements()) {
-        outln!("{name:<12}{value}");
-    }
+    print_fields(&quote.measurements());
     outln!("{:<12}{}", "module", quote.module());
     outln!("{:<12}{}", "attributes", attributes(quote).join(", "));
     outln!("{:<12}{}", "report data", hexadecimal(&quote.report_data()));

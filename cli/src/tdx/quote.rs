@@ -12,7 +12,10 @@ use mosaik_proto::{
 use mosaik_tee::tdx::{QuoteProvider, TdxTicket, local};
 use serde_json::json;
 
-use crate::input::DurationArg;
+use crate::{
+    input::DurationArg,
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -27,6 +30,7 @@ pub(crate) struct Arguments {
     network: Option<String>,
     /// How long the ticket is valid
     #[arg(long, value_name = "DURATION", default_value = "1d", requires = "peer")]
+    #[arg(restriction = Empty::Warned)]
     lifetime: DurationArg,
     /// Write binary to this file instead of hex to standard output
     #[arg(long, value_name = "FILE")]

@@ -12,11 +12,14 @@ use mosaik_tee::tdx::{
 use serde_json::json;
 
 use super::{
-    Evidence, format_time, hexadecimal, measurements, refused, refused_for, registers, root,
+    Evidence, fields, format_time, hexadecimal,
+    identity::{self, Identity},
+    measurements, print_fields, refused, refused_for, root,
 };
 use crate::{
     input::{self, Timestamp},
     process::{FAILED, Fallible},
+    restriction::{Empty, Restriction as _},
 };
 
 #[derive(Args)]
@@ -31,31 +34,33 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "TIME")]
     at: Option<Timestamp>,
     /// Requirements on the platform's TCB status and configuration
-    #[arg(long, default_value = "standard", ignore_case = true)]
+    #[arg(long, default_value = "standard", ignore_case = true, restriction = Empty::Warned)]
     policy: Preset,
     /// Reject collateral with a lower TCB evaluation data number
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, restriction = Empty::Warned)]
     min_evaluation_number: u32,
     /// Expected MRTD (firmware)
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
     mrtd: Option<Measurement>,
     /// Expected RTMR0 (firmware configuration)
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
     rtmr0: Option<Measurement>,
     /// Expected RTMR1 (boot loader or kernel)
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
     rtmr1: Option<Measurement>,
     /// Expected RTMR2 (kernel command line and initial file system)
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
     rtmr2: Option<Measurement>,
     /// Expected RTMR3 (extended by the guest at run time)
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
     rtmr3: Option<Measurement>,
+    #[command(flatten)]
+    identity: Identity,
     /// The peer that the ticket must be bound to
-    #[arg(long, value_name = "ID", requires = "network")]
+    #[arg(long, value_name = "ID", requires = "network", restriction = Empty::Warned)]
     peer: Option<PeerId>,
     /// The network that the ticket must be bound to: its name or id
-    #[arg(long, value_name = "NAME", requires = "peer")]
+    #[arg(long, value_name = "NAME", requires = "peer", restriction = Empty::Warned)]
     network: Option<String>,
     /// Trust this root certificate instead of Intel's; its private key can forge any quote
     #[arg(long, value_name = "FILE")]
@@ -99,9 +104,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
         Ok(found) => found,
         Err(error) => return Ok(refused(arguments.json, &error)),
     };
-    let refusal = match image(arguments).mismatch(found.measurements()) {
+    identity::note_if_unmeasured(found.measurements());
+    let image = arguments.identity.require(registers(arguments));
+    let refusal = match image.mismatch(found.measurements()) {
         Some(register) => {
-            let mut all = registers(found.measurements()).into_iter();
+            let mut all = fields(found.measurements());
             let value =
                 all.find(|(name, _)| name.eq_ignore_ascii_case(register)).unwrap_or_default().1;
             Some((Refusal::Measurement, format!("{register} is {value}, not the expected value")))
@@ -139,7 +146,7 @@ fn verifier(arguments: &Arguments) -> Fallible<Result<Verifier, (&PathBuf, Colla
     Ok(Ok(verifier))
 }
 
-fn image(arguments: &Arguments) -> MeasurementsCriteria {
+fn registers(arguments: &Arguments) -> MeasurementsCriteria {
     let image = MeasurementsCriteria::new();
     let image = arguments.mrtd.map_or(image, |mrtd| image.require_mrtd(mrtd));
     let rtmrs = [arguments.rtmr0, arguments.rtmr1, arguments.rtmr2, arguments.rtmr3];
@@ -196,11 +203,12 @@ fn show(arguments: &Arguments, found: &Attestation) {
     if !found.advisories().is_empty() {
         outln!("{:<12}{}", "advisories", found.advisories().join(", "));
     }
-    for (name, value) in registers(found.measurements()) {
-        outln!("{name:<12}{value}");
-    }
+    print_fields(found.measurements());
     outln!("{:<12}{}", "report data", hexadecimal(found.report_data()));
     outln!("{:<12}{}", "valid until", format_time(found.until()));
+    if let Some(caveat) = arguments.identity.caveat(registers(arguments), found.measurements()) {
+        outln!("{caveat}");
+    }
     if arguments.peer.is_none() {
         outln!("The peer binding was not checked. Pass --peer and --network to check it.");
     }
