@@ -121,3 +121,27 @@ async fn directories_of_released_versions_are_backed_up_and_restored() -> anyhow
     }
     Ok(())
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn store_25_a_backup_keeps_the_owner_group_and_mode_of_the_earlier_one() -> anyhow::Result<()>
+{
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+    let site = Deployment::with_backup().await;
+    let file = site.path("file");
+    let save = || -> anyhow::Result<_> {
+        backup::save(site.path("old"), &file, |_| {})?;
+        Ok(fs::metadata(&file).map(|it| (it.uid(), it.gid(), it.mode() & 0o777))?)
+    };
+    let first = save()?;
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640))?;
+    if chown(&file, Some(4400), Some(4401)).is_err() {
+        assert_eq!(save()?, (first.0, first.1, 0o640));
+        return Ok(());
+    }
+    assert_eq!(save()?, (4400, 4401, 0o640));
+    // In a directory such as /tmp, anyone could have created the file.
+    fs::set_permissions(site.path("."), fs::Permissions::from_mode(0o1777))?;
+    assert_eq!(save()?, first);
+    Ok(())
+}
