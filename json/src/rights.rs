@@ -67,7 +67,7 @@ impl Rights {
         })
     }
 
-    /// Returns true if a request can be permitted whatever its arguments are, as far as its verb tells.
+    /// Returns true if these rights have what the verb alone needs. Its arguments may need more.
     #[must_use]
     pub fn may_use(&self, name: &str, verb: Verb) -> bool {
         needs::of_verb(name, verb).all(|need| self.meets(need))

@@ -11,12 +11,20 @@ use std::{
 
 use futures::FutureExt;
 use mosaik_driver::{LocalNode, internal::LocalNodeExt};
-use mosaik_proto::{PeerId, discovery::PeerEntry, limits::CALL_GRACE};
+use mosaik_proto::{
+    PeerId,
+    discovery::PeerEntry,
+    limits::{CALL_AGAIN_MAX, CALL_GRACE},
+};
 
-use crate::{memory::Spawn, wait::lock, wire::Function};
+use crate::{
+    memory::Spawn,
+    wait::{SECOND, lock},
+    wire::Function,
+};
 
-/// How long a refusal waits for a report.
-const PATIENCE: Duration = CALL_GRACE.saturating_mul(2);
+/// How long a refusal waits for a report. The last repetition can follow the grace by a whole backoff.
+const PATIENCE: Duration = CALL_GRACE.saturating_add(CALL_AGAIN_MAX).saturating_add(SECOND);
 /// The time after which a call that is still repeated was not just a request for the kind.
 const PERSISTENCE: Duration = Duration::from_millis(500);
 /// The refusals that wait. Further ones are logged at once.

@@ -152,13 +152,14 @@ fn for_each_term(
 
 /// Returns true if a request can remove any amount of data.
 pub(crate) fn is_destructive(verb: Verb, arguments: &str) -> bool {
-    let rule = rule(verb);
-    if rule != Rule::Destruction && rule != Rule::Naming {
-        return false;
+    match rule(verb) {
+        // A lower limit trims a log.
+        Rule::Naming if verb == Verb::Create => {
+            Arguments::parse(arguments).is_ok_and(|arguments| arguments.has("max_bytes"))
+        }
+        Rule::Destruction | Rule::Naming => true,
+        Rule::Read | Rule::Write | Rule::Conditional | Rule::Exchange | Rule::Transaction => false,
     }
-    let Ok(arguments) = Arguments::parse(arguments) else { return true };
-    // A lower limit trims a log.
-    verb != Verb::Create || arguments.has("max_bytes")
 }
 
 /// Returns the name that a request creates or drops, or else its own. With `has_terms`, the other names
