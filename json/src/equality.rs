@@ -13,7 +13,7 @@ use serde::{
 };
 use serde_json::{Error, Result, value::RawValue};
 
-use crate::{convert::elements, wire::short_hash};
+use crate::{convert::elements, surrogates::LoneSurrogate, wire::short_hash};
 
 /// The size above which the start of a list is replaced by its hash.
 const LIST_BYTES: usize = 1_024;
@@ -165,6 +165,10 @@ impl Parts {
             Self::List(list) => Ok(Form::List(list)),
             Self::Map(pairs, _) => Ok(Form::map(pairs)),
             Self::RawJson(forms) => match &forms[..] {
+                // A condition has a stored value in the form in which it was read.
+                [_, Form::Text(json)] if LoneSurrogate::find(json).is_some() => {
+                    Form::of_json(&LoneSurrogate::replace_all(json.clone()))
+                }
                 [_, Form::Text(json)] => Form::of_json(json),
                 _ => Form::list(forms.into_iter().map(Ok)),
             },

@@ -46,6 +46,7 @@ pub mod remote;
 mod resource;
 mod rights;
 mod server;
+mod surrogates;
 mod wait;
 mod wire;
 

@@ -28,6 +28,7 @@ mod runtimes;
 mod shapes;
 mod streams;
 mod support;
+mod surrogates;
 mod tickets;
 mod transactions;
 mod typed;
