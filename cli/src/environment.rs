@@ -1,14 +1,15 @@
 //! The `MOSAIK_*` variables: binds them to the options, and removes what editors add to them.
 //!
-//! `unused` warns of those that have no effect.
+//! `unused` warns of those that have no effect, and `empty` of restrictions without a value.
 
+mod empty;
 mod unused;
 
 use std::{env, path::Path};
 
-use clap::{Arg, ArgAction, Command, builder::BoolishValueParser};
+use clap::{Arg, ArgAction, ArgMatches, Command, builder::BoolishValueParser};
 
-use crate::{input::is_blank, serve};
+use crate::{input::is_blank, restriction::Empty};
 
 const ROOT: &str = "MOSAIK";
 /// The network secret, which the library parses, and which must stay the same as in its programs.
@@ -36,6 +37,14 @@ enum Shape {
     Text,
     List,
     Key,
+}
+
+/// The command that a command line runs.
+pub(crate) struct Selected<'a> {
+    /// The start of the default names of its variables.
+    prefix: String,
+    command: &'a Command,
+    matches: &'a ArgMatches,
 }
 
 impl Variables {
@@ -96,6 +105,19 @@ impl Variable {
     }
 }
 
+impl<'a> Selected<'a> {
+    /// Also accepts the partial matches of a usage error.
+    pub(crate) fn of(root: &'a Command, matches: &'a ArgMatches) -> Self {
+        let mut selected = Self { prefix: ROOT.into(), command: root, matches };
+        while let Some((name, matches)) = selected.matches.subcommand()
+            && let Some(command) = selected.command.find_subcommand(name)
+        {
+            selected = Self { prefix: join(&selected.prefix, name), command, matches };
+        }
+        selected
+    }
+}
+
 impl Shape {
     fn of(option: &Arg) -> Self {
         match option.get_long() {
@@ -126,7 +148,7 @@ fn bind_below(command: Command, prefix: &str) -> Command {
         let Some(name) = name_of(&option, prefix) else { return option };
         // Service and container templates often define unused variables as empty.
         if env::var_os(&name).is_some_and(|value| value.is_empty())
-            && !option.get_long().is_some_and(|long| serve::OPEN_BY_DEFAULT.contains(&long))
+            && Empty::of(&option) != Some(Empty::Refused)
         {
             return option.env(None);
         }

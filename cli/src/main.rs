@@ -17,6 +17,7 @@ mod connect;
 mod data;
 mod environment;
 mod format;
+mod help;
 mod http;
 mod input;
 mod keys;
@@ -27,6 +28,7 @@ mod open_files;
 mod operate;
 mod overview;
 mod process;
+mod restriction;
 mod serve;
 #[cfg(feature = "sim")]
 mod sim;
@@ -41,10 +43,14 @@ mod without_sim;
 
 use std::{io, process::ExitCode};
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 #[cfg(not(feature = "sim"))]
 use self::without_sim as sim;
+use self::{
+    environment::{Selected, Variables},
+    process::{Fallible, Outcome},
+};
 
 /// Monitors, operates and measures networks of mosaik nodes
 #[derive(Parser)]
@@ -93,25 +99,54 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let definition = Arguments::command();
-    let variables = environment::Variables::of(&definition);
+    let definition = help::grouped(restriction::complete(Arguments::command()));
+    let variables = Variables::of(&definition);
     // SAFETY: no other thread has been started.
     unsafe { variables.clean() };
     let definition = environment::bind(definition);
-    let matches = definition.clone().try_get_matches();
-    let matches = matches.and_then(|matches| match input::with_lists_split(&matches) {
-        Some(words) => definition.clone().try_get_matches_from(words),
-        None => Ok(matches),
-    });
-    let matches = matches.unwrap_or_else(|error| {
-        if let Ok(partial) = definition.clone().ignore_errors(true).try_get_matches() {
-            variables.warn_of_unused(&definition, &partial);
+    let done = parse(&definition, &variables).and_then(|command| run(command, &definition));
+    let code = done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
+        // The reader closed the pipe early, as `| head` does.
+        Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        _ => {
+            errln!("mosaik: {}", format::printable(&error.to_string()));
+            let failure = error.downcast_ref::<process::Failure>();
+            ExitCode::from(failure.map_or(process::FAILED, |failure| failure.code))
         }
-        suggestions::add(error, &definition).exit()
     });
-    variables.warn_of_unused(&definition, &matches);
-    let arguments = Arguments::from_arg_matches(&matches);
-    let done = match arguments.unwrap_or_else(|error| error.exit()).command {
+    process::end_if_signalled();
+    code
+}
+
+/// Reads the command line and the variables. Help and usage errors end the process.
+fn parse(definition: &clap::Command, variables: &Variables) -> Fallible<Command> {
+    let check = |matches: &ArgMatches| {
+        let selected = Selected::of(definition, matches);
+        variables.warn_of_unused(&selected);
+        variables.check_restrictions(&selected)
+    };
+    let mut matches = match definition.clone().try_get_matches() {
+        Ok(matches) => matches,
+        Err(error) => {
+            // The cause may be a variable that is misspelled or empty.
+            if let Ok(partial) = definition.clone().ignore_errors(true).try_get_matches()
+                && let Err(refusal) = check(&partial)
+                && error.kind() == ErrorKind::MissingRequiredArgument
+            {
+                return Err(refusal.into());
+            }
+            suggestions::add(error, definition).exit()
+        }
+    };
+    check(&matches)?;
+    if let Some(words) = input::with_lists_split(&matches) {
+        matches = definition.clone().get_matches_from(words);
+    }
+    Ok(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)
+}
+
+fn run(command: Command, definition: &clap::Command) -> Outcome {
+    match command {
         Command::Top(arguments) => top::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
         Command::Serve(arguments) => serve::run(*arguments),
@@ -125,20 +160,7 @@ fn main() -> ExitCode {
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Ticket(command) => ticket::run(command),
         Command::Tdx(command) => tdx::run(command),
-        Command::Completions(arguments) => {
-            man_and_completions::completions(&arguments, &definition)
-        }
-        Command::Man => man_and_completions::man(&definition),
-    };
-    let code = done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
-        // The reader closed the pipe early, as `| head` does.
-        Some(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-        _ => {
-            errln!("mosaik: {}", format::printable(&error.to_string()));
-            let failure = error.downcast_ref::<process::Failure>();
-            ExitCode::from(failure.map_or(process::FAILED, |failure| failure.code))
-        }
-    });
-    process::end_if_signalled();
-    code
+        Command::Completions(arguments) => man_and_completions::completions(&arguments, definition),
+        Command::Man => man_and_completions::man(definition),
+    }
 }

@@ -21,12 +21,14 @@ use mosaik::{
     tickets::{Jwt, WatchedFile},
 };
 use serde_json::json;
+use tracing::field;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
     connect::Claim,
     format, input, open_files,
     process::{self, Failure, Fallible, Outcome},
+    restriction::{Empty, Restriction as _},
     ticket,
 };
 
@@ -125,16 +127,19 @@ pub(crate) struct AccessOptions {
     pub(crate) inspection: Option<Inspection>,
     /// A peer that is never admitted; may be repeated
     #[arg(long, env = "MOSAIK_DENY", value_name = "PEER", value_delimiter = ',')]
+    #[arg(restriction = Empty::Warned)]
     deny: Vec<PeerId>,
     /// Admit only peers with a JWT ticket that the key or JWKS in this file verifies; the file
     /// is reloaded on change
-    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
+    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE", restriction = Empty::Warned)]
     pub(crate) require_ticket: Option<PathBuf>,
     /// An accepted ticket issuer (`iss`); may be repeated
     #[arg(long, env = "MOSAIK_ISSUER", value_name = "NAME", requires = "require_ticket")]
+    #[arg(restriction = Empty::Warned)]
     issuer: Vec<String>,
     /// An accepted ticket audience (`aud`); may be repeated
     #[arg(long, env = "MOSAIK_AUDIENCE", value_name = "NAME", requires = "require_ticket")]
+    #[arg(restriction = Empty::Warned)]
     audience: Vec<String>,
     #[command(flatten)]
     rules: ticket::Rules,
@@ -150,6 +155,25 @@ pub(crate) struct Credentials {
     key_file: Option<WatchedFile>,
 }
 
+impl AccessOptions {
+    /// CLI-04: logs the admission rules in effect, so that one that was left out can be seen.
+    pub(crate) fn log(&self) {
+        let key_file = self.require_ticket.as_ref();
+        tracing::info!(
+            secret_required = self.secret.is_given(),
+            ticket_required = key_file.is_some(),
+            issuer_keys = key_file.map(field::debug),
+            issuers = key_file.map(|_| field::debug(&self.issuer)),
+            ticket_audiences = key_file.map(|_| field::debug(&self.audience)),
+            claims = key_file.map(|_| field::debug(self.rules.claims())),
+            peer_claim = self.rules.peer_claim().map(field::debug),
+            alg = self.rules.algorithm(),
+            denied_peers = self.deny.len(),
+            "the admission rules of this node"
+        );
+    }
+}
+
 impl Credentials {
     pub(crate) fn read(arguments: &Arguments) -> Fallible<Self> {
         let tickets = input::OwnTickets::read(&arguments.access.ticket)?;
@@ -161,6 +185,7 @@ impl Credentials {
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
     start_log(arguments)?;
     let credentials = Credentials::read(arguments)?;
+    arguments.access.log();
     process::runtime(1)?.block_on(async {
         let mut stop = pin!(process::stop_signal()?);
         let network = start(arguments, credentials, |builder| builder).await?;
@@ -190,7 +215,12 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
 }
 
 pub(crate) fn start_log(arguments: &Arguments) -> Fallible<()> {
-    let filter = parse_log(&arguments.log).map_err(|error| format!("--log: {error}"))?;
+    start_log_with(&arguments.log)
+}
+
+/// Logs to standard error what a value of `--log` selects.
+pub(crate) fn start_log_with(filter: &str) -> Fallible<()> {
+    let filter = parse_log(filter).map_err(|error| format!("--log: {error}"))?;
     // Reporting a failed write to standard error would panic.
     let logger = tracing_subscriber::fmt().log_internal_errors(false);
     logger.with_env_filter(filter).with_writer(io::stderr).init();

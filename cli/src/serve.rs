@@ -18,7 +18,6 @@ use mosaik::{
     network::RelayMode,
 };
 
-pub(crate) use self::audiences::OPEN_BY_DEFAULT;
 use self::audiences::{Audiences, Resolved};
 use crate::{
     connect::DEFAULT_NETWORK,
@@ -123,6 +122,7 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
     node::start_log(&serve.node)?;
     let credentials = Credentials::read(&serve.node)?;
     let audiences = serve.audiences.resolve(credentials.validator.as_ref())?;
+    serve.node.access.log();
     serve.audiences.log();
     serve.node.access.inspection.get_or_insert_with(|| audiences.inspection.clone());
     let workers = thread::available_parallelism().map_or(1, NonZeroUsize::get);

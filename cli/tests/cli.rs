@@ -7,5 +7,6 @@ mod deploy;
 mod host;
 mod manual;
 mod network;
+mod restrictions;
 mod tdx;
 mod ticket;

@@ -95,6 +95,19 @@ fn the_commands_of_the_manual_exist() {
 }
 
 #[test]
+fn the_man_page_and_the_completions_have_every_command_of_the_help() {
+    let [help, man, bash] =
+        ["--help", "man", "completions bash"].map(|it| mosaik(Path::new("."), it, "").1);
+    let listed = help.lines().take_while(|line| *line != "Options:");
+    let names = Vec::from_iter(listed.filter_map(|it| it.strip_prefix("    ")?.split(' ').next()));
+    assert!(names.len() > 40, "{help}");
+    for name in names.into_iter().filter(|name| *name != "help") {
+        assert!(man.contains(&format!(".SS \"mosaik {name}")), "{name}");
+        assert!(bash.contains(&format!("mosaik,{name})")), "{name}");
+    }
+}
+
+#[test]
 fn an_unknown_subcommand_or_option_is_found() {
     let page = "`mosaik key make`\n```console\na$ x=$(mosaik get --stal m) | mosaik ls --help\n```";
     let mut help = Help::default();

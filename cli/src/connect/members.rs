@@ -9,6 +9,7 @@ use super::Guest;
 use crate::{
     input::{self, AudienceArg},
     process::Fallible,
+    restriction::{Empty, Restriction as _},
 };
 
 #[derive(Args)]
@@ -17,9 +18,10 @@ use crate::{
 pub(crate) struct Members {
     /// Use only these nodes, as in `mosaik serve --members`: peer ids, claim:NAME=VALUE or anybody
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", value_parser = input::members)]
+    #[arg(restriction = Empty::Refused)]
     members: Option<AudienceArg>,
     /// The key or JWKS that verifies the tickets of --members claim:NAME=VALUE
-    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
+    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE", restriction = Empty::Warned)]
     require_ticket: Option<PathBuf>,
     /// The members whose key came from a pipe, which a guest that rejoins cannot read again.
     #[arg(skip)]

@@ -1,10 +1,10 @@
 //! Warns of the `MOSAIK_*` variables that have no effect. A misspelled restriction would otherwise
 //! leave a member open without a trace.
 
-use clap::{ArgMatches, Command, parser::ValueSource};
+use clap::{ArgMatches, parser::ValueSource};
 use strsim::jaro_winkler;
 
-use super::{ROOT, Variable, Variables, join, text_variables};
+use super::{ROOT, Selected, Variable, Variables, text_variables};
 use crate::input::is_blank;
 
 /// The commands that run as services, and that have many options in common.
@@ -25,26 +25,15 @@ const FOR_OTHER_PROGRAMS: [&str; 9] = [
 const OWN_BONUS: f64 = 0.03;
 
 impl Variables {
-    /// Prints the warnings for the command that `matches` selects. It accepts the partial matches of
-    /// a usage error, whose cause may be a misspelled variable.
-    pub(crate) fn warn_of_unused(&self, root: &Command, matches: &ArgMatches) {
-        let mut prefix = ROOT.to_owned();
-        let mut command = root;
-        let mut matches = matches;
-        while let Some((name, inner)) = matches.subcommand()
-            && let Some(definition) = command.find_subcommand(name)
-        {
-            prefix = join(&prefix, name);
-            command = definition;
-            matches = inner;
-        }
-        let has_options = prefix != ROOT && self.0.iter().any(|it| it.command == prefix);
+    pub(crate) fn warn_of_unused(&self, selected: &Selected<'_>) {
+        let Selected { prefix, command, matches } = selected;
+        let has_options = prefix != ROOT && self.0.iter().any(|it| it.command == *prefix);
         // Hidden commands are started by another one, which has warned.
         if command.is_hide_set() || !has_options {
             return;
         }
         for (name, value) in text_variables().filter(|(_, value)| !value.is_empty()) {
-            if let Some(problem) = self.problem(&name, &value, &prefix, matches) {
+            if let Some(problem) = self.problem(&name, &value, prefix, matches) {
                 errln!("warning: {} {problem}", name.escape_debug());
             }
         }
@@ -76,6 +65,9 @@ impl Variables {
         if let Some(own) = self.unset_counterpart(variable, command, matches) {
             return Some(format!("is for another command, and is ignored; this one reads {own}"));
         }
+        if let Some(own) = self.unset_guest_variable(name, command, matches) {
+            return Some(format!("is for `node` and `serve`, and is ignored; clients read {own}"));
+        }
         variable.cleaned(value).map(|cleaned| {
             format!(
                 "has stray characters, which are kept because the path {value:?} exists; rename \
@@ -102,6 +94,22 @@ impl Variables {
         let own = self.find(&name).filter(|own| own.name != variable.name)?;
         let source = matches.value_source(own.option.as_ref()?.as_str());
         matches!(source, None | Some(ValueSource::DefaultValue)).then_some(&own.name)
+    }
+
+    /// Returns the variable in which a client expects the credential that `name` gives a node, if that
+    /// option is not set.
+    fn unset_guest_variable(
+        &self,
+        name: &str,
+        command: &str,
+        matches: &ArgMatches,
+    ) -> Option<&str> {
+        let name = format!("MOSAIK_GUEST_{}", after(ROOT, name));
+        let own = self.0.iter().find(|own| own.name == name && own.command == command)?;
+        // A command on a data directory needs no credentials, and often has the member's variables.
+        let is_local = matches!(matches.try_get_one("remote"), Ok(Some(&false)))
+            && !matches.contains_id("node");
+        (!is_local && !matches.contains_id(own.option.as_ref()?.as_str())).then_some(&own.name)
     }
 
     /// Returns the most similar name. Users omit or add the command, so that part may differ.

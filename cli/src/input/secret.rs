@@ -7,15 +7,17 @@ use mosaik::NetworkBuilder;
 use tracing::Level;
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
+use crate::restriction::{Empty, Restriction as _};
+
 // The secret itself is not an option, because other users can read a command line. Without a file,
 // the node reads `MOSAIK_SECRET`.
 #[derive(Args, Clone)]
 pub(crate) struct SecretOption {
     /// A file with the secret of a private network; or set MOSAIK_SECRET to the secret itself
-    #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE")]
+    #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE", restriction = Empty::Warned)]
     secret_file: Option<PathBuf>,
     /// Refuse to run without a secret or tickets, and treat warnings about them as errors
-    #[arg(long, env = "MOSAIK_STRICT")]
+    #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Warned)]
     strict: bool,
 }
 

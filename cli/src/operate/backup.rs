@@ -24,6 +24,7 @@ use super::{
 use crate::{
     input,
     process::{self, Outcome},
+    restriction::{Empty, Restriction as _},
 };
 
 #[derive(Args)]
@@ -53,9 +54,10 @@ pub(crate) struct Restore {
     dir: Option<PathBuf>,
     /// Restore only this group, collection or store, after it was deleted; the others keep their data
     #[arg(short, long, value_name = "NAME", value_parser = input::name)]
+    #[arg(restriction = Empty::Warned)]
     group: Option<String>,
     /// Only verify the backup and list its contents
-    #[arg(long)]
+    #[arg(long, restriction = Empty::Warned)]
     check: bool,
     /// Replace the groups in a directory that is not empty, and keep their files
     #[arg(long)]

@@ -8,7 +8,11 @@ use super::{
     outcome::exit_code,
     target::Target,
 };
-use crate::{input, process::Outcome};
+use crate::{
+    input,
+    process::Outcome,
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 #[command(mut_arg("group", |arg| {
@@ -18,7 +22,7 @@ pub(crate) struct Delete {
     #[command(flatten)]
     target: Target,
     /// Delete only the collection of this name from the store that --group names
-    #[arg(long, value_name = "NAME", value_parser = input::name)]
+    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Warned)]
     collection: Option<String>,
     #[command(flatten)]
     consent: Consent,

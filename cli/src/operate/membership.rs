@@ -11,7 +11,11 @@ use super::{
     remote::{Access, REMOTE},
     target::Target,
 };
-use crate::{input, process::Outcome};
+use crate::{
+    input,
+    process::Outcome,
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 #[command(override_usage = "mosaik remove-member [OPTIONS] <DATA_DIR> <PEER>
@@ -24,7 +28,7 @@ pub(crate) struct Remove {
     #[arg(value_name = "PEER", value_parser = input::name, required_unless_present_any = REMOTE)]
     second: Option<String>,
     /// Only this group or collection: its name, or a prefix of its id [default: all]
-    #[arg(short, long, value_parser = input::name)]
+    #[arg(short, long, value_parser = input::name, restriction = Empty::Warned)]
     group: Option<String>,
     #[command(flatten)]
     consent: Consent,

@@ -3,19 +3,23 @@
 use clap::Args;
 use mosaik_tickets::Jwt;
 
-use crate::input::{self, DurationArg};
+use crate::{
+    input::{self, DurationArg},
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 pub(crate) struct Rules {
     /// The only accepted algorithm; required for secrets and for keys in hex or base64
-    #[arg(long, value_parser = input::algorithm)]
+    #[arg(long, value_parser = input::algorithm, restriction = Empty::Warned)]
     alg: Option<String>,
     /// A claim that tickets must have or list, such as realm_access.roles=reader; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
+    #[arg(restriction = Empty::Warned)]
     claim: Vec<(String, String)>,
     /// The claim that holds the peer's id; with aud or nonce, also identify the holder with --claim
     /// [default: sub]
-    #[arg(long, value_name = "NAME", value_parser = input::name)]
+    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Warned)]
     peer_claim: Option<String>,
     /// Tolerated clock skew, up to 5m [default: 1m before `nbf`, none after `exp`]
     #[arg(long, value_name = "DURATION")]
@@ -35,7 +39,12 @@ impl Rules {
         self.alg.as_deref()
     }
 
-    pub(super) fn peer_claim(&self) -> Option<&str> {
+    /// Returns the required claims as `NAME=VALUE`.
+    pub(crate) fn claims(&self) -> Vec<String> {
+        self.claim.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
+    pub(crate) fn peer_claim(&self) -> Option<&str> {
         self.peer_claim.as_deref()
     }
 

@@ -12,7 +12,10 @@ use mosaik_tickets::{Claims, Jwt, KeySet, now};
 use serde_json::{Value, json};
 
 use super::inspect;
-use crate::input::{self, DurationArg, Timestamp};
+use crate::{
+    input::{self, DurationArg, Timestamp},
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -22,13 +25,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
     /// The id of the peer that presents the ticket [default: accept any subject]
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", restriction = Empty::Warned)]
     peer: Option<PeerId>,
     /// An issuer that is accepted; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
     issuer: Vec<String>,
     /// An audience that is accepted; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
     audience: Vec<String>,
     #[command(flatten)]
     rules: super::Rules,
@@ -36,13 +39,13 @@ pub(crate) struct Arguments {
     #[arg(long)]
     allow_non_expiring: bool,
     /// Reject tickets whose remaining lifetime is longer than this
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION", restriction = Empty::Warned)]
     max_lifetime: Option<DurationArg>,
     /// Refuse tickets that were issued longer ago than this
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION", restriction = Empty::Warned)]
     max_age: Option<DurationArg>,
     /// Refuse options that a strict node refuses, instead of warning
-    #[arg(long, env = "MOSAIK_STRICT")]
+    #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Warned)]
     strict: bool,
     /// Verify as of this time instead of now
     #[arg(long, value_name = "TIME")]

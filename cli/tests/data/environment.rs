@@ -130,3 +130,16 @@ fn a_directory_whose_name_has_stray_characters_stays_in_use() {
     member.wait_for_line(&format!("This is {id}"));
     stop(member);
 }
+
+#[test]
+fn a_client_that_ignores_the_credentials_of_a_node_names_its_own_variables() {
+    let of_node = [("MOSAIK_KEY", "app.key"), ("MOSAIK_TICKET", "app.jwt")];
+    for command in ["get", "top", "http", "groups --remote"] {
+        let found = warnings(command, &of_node).join("\n");
+        assert!(found.contains("MOSAIK_GUEST_KEY") && found.contains("GUEST_TICKET"), "{command}");
+    }
+    for command in ["serve", "node", "groups data", "ticket issue", "ls --key a --ticket b"] {
+        assert_eq!(warnings(command, &of_node), [""; 0], "{command}");
+    }
+    assert_eq!(warnings("ls", &[of_node[0], ("MOSAIK_GUEST_KEY", "guest.key")]), [""; 0]);
+}

@@ -26,6 +26,7 @@ async fn mistakes_are_explained() {
     host.0.write("public.pem", public);
     for (words, text) in [
         ("tpo", "'top'"),
+        ("status", "'top', 'groups'"),
         ("top --kye file", "'--key'"),
         ("top --netwrk shop", "'--network'"),
         ("bench --size 2MiB", "1MiB"),

@@ -55,7 +55,10 @@ fn walk(
 
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
     let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    section.map_while(|line| line.split_whitespace().next()).filter(|name| *name != "help")
+    let section = section.take_while(|line| line.is_empty() || line.starts_with(' '));
+    // The commands may be in groups, each under a heading.
+    let lines = section.filter(|line| !line.ends_with(':'));
+    lines.filter_map(|line| line.split_whitespace().next()).filter(|name| *name != "help")
 }
 
 /// The spellings of the option in a line of help: short, long and environment variable.
@@ -82,6 +85,9 @@ mod tests {
         let help = "Commands:\n  top   Unlike --x\n  help  Help\n\nOptions:\n  \
                     -n, --net <NAME>  Needs --key [env: NET]\n      --json  As <JSON>\n";
         assert!(subcommands(help).eq(["top"]));
+        let grouped =
+            "Commands:\n  See it:\n    top  A\n\n  Run:\n    node  B\n\nOptions:\n  -h  C\n";
+        assert!(subcommands(grouped).eq(["top", "node"]));
         assert!(help.lines().flat_map(options).eq(["-n VALUE", "--net VALUE", "$NET", "--json"]));
         assert_eq!(options("      --join [<SEED>]  Join"), ["--join", "--join VALUE"]);
     }

@@ -1,0 +1,84 @@
+//! Makes the author of each option decide whether it is a restriction.
+
+use std::collections::BTreeSet;
+
+use clap::CommandFactory as _;
+
+use super::*;
+use crate::environment;
+
+/// The options that permit nothing more when they are unset. One whose name is that of a restriction
+/// elsewhere is listed by its variable.
+const HARMLESS: [&str; 10] = [
+    // Grants and relaxations.
+    "admins inspection allow-non-expiring never-expires leeway root insecure stale allow-stale yes \
+     replace reinsert",
+    // The identity that a process presents.
+    "key ticket kid subject secret-encoding report-data MOSAIK_TICKET_ISSUE_PEER \
+     MOSAIK_TICKET_ISSUE_ISSUER MOSAIK_TICKET_ISSUE_ALG MOSAIK_TICKET_KEYGEN_ALG \
+     MOSAIK_TDX_QUOTE_PEER MOSAIK_TDX_QUOTE_NETWORK MOSAIK_RESTORE_PEER",
+    // Addresses and discovery. They decide who can reach a node, but not whom it admits.
+    "MOSAIK_NETWORK listen listen-tcp tcp-only bootstrap mdns dht port-mapping external-addr relay \
+     http metrics serve node remote url proxy no-proxy",
+    // The setup of a member. Kubernetes leaves the zone empty on a node that has none.
+    "data-dir name tag founders autopilot existing failure-domain",
+    // Resources and times.
+    "memory-limit relay-rate max-connections client-timeout max-bytes timeout wait interval",
+    // What is read.
+    "prefix from since reset with-version after state at MOSAIK_GET_LIMIT MOSAIK_JOBS_LIMIT \
+     MOSAIK_GROUPS_GROUP MOSAIK_MEMBERS_GROUP",
+    // What is written.
+    "ttl priority delay order-key once idempotency-key to save-to",
+    // The inputs of `tdx`.
+    "quote collateral fmspc ca early",
+    // Output.
+    "json log addresses out output",
+    // Measurements and simulations.
+    "for size demo nodes seed copies tight MOSAIK_SIM_STRICT",
+];
+
+struct Declared {
+    long: String,
+    variable: String,
+    mark: Option<Empty>,
+}
+
+fn options_of(command: &Command) -> Vec<Declared> {
+    let own = command.get_arguments().filter_map(|option| {
+        Some(Declared {
+            long: option.get_long()?.into(),
+            variable: option.get_env()?.to_str()?.into(),
+            mark: Empty::of(option),
+        })
+    });
+    own.chain(command.get_subcommands().flat_map(options_of)).collect()
+}
+
+fn options() -> Vec<Declared> {
+    options_of(&environment::bind(complete(crate::Arguments::command())))
+}
+
+#[test]
+fn cli_01_every_option_is_a_restriction_or_known_to_be_harmless() {
+    let options = options();
+    let harmless = BTreeSet::from_iter(HARMLESS.iter().flat_map(|names| names.split(' ')));
+    let marked = options.iter().filter(|option| option.mark.is_some());
+    let marked = BTreeSet::from_iter(marked.map(|option| option.long.as_str()));
+    let undecided = options.iter().filter(|option| {
+        let is_listed = harmless.contains(&*option.variable)
+            || harmless.contains(&*option.long) && !marked.contains(&*option.long);
+        option.mark.is_some() == is_listed
+    });
+    let undecided = BTreeSet::from_iter(undecided.map(|option| &option.variable));
+    assert!(undecided.is_empty(), "either mark these, or add them to HARMLESS: {undecided:#?}");
+    assert!(marked.contains("require-ticket"));
+}
+
+#[test]
+fn a_variable_has_the_same_mark_in_every_command() {
+    let options = options();
+    for option in &options {
+        let mut same = options.iter().filter(|other| other.variable == option.variable);
+        assert!(same.all(|other| other.mark == option.mark), "{}", option.variable);
+    }
+}

@@ -1,0 +1,140 @@
+//! Tries each option that the help marks as a restriction with values that a template leaves empty.
+
+use std::collections::BTreeMap;
+
+use mosaik_testkit::CommandOutput;
+
+use crate::host::Host;
+
+const VOID: [&str; 6] = ["", " \r", "\u{feff}", " , ", "\"\"", "''"];
+/// The restrictions whose empty variable has always been an error.
+const AUDIENCES: [&str; 4] = ["--members", "--readers", "--writers", "--creators"];
+
+struct Restriction {
+    command: String,
+    flag: String,
+    takes_json: bool,
+}
+
+/// Adds the restrictions of a command and of those below it, with one command for each variable.
+fn find_restrictions(host: &Host, command: &str, found: &mut BTreeMap<String, Restriction>) {
+    let help = CommandOutput::of(&mut host.command(&format!("{command} -h"))).success();
+    for option in help.split("\n  ").filter(|line| !line.is_empty()).fold(Vec::new(), join_lines) {
+        let word = |start| option.split([' ', ']']).find(|word| word.starts_with(start));
+        if let (Some(flag), Some((_, variable))) = (word("--"), option.split_once("[env: "))
+            && option.contains("[restriction]")
+        {
+            let variable = variable.split(']').next().expect("a name");
+            let takes_json = option.contains("<JSON>");
+            let restriction =
+                Restriction { command: command.into(), flag: flag.into(), takes_json };
+            found.entry(variable.into()).or_insert(restriction);
+        }
+    }
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let listed = listed.take_while(|line| *line != "Options:").filter(|line| !line.ends_with(':'));
+    for name in listed.filter_map(|line| line.split_whitespace().next()).filter(|it| *it != "help")
+    {
+        find_restrictions(host, &format!("{command} {name}"), found);
+    }
+}
+
+/// Joins the lines of the help that describe one option.
+fn join_lines(mut options: Vec<String>, line: &str) -> Vec<String> {
+    match options.last_mut() {
+        Some(option) if !line.trim_start().starts_with('-') => option.push_str(line),
+        _ => options.push(line.into()),
+    }
+    options
+}
+
+/// Returns true if the command has stopped because of this option, and for no other reason.
+fn is_refused(ran: &CommandOutput, flag: &str, variable: &str) -> bool {
+    let error = ran.err.lines().find(|line| !line.starts_with("warning:")).unwrap_or_default();
+    ran.code == 2 && (error.contains(flag) || error.contains(variable))
+}
+
+/// CLI-02, CLI-03
+#[test]
+fn every_restriction_is_refused_or_reported_if_it_is_empty() {
+    let host = Host::new();
+    let mut restrictions = BTreeMap::new();
+    find_restrictions(&host, "", &mut restrictions);
+    for known in ["SERVE_CLAIM", "REQUIRE_TICKET", "DENY", "STRICT", "TDX_VERIFY_MRTD", "MEMBERS"] {
+        assert!(restrictions.contains_key(&format!("MOSAIK_{known}")), "{known}");
+    }
+    for (variable, Restriction { command, flag, takes_json }) in &restrictions {
+        // The variable of `--strict` has no effect beside the option.
+        let strict = if flag == "--strict" { "MOSAIK_STRICT=on" } else { "--strict" };
+        for value in VOID.into_iter().filter(|value| !(*takes_json && *value == "\"\"")) {
+            let mut run = host.command(&format!("{command} {strict}"));
+            let ran = CommandOutput::of(run.arg(format!("{flag}={value}")));
+            assert!(is_refused(&ran, flag, variable), "{command} {flag}={value:?}: {ran:?}");
+            if flag != "--strict" {
+                let mut run = host.command(&format!("{command} MOSAIK_STRICT=on"));
+                let ran = CommandOutput::of(run.env(variable, value));
+                assert!(is_refused(&ran, flag, variable), "{variable}={value:?}: {ran:?}");
+            }
+        }
+        // The unknown option keeps a command from running after its warning.
+        let ran =
+            CommandOutput::of(host.command(&format!("{command} --unknown")).env(variable, ""));
+        if ran.err.contains(&format!("warning: {variable} is empty")) {
+            assert!(!AUDIENCES.contains(&flag.as_str()), "{variable}");
+        } else {
+            let ran = CommandOutput::of(host.command(command).env(variable, ""));
+            assert!(is_refused(&ran, flag, variable), "{variable}: {ran:?}");
+        }
+    }
+    assert_eq!(std::fs::read_dir(host.0.path()).unwrap().count(), 0, "a command has run");
+}
+
+/// CLI-03, CLI-04
+#[tokio::test]
+async fn a_member_with_an_empty_claim_warns_and_logs_its_rules_unless_it_is_strict() {
+    let host = Host::new();
+    host.run("ticket keygen issuer.pem").await;
+    let serve = "serve data --require-ticket issuer.pem --issuer a\u{1b} MOSAIK_SERVE_CLAIM=";
+    host.assert_refused(&format!("{serve} --strict"), "MOSAIK_SERVE_CLAIM is empty").await;
+    assert!(!host.0.join("data").exists());
+
+    let member = host.start(serve);
+    member.wait_for_line("This is");
+    member.wait_for_log("warning: MOSAIK_SERVE_CLAIM is empty, so --claim is not set");
+    member.wait_for_log(r#"ticket_required=true issuer_keys="issuer.pem" issuers=["a\u{1b}"]"#);
+    member.wait_for_log("claims=[]");
+    drop(member);
+
+    // The option replaces the variable.
+    let member = host.start(&format!("{serve} --strict --claim env=production"));
+    member.wait_for_log(r#"claims=["env=production"]"#);
+    assert!(!member.log().contains("is empty"));
+}
+
+/// CLI-03
+#[tokio::test]
+async fn a_strict_member_starts_with_empty_variables_that_permit_nothing() {
+    let host = Host::new();
+    let secret = host.run("secret generate").await.success();
+    let names =
+        "SECRET_FILE FAILURE_DOMAIN SERVE_ADMINS INSPECTION TICKET KEY BOOTSTRAP NODE_CLAIM";
+    let empty = String::from_iter(names.split(' ').map(|name| format!(" MOSAIK_{name}=")));
+    let member = host.start(&format!("serve data --strict MOSAIK_SECRET={secret} {empty}"));
+    member.wait_for_line("This is");
+    member.wait_for_log("secret_required=true ticket_required=false");
+    member.wait_for_log("admins=nobody");
+    assert!(!member.log().contains("warning:"), "{}", member.log());
+}
+
+#[tokio::test]
+async fn an_empty_file_or_secret_stops_a_member() {
+    let host = Host::new();
+    for content in VOID {
+        host.0.write("void", content);
+        for options in ["--secret-file", "--require-ticket", "--alg HS256 --require-ticket"] {
+            host.assert_refused(&format!("serve data {options} void"), "void").await;
+        }
+        let ran = CommandOutput::of(host.command("serve data").env("MOSAIK_SECRET", content));
+        ran.fails(2, &["MOSAIK_SECRET"]);
+    }
+}
