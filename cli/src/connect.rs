@@ -4,6 +4,7 @@ mod guest;
 mod key_claim;
 mod key_pool;
 mod members;
+mod new_key;
 mod options;
 
 #[cfg(unix)]

@@ -5,6 +5,7 @@
 
 mod arguments;
 mod import;
+mod interruption;
 mod jobs;
 #[cfg(unix)]
 mod lock;

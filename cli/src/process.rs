@@ -13,7 +13,8 @@ use tokio::runtime::{Builder, Runtime};
 
 #[cfg(unix)]
 pub(crate) use self::unix::{
-    end_by_signal_later, end_if_signalled, has_terminal, interruption, stop_signal, termination,
+    end_by_signal_later, end_if_signalled, has_terminal, interruption, set_at_termination,
+    stop_signal, termination,
 };
 #[cfg(windows)]
 pub(crate) use self::windows::{

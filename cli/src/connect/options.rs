@@ -22,6 +22,7 @@ use mosaik_proto::internal::delegation;
 use super::{
     key_claim::Claim,
     key_pool::{self, Stay},
+    new_key,
 };
 use crate::{
     input::{self, DurationArg},
@@ -135,6 +136,19 @@ impl Options {
         }
     }
 
+    /// CLI-05: fails if `--key` was probably meant as the argument KEY, which the command lacks.
+    pub(crate) fn reject_entry_as_key(&self, command: &str) -> Fallible<()> {
+        match self.key.as_ref().filter(|file| new_key::is_unlikely(file)) {
+            Some(key) => Err(format!(
+                "--key is the private key file of this client, and {key:?} does not exist; nothing \
+                 changed. For the entry with that key, run `mosaik {command} NAME KEY`. To create \
+                 the file, run `mosaik key generate FILE`"
+            )
+            .into()),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the options, and returns the key of `--key`, one from the pool, or else a new one.
     pub(crate) fn identity(&self, stay: Stay) -> Fallible<Identity> {
         if self.secret.is_strict_without_secret() && self.ticket.is_empty() {
@@ -142,7 +156,11 @@ impl Options {
         }
         input::SecretOption::print_warnings();
         if let Some(file) = &self.key {
+            let is_unlikely = new_key::is_unlikely(file);
             let key = input::node_key(file)?;
+            if is_unlikely {
+                errln!("note: created {file:?}, because --key is this client's private key file");
+            }
             let network = match &self.network[..] {
                 [name] => Some(name.into()),
                 _ => None,

@@ -4,13 +4,15 @@ use std::{
     env,
     fmt::{self, Display},
     io::{self, IsTerminal as _, Read},
+    path::Path,
 };
 
 use super::values::{Next, Values};
-use crate::input::DurationArg;
+use crate::{format, input::DurationArg};
 
 /// The value that stands for standard input.
 pub(super) const STDIN: &str = "-";
+const NEEDS_QUOTES: &str = "values are JSON, so a string needs double quotes: '\"text\"'";
 
 /// A JSON object under construction. A field without a value is left out.
 #[derive(Clone, Default)]
@@ -63,14 +65,17 @@ pub(super) fn json(text: &str) -> Result<String, String> {
         let error = error.trim_start_matches("line 1: ");
         match text.trim_start().starts_with(['{', '[', '"']) {
             true => error.to_owned(),
-            false => "values are JSON, so a string needs double quotes: '\"text\"'".to_owned(),
+            false => NEEDS_QUOTES.into(),
         }
     })
 }
 
 /// Parses a JSON value or [`STDIN`] on the command line.
 pub(super) fn json_or_stdin(text: &str) -> Result<String, String> {
-    if text == STDIN { Ok(text.into()) } else { json(text) }
+    if text == STDIN {
+        return Ok(text.into());
+    }
+    json(text).map_err(|error| with_file_hint(error, text))
 }
 
 /// Returns the value of [`json_or_stdin`], which may have to be read from standard input.
@@ -79,6 +84,24 @@ pub(super) fn value(given: &str) -> Result<String, String> {
         return Ok(given.into());
     }
     only_value(stdin()).map_err(|error| format!("standard input: {error}; nothing changed"))
+}
+
+/// Reads the value for a key from standard input. The key may have been meant as a file to import.
+pub(super) fn value_of_key(key: &str) -> Result<String, String> {
+    if let Some(hint) = file_hint(key).filter(|_| io::stdin().is_terminal()) {
+        errln!("note: this writes the key {key:?}. {hint}");
+    }
+    value(STDIN).map_err(|error| with_file_hint(error, key))
+}
+
+/// Adds to an error how to read a file, if the argument that has caused it names one.
+pub(super) fn with_file_hint(error: String, argument: &str) -> String {
+    file_hint(argument).into_iter().fold(error, |error, hint| format!("{error}. {hint}"))
+}
+
+fn file_hint(argument: &str) -> Option<String> {
+    let hint = || format!("To read that file, pass `- < {}` instead", format::printable(argument));
+    Path::new(argument).is_file().then(hint)
 }
 
 /// Returns standard input, and tells a user at a terminal why the command waits.

@@ -2,13 +2,14 @@
 //!
 //! Each batch is one request, which moves to another node where that is safe (JSON-37). A regular file is checked completely before the first write, so a bad
 //! line changes nothing. A pipe can be read only once and may never end, so a bad line stops the
-//! import after the earlier batches.
+//! import after the earlier batches. So does a signal.
 
 use std::{
     io::{self, Read, Seek as _, SeekFrom},
     time::{Duration, Instant},
 };
 
+use futures::FutureExt as _;
 use mosaik::json::{
     self, Client,
     internal::{ClientImports, Verb},
@@ -18,13 +19,14 @@ use serde_json::value::RawValue;
 
 use super::{
     arguments::{self, Arguments},
+    interruption::Interruption,
     print::{self, Progress},
     session::Target,
     values::{Next, Value, Values},
 };
 use crate::{
     format,
-    process::{FAILED, Failure, Fallible, NO_ANSWER, UNKNOWN_OUTCOME},
+    process::{FAILED, Failure, Fallible, NO_ANSWER, PROBLEM, UNKNOWN_OUTCOME},
 };
 
 /// The size limit for a batch of several values.
@@ -33,6 +35,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCH_VALUES: usize = 4_096;
 /// How long a batch waits for more input.
 const LINGER: Duration = Duration::from_millis(20);
+const INTERRUPTED: &str = "the import was interrupted by a signal";
 
 /// What each input value is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,15 +57,18 @@ pub(super) struct Import<'a> {
 }
 
 /// One reading of the input.
-struct Pass {
+struct Pass<'a> {
+    interruption: &'a Interruption,
     /// Writes the batches. A dry run has none.
     writer: Option<json::internal::Import>,
     batch: Vec<Value>,
     batch_bytes: usize,
     /// The number of values in earlier batches.
     count: usize,
-    /// The line on which the last of these starts.
+    /// The line on which the last of these ends.
     last_line: u64,
+    /// True once two values were on one line, so that a batch may end inside a line.
+    shares_lines: bool,
     progress: Progress,
 }
 
@@ -77,39 +83,56 @@ impl<'a> Import<'a> {
     }
 
     pub(super) fn run(&self) -> Fallible<()> {
+        let interruption = Interruption::catch(&self.target.session.runtime)?;
         if let Some(mut file) = print::regular_file(io::stdin()) {
             let start = file.stream_position()?;
-            self.read(file.try_clone()?, true)?;
+            self.read(file.try_clone()?, &interruption, true)?;
             file.seek(SeekFrom::Start(start))?;
         }
-        let count = self.read(arguments::stdin(), false)?;
+        let count = self.read(arguments::stdin(), &interruption, false)?;
         errln!("Wrote {} to {}", format::count(count, "value"), self.target.name);
         print::result(&format!("{{\"count\":{count}}}"));
         Ok(())
     }
 
     /// Sends all of the input, and returns the number of values.
-    fn read(&self, input: impl Read + Send + 'static, is_dry_run: bool) -> Result<usize, Failure> {
+    fn read(
+        &self,
+        input: impl Read + Send + 'static,
+        interruption: &Interruption,
+        is_dry_run: bool,
+    ) -> Result<usize, Failure> {
+        let mut values = Values::new(input);
+        let wake = values.waker();
+        self.target.session.runtime.spawn(interruption.arrival().map(|()| wake()));
         let mut pass = Pass {
+            interruption,
             writer: (!is_dry_run).then(|| self.client.import(self.target.name, self.verb.name())),
             batch: Vec::new(),
             batch_bytes: 0,
             count: 0,
             last_line: 0,
+            shares_lines: false,
             progress: Progress::new(if is_dry_run { "Checked" } else { "Wrote" }),
         };
-        match self.send_all(&mut Values::new(input), &mut pass) {
+        match self.send_all(&mut values, &mut pass) {
             Ok(()) => Ok(pass.count),
             Err(failure) => Err(pass.with_outcome(failure)),
         }
     }
 
-    fn send_all(&self, values: &mut Values, pass: &mut Pass) -> Result<(), Failure> {
+    fn send_all(&self, values: &mut Values, pass: &mut Pass<'_>) -> Result<(), Failure> {
         let invalid = |message| Failure::new(FAILED, message);
         let mut deadline = None;
         loop {
-            match values.next(deadline).map_err(invalid)? {
+            self.check_interruption(pass)?;
+            let next = values.next(deadline);
+            // The signal may also have cut the input short.
+            self.check_interruption(pass)?;
+            match next.map_err(invalid)? {
                 Next::Value(value) => {
+                    let previous = pass.batch.last().map_or(pass.last_line, |it| it.last_line);
+                    pass.shares_lines |= value.line == previous;
                     let Some(value) = self.format.element(value).map_err(invalid)? else {
                         continue;
                     };
@@ -134,21 +157,35 @@ impl<'a> Import<'a> {
         }
     }
 
-    fn send(&self, pass: &mut Pass) -> Result<(), Failure> {
-        let Some(last_line) = pass.batch.last().map(|value| value.line) else { return Ok(()) };
+    fn check_interruption(&self, pass: &Pass<'_>) -> Result<(), Failure> {
+        if !pass.interruption.has_arrived() {
+            return Ok(());
+        }
+        self.target.session.runtime.block_on(pass.interruption.arrival());
+        Err(Failure::new(PROBLEM, INTERRUPTED))
+    }
+
+    fn send(&self, pass: &mut Pass<'_>) -> Result<(), Failure> {
+        let Some(last_line) = pass.batch.last().map(|value| value.last_line) else { return Ok(()) };
         let texts: Vec<_> = pass.batch.iter().map(|value| value.text.as_str()).collect();
         let arguments = self.arguments.clone().flag("dry_run", pass.writer.is_none());
         let array = format_args!("[{}]", texts.join(","));
         let arguments = arguments.json(self.format.argument(), Some(array)).to_string();
         let Self { client, target, verb, .. } = self;
+        let interruption = pass.interruption;
         let request = async {
             match &mut pass.writer {
                 Some(writer) => writer.write(&arguments).await,
                 None => client.request_one(target.name, verb.name(), &arguments).await.map(drop),
             }
         };
-        if let Err(error) = self.target.session.runtime.block_on(request) {
-            return Err(self.locate(&error, &pass.batch));
+        match target.session.runtime.block_on(interruption.finish(request)) {
+            Some(Ok(())) => (),
+            Some(Err(error)) => return Err(self.locate(&error, &pass.batch)),
+            None if pass.writer.is_some() => {
+                return Err(Failure::new(UNKNOWN_OUTCOME, INTERRUPTED));
+            }
+            None => return Err(Failure::new(PROBLEM, INTERRUPTED)),
         }
         pass.count += pass.batch.len();
         pass.last_line = last_line;
@@ -176,18 +213,19 @@ impl<'a> Import<'a> {
     }
 }
 
-impl Pass {
+impl Pass<'_> {
     /// Adds to an error which values were written.
     fn with_outcome(&self, failure: Failure) -> Failure {
         let written = match self.count {
             count if count == 0 || self.writer.is_none() => None,
             count => {
-                Some(format!("{}, through line {}", format::count(count, "value"), self.last_line))
+                let extent = if self.shares_lines { "the last one on" } else { "through" };
+                Some(format!("{}, {extent} line {}", format::count(count, "value"), self.last_line))
             }
         };
         let unknown = match (self.batch.first(), self.batch.last()) {
             (Some(first), Some(last)) if failure.code == UNKNOWN_OUTCOME => {
-                Some((first.line, last.line))
+                Some((first.line, last.last_line))
             }
             _ => None,
         };
@@ -230,7 +268,7 @@ impl Format {
         }
         match serde_json::from_str::<LogLine<'_>>(&input.text) {
             Ok(LogLine { value: Some(value), .. }) => {
-                Ok(Some(Value { line, text: value.get().into() }))
+                Ok(Some(Value { text: value.get().into(), ..input }))
             }
             Ok(LogLine { trimmed: Some(_), .. }) => Ok(None),
             _ => Err(format!(

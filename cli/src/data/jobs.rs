@@ -53,7 +53,7 @@ pub(crate) struct Purge {
 impl Queue {
     /// Runs an operation that changes the queue, and prints its result.
     pub(super) fn write(&self, verb: Verb, arguments: &str) -> Fallible<()> {
-        let mut target = self.writer.find(&self.name, Stay::Brief)?;
+        let mut target = self.writer.find(&self.name, verb, Stay::Brief)?;
         // A purge takes several writes.
         target.session.client = target.session.patient_client();
         print::result(&target.request(target.choose(&[verb])?, arguments)?);
@@ -63,7 +63,7 @@ impl Queue {
 
 impl Jobs {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target = self.nodes.find(&self.name, Verb::Jobs, Stay::Brief)?;
         let arguments = Arguments::default()
             .string("state", self.state.as_deref())
             .json("after", self.after)

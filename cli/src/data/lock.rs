@@ -21,7 +21,7 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::json::{Kind, remote::Lease};
+use mosaik::json::{Kind, internal::Verb, remote::Lease};
 use rustix::process::Signal;
 use tokio::sync::oneshot;
 
@@ -72,7 +72,7 @@ impl Lock {
     pub(super) fn run(&self) -> Outcome {
         let begun = Instant::now();
         let wait = self.wait.map_or(Duration::MAX, |wait| wait.0);
-        let target = self.nodes.find(&self.name, Stay::UnderLock(wait))?;
+        let target = self.nodes.find(&self.name, Verb::Lock, Stay::UnderLock(wait))?;
         if target.kind != Kind::Lock {
             return Err(
                 format!("`{}` is of the kind {}, not a lock", self.name, target.kind).into()

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use mosaik::json::internal::LoneSurrogate;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -22,6 +23,10 @@ pub(super) struct Buffer(String);
 impl Buffer {
     /// Adds an equal JSON text without the characters that a terminal would interpret.
     pub(super) fn push(&mut self, json: &str) {
+        // A node of an earlier release sends them as they are stored.
+        if LoneSurrogate::find(json).is_some() {
+            return self.push(&LoneSurrogate::replace_all(json.into()));
+        }
         for c in json.chars() {
             match c {
                 // In JSON these occur only between tokens, and all other controls only in strings.

@@ -126,7 +126,10 @@ impl Get {
                 "--from and --limit cannot be used with a key, unless it is a --prefix".into()
             );
         }
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        if self.key.is_none() {
+            self.nodes.options.reject_entry_as_key("get")?;
+        }
+        let target = self.nodes.find(&self.name, Verb::Get, Stay::Brief)?;
         let arguments = |with_version| {
             Arguments::default()
                 .keys(self.key.as_deref(), self.prefix)
@@ -161,7 +164,7 @@ impl Get {
 
 impl Ttl {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Brief)?;
+        let target = self.nodes.find(&self.name, Verb::Ttl, Stay::Brief)?;
         let arguments =
             Arguments::default().string("key_text", Some(&self.key)).flag("stale", self.stale);
         Ok(print::line(&target.request(target.choose(&[Verb::Ttl])?, &arguments.to_string())?)?)
@@ -170,7 +173,10 @@ impl Ttl {
 
 impl Watch {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Long)?;
+        if self.key.is_none() {
+            self.nodes.options.reject_entry_as_key("watch")?;
+        }
+        let target = self.nodes.find(&self.name, Verb::Watch, Stay::Long)?;
         let verb = target.choose(&[Verb::Watch, Verb::Read])?;
         let arguments =
             Arguments::default().keys(self.key.as_deref(), self.prefix).flag("stale", self.stale);
@@ -184,7 +190,7 @@ impl Watch {
 
 impl Tail {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.nodes.find(&self.name, Stay::Long)?;
+        let target = self.nodes.find(&self.name, Verb::Tail, Stay::Long)?;
         let arguments = Arguments::default().flag("follow", target.kind == Kind::Log);
         follow(&target, target.choose(&[Verb::Tail, Verb::Read])?, &arguments.to_string())
     }

@@ -68,15 +68,15 @@ impl Nodes {
         self.pin(self.join(stay)?)
     }
 
-    /// Connects, and waits for a node that serves `name`.
-    pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
+    /// Connects, and waits for a node that serves `name`. A refusal is audited as one of `verb`.
+    pub(super) fn find<'a>(&self, name: &'a str, verb: Verb, stay: Stay) -> Fallible<Target<'a>> {
         let mut session = self.join(stay)?;
         if session.guest.is_delegate() && !self.accept_delegate(&session, name)? {
             session.guest.rejoin_as_principal(&self.options)?;
             session.client = self.client(&session.guest)?;
         }
         let session = self.pin(session)?;
-        let kind = session.runtime.block_on(session.client.kind(name));
+        let kind = session.runtime.block_on(session.client.kind_for(name, verb));
         let kind = kind.map_err(|error| session.explain_first(&error))?;
         Ok(Target { session, name, kind })
     }
@@ -175,8 +175,8 @@ impl Writer {
     }
 
     /// Connects, and waits for a node that serves `name`.
-    pub(super) fn find<'a>(&self, name: &'a str, stay: Stay) -> Fallible<Target<'a>> {
-        Ok(self.writing(self.nodes.find(name, stay)?))
+    pub(super) fn find<'a>(&self, name: &'a str, verb: Verb, stay: Stay) -> Fallible<Target<'a>> {
+        Ok(self.writing(self.nodes.find(name, verb, stay)?))
     }
 
     /// Gives the writes to a target their ids.

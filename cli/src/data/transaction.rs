@@ -51,7 +51,7 @@ impl Txn {
         })?;
         let first = then.iter().chain(&conditions).next();
         let first = first.ok_or("the transaction is empty; nothing changed")?;
-        let target = self.writer.find(&first.name, Stay::Brief)?;
+        let target = self.writer.find(&first.name, Verb::Txn, Stay::Brief)?;
         print::result(&target.request(target.choose(&[Verb::Txn])?, &transaction)?);
         Ok(())
     }

@@ -5,12 +5,15 @@
 use std::{
     io::{self, BufRead, BufReader, Read},
     mem,
-    sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender},
+    sync::mpsc::{self, Receiver, SyncSender},
     thread,
     time::Instant,
 };
 
-use mosaik::json::{MAX_REQUEST_BYTES, internal::MAX_BATCH_BYTES};
+use mosaik::json::{
+    MAX_REQUEST_BYTES,
+    internal::{LoneSurrogate, MAX_BATCH_BYTES},
+};
 use serde::de::IgnoredAny;
 
 /// The limit for nested arrays and objects, which is that of `serde_json`.
@@ -23,7 +26,10 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// The JSON values of an input, which a thread reads ahead.
 pub(super) struct Values {
-    chunks: Receiver<io::Result<Vec<u8>>>,
+    chunks: Receiver<Chunk>,
+    /// Sends [`Chunk::Wake`].
+    waker: SyncSender<Chunk>,
+    has_ended: bool,
     chunk: Vec<u8>,
     /// The number of bytes of `chunk` that have been scanned.
     scanned: usize,
@@ -31,17 +37,24 @@ pub(super) struct Values {
     partial: Partial,
 }
 
-/// A valid JSON text, and the line on which it starts.
+/// A valid JSON text, and the lines on which it starts and ends.
 pub(super) struct Value {
     pub(super) line: u64,
+    pub(super) last_line: u64,
     pub(super) text: String,
 }
 
 pub(super) enum Next {
     Value(Value),
-    /// No complete value has arrived by the deadline.
+    /// No complete value has arrived by the deadline, or before a [wake-up](Values::waker).
     Idle,
     End,
+}
+
+enum Chunk {
+    Text(Vec<u8>),
+    Wake,
+    End(io::Result<()>),
 }
 
 /// The start of a value.
@@ -64,12 +77,17 @@ enum Quoting {
 impl Values {
     pub(super) fn new(input: impl Read + Send + 'static) -> Self {
         let (sender, chunks) = mpsc::sync_channel(CHUNKS_AHEAD);
-        thread::spawn(move || {
-            if let Err(error) = read_chunks(input, &sender) {
-                _ = sender.send(Err(error));
-            }
-        });
-        Self { chunks, chunk: Vec::new(), scanned: 0, line: 1, partial: Partial::default() }
+        let waker = sender.clone();
+        thread::spawn(move || _ = sender.send(Chunk::End(read_chunks(input, &sender))));
+        let partial = Partial::default();
+        Self { chunks, waker, has_ended: false, chunk: Vec::new(), scanned: 0, line: 1, partial }
+    }
+
+    /// Returns a function that ends a wait for input in [`next`](Self::next).
+    pub(super) fn waker(&self) -> impl FnOnce() + Send + use<> {
+        let waker = self.waker.clone();
+        // If the channel is full, nothing waits.
+        move || _ = waker.try_send(Chunk::Wake)
     }
 
     /// Blocks until the next value has arrived. An error names the line.
@@ -84,17 +102,26 @@ impl Values {
                 }
             }
             let chunk = match deadline {
-                Some(at) => self.chunks.recv_timeout(at.saturating_duration_since(Instant::now())),
-                None => self.chunks.recv().map_err(Into::into),
+                _ if self.has_ended && self.partial.text.is_empty() => return Ok(Next::End),
+                _ if self.has_ended => {
+                    return mem::take(&mut self.partial).finish().map(Next::Value);
+                }
+                Some(at) => {
+                    self.chunks.recv_timeout(at.saturating_duration_since(Instant::now())).ok()
+                }
+                None => self.chunks.recv().ok(),
             };
-            self.chunk = match chunk {
-                Ok(Ok(chunk)) => chunk,
-                Ok(Err(error)) => return Err(format!("line {}: cannot read: {error}", self.line)),
-                Err(RecvTimeoutError::Timeout) => return Ok(Next::Idle),
-                Err(_) if self.partial.text.is_empty() => return Ok(Next::End),
-                Err(_) => return mem::take(&mut self.partial).finish().map(Next::Value),
-            };
-            self.scanned = 0;
+            match chunk {
+                Some(Chunk::Text(text)) => {
+                    self.chunk = text;
+                    self.scanned = 0;
+                }
+                Some(Chunk::End(result)) => {
+                    self.has_ended = true;
+                    result.map_err(|error| format!("line {}: cannot read: {error}", self.line))?;
+                }
+                Some(Chunk::Wake) | None => return Ok(Next::Idle),
+            }
         }
     }
 }
@@ -154,11 +181,18 @@ impl Partial {
                 Err(format!("line {line}: the value is larger than {MAX_REQUEST_BYTES} bytes"))
             }
             Err(_) => Err(format!("line {line}: invalid JSON: the input ends inside this value")),
-            Ok(_) => match String::from_utf8(self.text) {
-                Ok(text) => Ok(Value { line, text }),
-                Err(_) => Err(not_text()),
-            },
+            Ok(_) => Value::checked(line, String::from_utf8(self.text).map_err(|_| not_text())?),
         }
+    }
+}
+
+impl Value {
+    fn checked(line: u64, text: String) -> Result<Self, String> {
+        if let Some(surrogate) = LoneSurrogate::find(&text) {
+            return Err(format!("line {line}: {surrogate}"));
+        }
+        let last_line = line + text.trim_end().matches('\n').count() as u64;
+        Ok(Self { line, last_line, text })
     }
 }
 
@@ -180,7 +214,7 @@ fn syntax_error(error: &serde_json::Error, start: u64) -> String {
 }
 
 /// Sends the input as UTF-8 chunks, each as soon as it arrives.
-fn read_chunks(input: impl Read, chunks: &SyncSender<io::Result<Vec<u8>>>) -> io::Result<()> {
+fn read_chunks(input: impl Read, chunks: &SyncSender<Chunk>) -> io::Result<()> {
     let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
     // Windows PowerShell writes UTF-16.
     let wide: Option<fn([u8; 2]) -> u16> = match input.fill_buf()? {
@@ -194,7 +228,7 @@ fn read_chunks(input: impl Read, chunks: &SyncSender<io::Result<Vec<u8>>>) -> io
         if let Some(unit) = wide {
             chunk = from_utf16(chunk, unit, &mut input)?;
         }
-        if chunks.send(Ok(chunk)).is_err() {
+        if chunks.send(Chunk::Text(chunk)).is_err() {
             break;
         }
     }
@@ -262,6 +296,7 @@ mod tests {
             (b"{\"a\":1\n{\"a\":2}\n", "line 1: invalid JSON: expected `,` or `}` on line 2"),
             (b"1\n\n{\"a\":", "line 3: invalid JSON: the input ends"),
             (b"\"a\nb\"", "line 1: invalid JSON: control character"),
+            (b"1\n[\"a\\ud83d\"]", "line 2: \\ud83d is a lone surrogate"),
             (b"\"caf\xe9\"", "line 1: the input is not UTF-8"),
         ] {
             let found = read(text).unwrap_err();

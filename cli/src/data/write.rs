@@ -19,6 +19,7 @@ use crate::{
     connect::Stay,
     input::DurationArg,
     process::{Failure, Fallible, PROBLEM},
+    restriction::{Empty, Restriction as _},
 };
 
 #[derive(Args)]
@@ -39,7 +40,7 @@ pub(crate) struct Put {
     #[arg(long, value_name = "JSON", allow_hyphen_values = true, value_parser = arguments::json)]
     priority: Option<String>,
     /// Only if there is no value yet
-    #[arg(long, conflicts_with = "Condition")]
+    #[arg(long, conflicts_with = "Condition", restriction = Empty::Warned)]
     if_absent: bool,
     #[command(flatten)]
     condition: Condition,
@@ -58,7 +59,7 @@ pub(crate) struct Del {
     #[arg(long, requires = "key", conflicts_with = "Condition")]
     prefix: bool,
     /// Remove at most this many of them
-    #[arg(long, value_name = "COUNT", requires = "prefix")]
+    #[arg(long, value_name = "COUNT", requires = "prefix", restriction = Empty::Warned)]
     limit: Option<u64>,
     #[command(flatten)]
     condition: Condition,
@@ -92,10 +93,10 @@ pub(crate) struct Touch {
 struct Condition {
     /// Only if this is the current value
     #[arg(long = "if", value_name = "JSON", allow_hyphen_values = true)]
-    #[arg(value_parser = arguments::json)]
+    #[arg(value_parser = arguments::json, restriction = Empty::Warned)]
     if_value: Option<String>,
     /// Only if the entry has this version
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", restriction = Empty::Warned)]
     if_version: Option<u64>,
 }
 
@@ -166,6 +167,10 @@ pub(crate) struct Request {
 impl Put {
     pub(super) fn run(&self) -> Fallible<()> {
         let key = self.key.as_deref().filter(|key| *key != STDIN || self.value.is_some());
+        // In `put NAME --key KEY VALUE`, the value takes the place of the key.
+        if self.value.is_none() && key.is_none_or(|key| arguments::json(key).is_ok()) {
+            self.writer.nodes.options.reject_entry_as_key("put")?;
+        }
         let target = self.writer.writing(self.target(key)?);
         let verb = target.choose(&[Verb::Put, Verb::Append, Verb::Add])?;
         let arguments = self
@@ -176,34 +181,43 @@ impl Put {
             .json("priority", self.priority.as_ref());
         if target.kind == Kind::Log {
             return match key {
-                Some(_) => Err("a log has no keys; add a value with `mosaik push`".into()),
+                Some(key) => {
+                    let text = "a log has no keys; add a value with `mosaik push`";
+                    Err(arguments::with_file_hint(text.into(), key).into())
+                }
                 None => Import::new(&target, verb, Format::LogEntries, arguments).run(),
             };
         }
         if !target.has(Verb::List) {
             return self.put_single_value(&target, verb, arguments);
         }
-        if key.is_none() {
+        let Some(key) = key else {
             return Import::new(&target, verb, Format::Entries, arguments).run();
-        }
-        let value = match target.kind {
-            Kind::Set | Kind::EventualSet => self.value.clone(),
-            _ => Some(arguments::value(self.value.as_deref().unwrap_or(STDIN))?),
         };
-        write(&target, verb, &arguments.string("key_text", key).json("value", value))
+        let value = match (target.kind, &self.value) {
+            (Kind::Set | Kind::EventualSet, value) => value.clone(),
+            (_, Some(value)) => Some(arguments::value(value)?),
+            (_, None) => Some(arguments::value_of_key(key)?),
+        };
+        write(&target, verb, &arguments.string("key_text", Some(key)).json("value", value))
     }
 
     fn target(&self, key: Option<&str>) -> Fallible<Target<'_>> {
         if key.is_some() && self.value.is_none() {
             // Only the kind tells whether a value follows on standard input.
-            let target = self.writer.nodes.find(&self.name, Stay::Brief)?;
+            let target = self.writer.nodes.find(&self.name, Verb::Put, Stay::Brief)?;
             let is_set = matches!(target.kind, Kind::Set | Kind::EventualSet);
             let is_map = target.has(Verb::List) && target.has(Verb::Put) && !is_set;
             if !is_map || !may_share_key_with_input(&self.writer.nodes) {
                 return Ok(target);
             }
         }
-        find_for_value(&self.writer.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))
+        find_for_value(
+            &self.writer.nodes,
+            &self.name,
+            Verb::Put,
+            self.value.as_deref().unwrap_or(STDIN),
+        )
     }
 
     /// Writes to a cell or counter, whose value is in the position of the key.
@@ -235,16 +249,20 @@ impl Put {
 
 impl Del {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.writer.find(&self.name, Stay::Brief)?;
+        if self.key.is_none() {
+            self.writer.nodes.options.reject_entry_as_key("del")?;
+        }
+        let verb = if self.prefix { Verb::DelPrefix } else { Verb::Del };
+        let target = self.writer.find(&self.name, verb, Stay::Brief)?;
         let arguments = self.condition.arguments().keys(self.key.as_deref(), self.prefix);
-        let verb = target.choose(&[if self.prefix { Verb::DelPrefix } else { Verb::Del }])?;
+        let verb = target.choose(&[verb])?;
         write(&target, verb, &arguments.json("limit", self.limit))
     }
 }
 
 impl Clear {
     pub(super) fn run(&self) -> Fallible<()> {
-        let mut target = self.writer.find(&self.name, Stay::Brief)?;
+        let mut target = self.writer.find(&self.name, Verb::Clear, Stay::Brief)?;
         target.session.client = target.session.patient_client();
         let (verb, arguments) = match target.kind {
             Kind::Cell | Kind::EventualCell => (Verb::Del, Arguments::default()),
@@ -257,7 +275,7 @@ impl Clear {
 
 impl Touch {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target = self.writer.find(&self.name, Stay::Brief)?;
+        let target = self.writer.find(&self.name, Verb::Touch, Stay::Brief)?;
         let arguments = self.condition.arguments().string("key_text", Some(&self.key));
         write(&target, target.choose(&[Verb::Touch])?, &arguments)
     }
@@ -271,8 +289,12 @@ impl Condition {
 
 impl Push {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target =
-            find_for_value(&self.writer.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
+        let target = find_for_value(
+            &self.writer.nodes,
+            &self.name,
+            Verb::Push,
+            self.value.as_deref().unwrap_or(STDIN),
+        )?;
         let target = self.writer.writing(target);
         let arguments = Arguments::default()
             .millis("delay_ms", self.delay)
@@ -285,8 +307,12 @@ impl Push {
 
 impl Pub {
     pub(super) fn run(&self) -> Fallible<()> {
-        let target =
-            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or(STDIN))?;
+        let target = find_for_value(
+            &self.nodes,
+            &self.name,
+            Verb::Pub,
+            self.value.as_deref().unwrap_or(STDIN),
+        )?;
         write_values(
             &target,
             target.choose(&[Verb::Pub])?,
@@ -298,8 +324,12 @@ impl Pub {
 
 impl Call {
     pub(super) fn run(&self) -> Fallible<()> {
-        let mut target =
-            find_for_value(&self.nodes, &self.name, self.value.as_deref().unwrap_or_default())?;
+        let mut target = find_for_value(
+            &self.nodes,
+            &self.name,
+            Verb::Call,
+            self.value.as_deref().unwrap_or_default(),
+        )?;
         target.session.client = target.session.patient_client();
         let verb = target.choose(&[Verb::Call])?;
         let arguments = Arguments::default()
@@ -318,8 +348,11 @@ impl Request {
         let verb = self.operation.parse::<Verb>().ok();
         let is_endless =
             verb.is_some_and(|verb| verb.class() == Class::Follow || verb.streams() && follows);
-        let mut target =
-            self.writer.find(&self.name, if is_endless { Stay::Long } else { Stay::Brief })?;
+        let mut target = self.writer.find(
+            &self.name,
+            verb.unwrap_or(Verb::Get),
+            if is_endless { Stay::Long } else { Stay::Brief },
+        )?;
         let verb = verb.filter(|verb| target.has(*verb));
         let verb = verb.ok_or_else(|| target.lacks(&self.operation))?;
         if is_endless {
@@ -337,12 +370,17 @@ impl Request {
 
 /// Finds the name to which `value` is written. If that is [`STDIN`], the command that produces it may
 /// need the same key, as in `mosaik get a | mosaik put b`, so the key stays free until input arrives.
-fn find_for_value<'a>(nodes: &Nodes, name: &'a str, value: &str) -> Fallible<Target<'a>> {
+fn find_for_value<'a>(
+    nodes: &Nodes,
+    name: &'a str,
+    verb: Verb,
+    value: &str,
+) -> Fallible<Target<'a>> {
     if value == STDIN && may_share_key_with_input(nodes) {
         // The input stays in the buffer, and an error is reported when it is read.
         _ = io::stdin().lock().fill_buf();
     }
-    nodes.find(name, Stay::Brief)
+    nodes.find(name, verb, Stay::Brief)
 }
 
 fn may_share_key_with_input(nodes: &Nodes) -> bool {

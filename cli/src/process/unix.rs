@@ -7,7 +7,7 @@ use std::{
     fs::File,
     future::{pending, poll_fn},
     io,
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError, atomic::AtomicBool},
     task::Poll,
     time::Duration,
 };
@@ -55,10 +55,8 @@ pub(crate) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
 /// [`end_if_signalled`] then ends the process by it. Must be called inside a runtime.
 pub(crate) fn termination() -> io::Result<impl Future<Output = ()>> {
     let mut streams = Vec::new();
-    for kind in [Signal::INT, Signal::TERM, Signal::HUP] {
-        if !disposition::is_ignored(kind) {
-            streams.push((kind, signal(SignalKind::from_raw(kind.as_raw()))?));
-        }
+    for kind in terminating_signals() {
+        streams.push((kind, signal(SignalKind::from_raw(kind.as_raw()))?));
     }
     Ok(poll_fn(move |cx| {
         for (kind, stream) in &mut streams {
@@ -69,6 +67,12 @@ pub(crate) fn termination() -> io::Result<impl Future<Output = ()>> {
         }
         Poll::Pending
     }))
+}
+
+/// Sets the flag in the handler of each signal of [`termination`], before any task sees the signal.
+pub(crate) fn set_at_termination(flag: &Arc<AtomicBool>) -> io::Result<()> {
+    terminating_signals()
+        .try_for_each(|kind| signal_hook::flag::register(kind.as_raw(), Arc::clone(flag)).map(drop))
 }
 
 /// Makes [`end_if_signalled`] end the process by this signal.
@@ -93,6 +97,10 @@ pub(crate) fn end_if_signalled() {
 /// Returns true if this process has a controlling terminal that is still open.
 pub(crate) fn has_terminal() -> bool {
     File::open("/dev/tty").is_ok()
+}
+
+fn terminating_signals() -> impl Iterator<Item = Signal> {
+    [Signal::INT, Signal::TERM, Signal::HUP].into_iter().filter(|it| !disposition::is_ignored(*it))
 }
 
 fn sigint_or_sigterm() -> io::Result<impl Future<Output = ()>> {

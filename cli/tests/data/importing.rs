@@ -4,6 +4,7 @@ use std::{
     fs::File,
     io::{self, BufRead as _, BufReader},
     net::SocketAddr,
+    os::unix::process::ExitStatusExt as _,
 };
 
 use mosaik::{
@@ -15,7 +16,10 @@ use mosaik::{
 use mosaik_testkit::{ChildGuard, CommandOutput, blocking::eventually, size};
 use serde::{Deserialize, Serialize};
 
-use crate::{data::service::Service, host::Host};
+use crate::{
+    data::{service::Service, serving::serve},
+    host::Host,
+};
 
 /// Returns entries of `stock` in the order of their keys.
 fn stock(count: usize) -> String {
@@ -183,4 +187,51 @@ fn the_export_of_the_largest_value_can_be_imported() {
     let largest = line(&"x".repeat(mosaik::json::MAX_REQUEST_BYTES - line("").len()));
     let imported = host.piped("put notes", largest);
     assert!(imported.out.contains(r#"{"count":1}"#), "{}", imported.err);
+}
+
+/// CLI-06
+#[test]
+fn an_import_that_a_signal_ends_says_what_it_has_written() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for (signal, number, input, written) in [
+        ("TERM", 15, "1\n\n2\n3", "2 values, through line 3"),
+        ("INT", 2, "1 2 3", "2 values, the last one on line 1"),
+    ] {
+        let mut push = host.spawn("push steps");
+        push.send(input);
+        eventually(|| host.ok("get steps").lines().count() == 2);
+        push.signal(signal);
+        // The end of the input must not complete the number that was cut short.
+        push.close_stdin();
+        assert_eq!(push.exited().signal(), Some(number));
+        push.wait_for_log(&format!("a signal. Written: {written}. The rest was not written"));
+        assert_eq!(host.ok("get steps").lines().count(), 2);
+        host.ok("clear steps");
+    }
+}
+
+/// CLI-06
+#[test]
+fn an_import_that_a_signal_ends_counts_no_batch_without_a_response() {
+    let host = Host::new();
+    let (member, _) = serve(&host, "data");
+    host.ok("create map kv");
+    let mut put = host.spawn("put kv");
+    put.send("{\"key\":\"a\",\n\"value\":1}\n");
+    eventually(|| host.mosaik("get kv a").code == 0);
+    // The import has the response for `a` before it sends `b`.
+    put.send("{\"key\":\"b\",\"value\":1}\n");
+    eventually(|| host.mosaik("get kv b").code == 0);
+    member.signal("STOP");
+    put.send("{\"key\":\"c\",\"value\":1}\n");
+    put.signal("TERM");
+    assert_eq!(put.exited().signal(), Some(15));
+    let message = put.find_err("the outcome", |lines| lines.last().cloned());
+    let outcomes = [
+        "1 value, through line 2. Unknown: lines 3 to 3.",
+        "2 values, through line 3. Unknown: lines 4 to 4.",
+        "2 values, through line 3. The rest",
+    ];
+    assert!(outcomes.iter().any(|outcome| message.contains(outcome)), "{message}");
 }
