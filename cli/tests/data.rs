@@ -10,6 +10,8 @@ mod http;
 mod importing;
 mod locking;
 mod members;
+mod mistakes;
+mod rights;
 mod scripting;
 mod service;
 mod serving;

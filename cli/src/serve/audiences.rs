@@ -1,18 +1,27 @@
-//! The options for the audiences: members, readers, writers, creators and administrators.
+//! The options for the audiences: members, readers, writers, creators and administrators, and for
+//! rights per name.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
 
 use clap::Args;
 use mosaik::{
     CollectionConfig, Network, PeerId,
+    discovery::PeerInfo,
     inspect::Inspection,
-    json::{Administration, AdministrationError, Api, Audience},
+    json::{Administration, AdministrationError, Api, Audience, internal::ignores_rights},
     tickets::Jwt,
 };
 
-use crate::input::{self, AudienceArg, audience};
+use crate::{
+    input::{self, AudienceArg, audience},
+    restriction::{Empty, Restriction as _},
+};
 
-/// The options whose variables must not be empty: after a failed `$(cat writer.id)`, the default would
-/// admit anybody.
-pub(crate) const OPEN_BY_DEFAULT: [&str; 4] = ["members", "readers", "writers", "creators"];
+/// The members without `--rights` that the log names.
+const NAMED_MEMBERS: usize = 64;
 
 #[derive(Args)]
 #[command(next_help_heading = "Audiences")]
@@ -20,18 +29,24 @@ pub(super) struct Audiences {
     /// Who may be a member, and so has all data and a vote: peer ids, or claim:NAME=VALUE. Required
     /// if --readers, --writers or --creators is narrowed. Clients pass the same value
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", default_value = "anybody")]
-    #[arg(value_parser = input::members)]
+    #[arg(value_parser = input::members, restriction = Empty::Refused)]
     members: AudienceArg,
     /// Who may read: anybody (that the member admits), nobody, a comma-separated list of peer ids, or
     /// claim:NAME=VALUE for the holders of a ticket with that claim
     #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
+    #[arg(restriction = Empty::Refused)]
     readers: AudienceArg,
     /// Who may write
     #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
+    #[arg(restriction = Empty::Refused)]
     writers: AudienceArg,
     /// Who may create and drop names [default: the writers]
-    #[arg(long, value_name = "WHO", value_parser = audience)]
+    #[arg(long, value_name = "WHO", value_parser = audience, restriction = Empty::Refused)]
     creators: Option<AudienceArg>,
+    /// Limit each client to the names in the claims `read` and `write` of its ticket. Needs
+    /// --require-ticket and --members; set it on all members
+    #[arg(long, env = "MOSAIK_RIGHTS", restriction = Empty::Refused)]
+    rights: bool,
     /// Who may run groups, members, backup and remove-member with --remote: peer ids or
     /// claim:NAME=VALUE. A backup has all data
     #[arg(long, visible_alias = "administrators", value_name = "WHO", default_value = "nobody")]
@@ -49,6 +64,7 @@ pub(super) struct Resolved {
     readers: Audience,
     writers: Audience,
     creators: Audience,
+    rights: Option<Jwt>,
     administrators: Audience,
 }
 
@@ -65,6 +81,7 @@ impl Audiences {
             writers = %self.writers,
             creators = %self.creators.as_ref().unwrap_or(&self.writers),
             admins = %self.admins,
+            rights = self.rights,
             "the audiences of this member"
         );
     }
@@ -81,13 +98,17 @@ impl Audiences {
 
     /// `validator` is that of `--require-ticket`.
     pub(super) fn resolve(&self, validator: Option<&Jwt>) -> Result<Resolved, &'static str> {
+        let rights = self.rights.then(|| self.validator_of_rights(validator)).transpose()?;
+        let store = CollectionConfig::default();
+        let store = if self.rights { store.require(checks_rights()) } else { store };
         let resolved = Resolved {
             members: self.members.resolve(validator)?,
-            store: self.members.restrict(CollectionConfig::default(), validator)?,
+            store: self.members.restrict(store, validator)?,
             inspection: self.admins.inspection(validator)?,
             readers: self.readers.resolve(validator)?,
             writers: self.writers.resolve(validator)?,
             creators: self.creators.as_ref().unwrap_or(&self.writers).resolve(validator)?,
+            rights,
             administrators: self.admins.resolve(validator)?,
         };
         let mut audiences = [&self.readers, &self.writers].into_iter().chain(&self.creators);
@@ -102,10 +123,21 @@ impl Audiences {
              `mosaik key generate DIR/key`), or claim:NAME=VALUE",
         )
     }
+
+    fn validator_of_rights(&self, validator: Option<&Jwt>) -> Result<Jwt, &'static str> {
+        let validator = validator
+            .ok_or("--rights needs --require-ticket, with the key of the tickets' issuer")?;
+        if self.limits_members() {
+            return Ok(validator.clone());
+        }
+        Err("--rights needs --members, because any client could become a member and get all data. \
+             Pass the ids of all members, or claim:NAME=VALUE")
+    }
 }
 
 impl Resolved {
     pub(super) fn apply(&self, api: Api) -> Api {
+        let api = self.rights.clone().into_iter().fold(api, Api::rights);
         api.readers(self.readers.clone())
             .writers(self.writers.clone())
             .creators(self.creators.clone())
@@ -116,5 +148,24 @@ impl Resolved {
         network: &Network,
     ) -> Result<Administration, AdministrationError> {
         Administration::serve(network, self.administrators.clone())
+    }
+}
+
+/// JSON-55: returns a predicate that refuses members without `--rights`. A client that is refused
+/// tries all members, so one of them would void the rights.
+fn checks_rights() -> impl Fn(&PeerInfo) -> bool + Send + Sync + 'static {
+    let named = Mutex::new(BTreeSet::new());
+    move |peer| {
+        if !ignores_rights(peer) {
+            return true;
+        }
+        let mut named = named.lock().unwrap_or_else(PoisonError::into_inner);
+        if named.len() < NAMED_MEMBERS && named.insert(peer.id()) {
+            tracing::warn!(
+                peer = %peer.id(),
+                "refused a member that does not check rights; upgrade it, and restart it with --rights"
+            );
+        }
+        false
     }
 }

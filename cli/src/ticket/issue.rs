@@ -3,11 +3,15 @@
 use std::{error::Error, path::PathBuf, process::ExitCode};
 
 use clap::Args;
+use mosaik::json::internal::NameSet;
 use mosaik_proto::{ids::PeerId, tickets::Expiration};
 use mosaik_tickets::{Jwt, JwtTicketBuilder, SigningKey, now};
 use serde_json::{Value, json};
 
-use crate::input::{self, DurationArg, SecretEncoding, Timestamp};
+use crate::{
+    input::{self, DurationArg, SecretEncoding, Timestamp},
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -33,25 +37,33 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
     /// An audience (`aud`) of the ticket; may be repeated
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
     audience: Vec<String>,
     /// A token id (`jti`), by which the ticket can be revoked
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
     id: Option<String>,
     /// How long the ticket is valid, such as 90s, 1h30m or 1w
-    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    #[arg(long, value_name = "DURATION", default_value = "1h", restriction = Empty::Warned)]
     expires_in: DurationArg,
     /// When the ticket expires: 2030-01-31, 2030-01-31T12:00:00Z or Unix seconds
-    #[arg(long, value_name = "TIME", conflicts_with = "expires_in")]
+    #[arg(long, value_name = "TIME", conflicts_with = "expires_in", restriction = Empty::Warned)]
     expires_at: Option<Timestamp>,
     /// Issue a non-expiring ticket, which validators reject unless they allow it
     #[arg(long, conflicts_with_all = ["expires_in", "expires_at"])]
     never_expires: bool,
     /// The time at which the ticket becomes valid
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", restriction = Empty::Warned)]
     not_before: Option<Timestamp>,
+    /// The names that the peer may read on members with --rights, such as 'mails,config*' or '*'; may
+    /// be repeated
+    #[arg(long, value_name = "NAMES", restriction = Empty::Refused)]
+    read: Vec<NameSet>,
+    /// The names that it may write, create and drop, which does not include reading; may be repeated
+    #[arg(long, value_name = "NAMES", restriction = Empty::Refused)]
+    write: Vec<NameSet>,
     /// A custom claim; the value is JSON or a string; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
+    #[arg(restriction = Empty::Warned)]
     claim: Vec<(String, String)>,
     /// Print a JSON object with the ticket, its id and its claims
     #[arg(long)]
@@ -68,6 +80,8 @@ fn check_claims(arguments: &Arguments) -> Result<(), String> {
             "aud" if !arguments.audience.is_empty() => "--audience",
             "jti" if arguments.id.is_some() => "--id",
             "nbf" if arguments.not_before.is_some() => "--not-before",
+            "read" if !arguments.read.is_empty() => "--read",
+            "write" if !arguments.write.is_empty() => "--write",
             _ => continue,
         };
         return Err(format!("--claim cannot set `{name}`, which is set by {option}"));
@@ -107,6 +121,12 @@ pub(super) fn run(arguments: Arguments) -> Result<ExitCode, Box<dyn Error>> {
         .claim
         .into_iter()
         .fold(tickets, |tickets, (name, text)| tickets.claim(name, value(text)));
+    for (claim, lists) in [("read", arguments.read), ("write", arguments.write)] {
+        if !lists.is_empty() {
+            let lists = Vec::from_iter(lists.iter().map(NameSet::to_string));
+            tickets = tickets.claim(claim, lists.join(","));
+        }
+    }
     tickets = match arguments.expires_at {
         Some(at) => tickets.expires_at(Expiration::At(at.0)),
         None if arguments.never_expires => tickets,
