@@ -18,11 +18,20 @@ const HTTP_GUIDE: &str = include_str!("../../../docs/guides/http.md");
 
 #[test]
 fn one_member_works_without_options() {
+    type_on_one_host("Start one member");
+}
+
+#[test]
+fn a_client_has_only_the_names_in_its_ticket() {
+    type_on_one_host("Give each client its own names");
+}
+
+fn type_on_one_host(heading: &str) {
     let Some(lan) = host::lan(1) else { return };
     let home = TempDir::new();
     let host = start(&lan, 0, &home);
     let mut shell = open_shell(&host);
-    for step in steps(GUIDE, "Start one member") {
+    for step in steps(GUIDE, heading) {
         enter(&mut shell, &step);
     }
 }
