@@ -53,7 +53,10 @@ fn lines(description: &Value) -> BTreeSet<String> {
 }
 
 fn add_object(place: &str, schema: &Value, lines: &mut BTreeSet<String>) {
-    let choice = schema.get("oneOf").map(|choice| format!(" and one of {choice}"));
+    // Alone in an `allOf`, a choice accepts the same requests.
+    let nested = schema["allOf"].as_array().filter(|all| all.len() == 1).map(|all| &all[0]);
+    let choice = schema.get("oneOf").or_else(|| nested?.get("oneOf"));
+    let choice = choice.map(|choice| format!(" and one of {choice}"));
     lines.insert(format!("{place} requires {}{}", schema["required"], choice.unwrap_or_default()));
     for (name, field) in entries(&schema["properties"]) {
         let mut line = format!("{place} field {name}");
