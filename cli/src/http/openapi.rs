@@ -15,7 +15,7 @@ pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 const ERRORS: [(u16, Scope, &str); 12] = [
     (400, Scope::All, "Invalid JSON or arguments; nothing changed"),
     (401, Scope::All, "The bearer token is missing or wrong"),
-    (403, Scope::All, "The service does not permit this operation"),
+    (403, Scope::All, "The token or the service does not permit this operation"),
     (404, Scope::All, "No such key, value or job, or no node serves the name"),
     (408, Scope::All, "The request did not arrive in time; nothing changed"),
     (
@@ -107,7 +107,8 @@ fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
         let known = names.iter().filter(|name| properties.contains_key(**name));
         let choices = Vec::from_iter(known.map(|name| json!({ "required": [name] })));
         if choices.len() > 1 {
-            schema["oneOf"] = choices.into();
+            // Generators take a `oneOf` beside the properties for a union, and make the body untyped.
+            schema["allOf"] = json!([{ "oneOf": choices }]);
             needs_body = true;
         }
     }

@@ -99,6 +99,8 @@ fn generated_clients_get_wide_integers_and_the_fields_of_entries() {
         let is_opaque =
             schema["items"]["type"] == "object" && schema["items"]["properties"].is_null();
         assert!(!is_opaque, "{schema}");
+        let is_union = schema["oneOf"].is_array() || schema["anyOf"].is_array();
+        assert!(!is_union || schema["properties"].is_null(), "{schema}");
         match schema {
             Value::Object(fields) => fields.values().for_each(check),
             Value::Array(items) => items.iter().for_each(check),
