@@ -1,20 +1,28 @@
 //! `mosaik http`: offers the operations of `mosaik::json` to programs in any language.
 //!
-//! `server` accepts connections, and `socket` detects stalled ones. `routes` answers a request with
-//! a `response`, which may be the description that `openapi` generates.
+//! `server` accepts connections. A `socket` adds `tls` to `tcp`, which detects stalled clients.
+//! `routes` answers a request with a `response`, which may be the description that `openapi` generates.
+//! `access` ties a request to its `token`, and `reload` follows the files of tokens and certificates.
 
+mod access;
 mod openapi;
+mod reload;
 mod response;
+mod route;
 mod routes;
 mod server;
 mod socket;
+mod tcp;
+mod tls;
 mod token;
 
 use std::{
+    future::pending,
     net::{Ipv4Addr, SocketAddr},
     num::NonZeroU32,
     path::PathBuf,
     process::ExitCode,
+    sync::Arc,
     time::Duration,
 };
 
@@ -22,22 +30,28 @@ use clap::Args;
 use mosaik::{
     __private::driver::NetworkDraining,
     Network,
-    json::{Client, internal::Forwarder},
+    json::{
+        Client,
+        internal::{Audit, Forwarder},
+    },
 };
 use tokio::net::TcpListener;
 
-use self::{routes::Routes, server::Server, token::Token};
+use self::{routes::Routes, server::Server, tls::Tls, token::TokenFile};
 use crate::{
     connect::{self, Guest, Stay},
     input::{self, DurationArg},
-    open_files,
+    node, open_files,
     process::{self, Failure, Fallible, Outcome},
+    restriction::{Empty, Restriction as _},
 };
 
 /// The port of `--listen` if only an IP address is given.
 const PORT: u16 = 4480;
 /// How long a function may take, unless `--timeout` is given.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The log without `--log`: the audit log, and the warnings that every client prints.
+const LOG: &str = "mosaik::audit=info,mosaik_driver::network::secrets=warn";
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -45,6 +59,10 @@ pub(crate) struct Arguments {
     #[arg(short, long, value_name = "ADDRESS", default_value = "127.0.0.1:4480")]
     #[arg(value_parser = listen_addr)]
     listen: SocketAddr,
+    /// Log level on standard error, or a RUST_LOG filter; mosaik::audit=debug logs every request
+    /// [default: refusals and destructive operations]
+    #[arg(long, env = "MOSAIK_LOG", value_name = "FILTER")]
+    log: Option<String>,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -57,14 +75,20 @@ pub(crate) struct Arguments {
 #[derive(Args)]
 #[group(id = "http_options")]
 pub(crate) struct Options {
-    /// The file with the bearer token that every request needs; created if missing [default:
-    /// ~/.local/state/mosaik/http.token]
-    #[arg(long, value_name = "FILE")]
+    /// The file with the bearer token, or with lines of `name=NAME token=TOKEN read=NAMES
+    /// write=NAMES`; created if missing, and reloaded [default: ~/.local/state/mosaik/http.token]
+    #[arg(long, value_name = "FILE", restriction = Empty::Warned)]
     token_file: Option<PathBuf>,
+    /// Serve HTTPS with the certificate chain in this PEM file, which is reloaded
+    #[arg(long, env = "MOSAIK_TLS_CERT", value_name = "FILE", restriction = Empty::Refused)]
+    tls_cert: Option<PathBuf>,
+    /// The PEM file with the private key of --tls-cert, which is reloaded
+    #[arg(long, env = "MOSAIK_TLS_KEY", value_name = "FILE", restriction = Empty::Refused)]
+    tls_key: Option<PathBuf>,
     /// The number of open connections above which new ones are refused
     #[arg(long, value_name = "COUNT", default_value = "4000")]
     max_connections: NonZeroU32,
-    /// How long a client may take to send a request's head or body, or to resume reading
+    /// How long a client may take for a handshake, a request's head or body, or to resume reading
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = client_timeout)]
     client_timeout: Duration,
 }
@@ -72,12 +96,14 @@ pub(crate) struct Options {
 /// A server that listens, but does not accept connections yet.
 pub(crate) struct Gateway<'a> {
     listener: TcpListener,
-    token: Token,
+    tokens: TokenFile,
     token_file: PathBuf,
+    tls: Option<Arc<Tls>>,
     options: &'a Options,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
+    node::start_log_with(arguments.log.as_deref().unwrap_or(LOG))?;
     open_files::raise_limit();
     let runtime = process::runtime(1)?;
     // Clients that connect while the guest starts wait in the backlog.
@@ -93,20 +119,21 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
 }
 
 impl<'a> Gateway<'a> {
-    /// Reads the token, and binds the address that `option` has given. Must be called inside a runtime.
+    /// Reads the files, and binds the address that `option` has given. Must be called inside a runtime.
     pub(crate) fn bind(addr: SocketAddr, options: &'a Options, option: &str) -> Fallible<Self> {
+        let tls = options.tls()?.map(Arc::new);
         let token_file = options.token_file.clone().map_or_else(token::default_file, Ok)?;
-        let token = Token::read_or_create(&token_file)?;
-        if !addr.ip().to_canonical().is_loopback() {
+        let tokens = TokenFile::read_or_create(&token_file)?;
+        if tls.is_none() && !addr.ip().to_canonical().is_loopback() {
             errln!(
                 "warning: {addr} is not a loopback address, and the token and all data are sent \
-                 unencrypted; for remote clients, put a proxy with TLS in front"
+                 unencrypted; for remote clients, pass --tls-cert and --tls-key"
             );
         }
         let listener = server::listen(addr).map_err(|error| {
             format!("cannot listen on {addr}: {error}; choose a different address with {option}")
         })?;
-        Ok(Self { listener, token, token_file, options })
+        Ok(Self { listener, tokens, token_file, tls, options })
     }
 
     /// Serves until `stop` resolves, and then lets the requests in flight finish.
@@ -117,25 +144,35 @@ impl<'a> Gateway<'a> {
         timeout: Option<DurationArg>,
         stop: impl Future<Output = ()>,
     ) -> Fallible<()> {
-        let Self { listener, token, token_file, options } = self;
+        let Self { listener, tokens, token_file, tls, options } = self;
         let timeout_or = |default| timeout.map_or(default, |timeout| timeout.0);
         let client = client.with_timeout(timeout_or(connect::DEFAULT_TIMEOUT));
         let runtime = tokio::runtime::Handle::current();
+        let spawn = move |task| drop(runtime.spawn(task));
         let routes = Routes {
-            forwarder: Forwarder::new(network, move |task| drop(runtime.spawn(task))),
+            audit: Audit::new(network, spawn.clone()),
+            forwarder: Forwarder::new(network, spawn),
             network: network.clone(),
             caller: client.clone().with_timeout(timeout_or(CALL_TIMEOUT)),
             client,
-            token,
             client_timeout: options.client_timeout,
         };
-        outln!("Listening on http://{}", listener.local_addr()?);
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        outln!("Listening on {scheme}://{}", listener.local_addr()?);
         errln!("The bearer token is in {}", token_file.display());
-        let server = Server::new(routes, options.max_connections);
+        let server = Server::new(routes, tokens.subscribe(), tls.clone(), options.max_connections);
+        let certificates = async {
+            match tls.as_deref() {
+                Some(tls) => reload::follow(tls).await,
+                None => pending().await,
+            }
+        };
         let has_failed = tokio::select! {
             () = stop => false,
             _ = network.closed() => true,
             never = server.accept(listener) => match never {},
+            never = reload::follow(&tokens) => match never {},
+            never = certificates => match never {},
         };
         network.begin_draining();
         server.stop().await;
@@ -144,6 +181,19 @@ impl<'a> Gateway<'a> {
             return Err(Failure::new(process::PROBLEM, text).into());
         }
         Ok(())
+    }
+}
+
+impl Options {
+    fn tls(&self) -> Fallible<Option<Tls>> {
+        let missing = match (&self.tls_cert, &self.tls_key) {
+            (Some(certificate), Some(key)) => return Tls::open(certificate, key).map(Some),
+            (None, None) => return Ok(None),
+            (Some(_), None) => "--tls-cert needs --tls-key",
+            (None, Some(_)) => "--tls-key needs --tls-cert",
+        };
+        Err(format!("{missing}; if one file has the certificate and the key, pass it to both")
+            .into())
     }
 }
 

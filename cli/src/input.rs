@@ -30,7 +30,7 @@ pub(crate) use self::{
 use crate::process::Fallible;
 
 /// The size limit for input files. Keys, tickets and quotes are far smaller.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+pub(crate) const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Reads a file, or standard input if the path is `-`.
 pub(crate) fn read(file: &Path) -> Fallible<Vec<u8>> {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt as _, stream};
+use futures::{FutureExt as _, future::BoxFuture, stream};
 use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::{
     StatusCode,
@@ -49,6 +49,11 @@ impl Signals {
     /// Sets whether the current request is cancelled if the client closes its sending side.
     pub(super) fn end_with_input(&self, yes: bool) {
         self.socket.ends_with_input.store(yes, Ordering::Relaxed);
+    }
+
+    /// Returns true if the current request waits for events.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.socket.ends_with_input.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -117,11 +122,24 @@ pub(super) fn with_header(mut to: Response, name: HeaderName, value: &'static st
     to
 }
 
-/// Streams the lines. An error becomes a line too, and the body then lacks its last chunk, so that
-/// even a client that only saves the body notices.
-pub(super) fn lines(lines: Pieces, signals: Signals) -> Response {
+/// Keeps `value` until the body has ended.
+pub(super) fn holding(response: Response, value: impl Send + 'static) -> Response {
+    let hold = move |error| {
+        let _held = &value;
+        error
+    };
+    response.map(|body| body.map_err(hold).boxed_unsync())
+}
+
+/// Streams the lines until `revoked` resolves. An error becomes a line too, and the body then lacks its
+/// last chunk, so that even a client that only saves the body notices.
+pub(super) fn lines(
+    lines: Pieces,
+    signals: Signals,
+    revoked: BoxFuture<'static, Error>,
+) -> Response {
     let since = lines.version();
-    let chunks = Chunks { lines: Some(lines), has_failed: false, signals };
+    let chunks = Chunks { lines: Some(lines), has_failed: false, signals, revoked };
     let frames = stream::unfold(chunks, |mut chunks| async move {
         let chunk = chunks.next().await?;
         Some((chunk.map(|text| Frame::data(Bytes::from(text))), chunks))
@@ -141,6 +159,7 @@ struct Chunks {
     lines: Option<Pieces>,
     has_failed: bool,
     signals: Signals,
+    revoked: BoxFuture<'static, Error>,
 }
 
 impl Chunks {
@@ -150,6 +169,10 @@ impl Chunks {
         if let Some(lines) = self.lines.as_mut().filter(|lines| !lines.is_within_line()) {
             tokio::select! {
                 biased;
+                error = &mut self.revoked => {
+                    self.append(&mut chunk, Some(Err(error)));
+                    self.lines = None;
+                }
                 () = self.signals.stopping() => {
                     let text = "the HTTP server is stopping; repeat the request after its restart";
                     self.append(&mut chunk, Some(Err(Error::new(ErrorKind::Unavailable, text))));

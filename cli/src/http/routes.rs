@@ -1,22 +1,25 @@
-//! Authenticates a request, reads its body, and passes it to the service.
+//! Authenticates a request, reads its body, checks its rights, and passes it to the service.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::future::select;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::{
-    HeaderMap, Method, Request, StatusCode, Uri,
+    HeaderMap, Method, Request, StatusCode,
     body::{Body as _, Incoming},
     header::{ACCEPT, ALLOW, AUTHORIZATION, CONNECTION, CONTENT_TYPE, WWW_AUTHENTICATE},
+    http::request::Parts,
 };
 use mosaik::{
     Network,
     json::{
         Argument, Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation,
-        internal::{Class, ClientExt, Forwarder, MAX_BATCH_BYTES, Reservation, Verb},
+        internal::{
+            Audit, AuditEntry, Caller, Class, ClientExt, Forwarder, MAX_BATCH_BYTES, Reservation,
+            Verb,
+        },
     },
 };
-use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::{
@@ -25,9 +28,10 @@ use tokio::{
 };
 
 use super::{
+    access::{Access, Permit, REVOCATION_GRACE},
     openapi::{self, IDEMPOTENCY_KEY},
     response::{self, JSON_LINES, Response, Signals, TEXT, error_with_status, with_header},
-    token::Token,
+    route::Route,
 };
 use crate::input;
 
@@ -45,84 +49,95 @@ pub(super) struct Routes {
     /// The client for function calls, which may have a longer timeout.
     pub(super) caller: Client,
     pub(super) forwarder: Forwarder,
-    pub(super) token: Token,
+    pub(super) audit: Audit,
     pub(super) client_timeout: Duration,
 }
 
-enum Route {
-    Names,
-    Description,
-    /// An unknown operation is reported only once the method and the body are checked.
-    Operation {
-        name: String,
-        verb: Result<Verb, Error>,
-    },
-}
-
 impl Routes {
-    pub(super) async fn respond(&self, request: Request<Incoming>, signals: &Signals) -> Response {
+    pub(super) async fn respond(
+        &self,
+        request: Request<Incoming>,
+        signals: &Signals,
+        access: &Access,
+    ) -> Response {
         let (head, body) = request.into_parts();
         signals.end_with_input(false);
         if head.uri.path() == "/health" && matches!(head.method, Method::GET | Method::HEAD) {
             return self.health().await;
         }
-        if !head.headers.get(AUTHORIZATION).is_some_and(|value| self.token.accepts(value)) {
-            let text = "send the header `Authorization: Bearer TOKEN` with the content of the \
+        let route = Route::parse(&head.uri);
+        let authorization = head.headers.get(AUTHORIZATION);
+        let operation = route.as_ref().and_then(Route::operation);
+        let Some(permit) = authorization.and_then(|it| access.authenticate(it, operation)) else {
+            let reason = if authorization.is_some() { "wrong token" } else { "no token" };
+            self.audit_entry(access.anonymous(), route.as_ref(), "").refuse(reason);
+            let text = "send the header `Authorization: Bearer TOKEN` with a token from the \
                         server's token file; nothing changed";
-            let error = Error::new(ErrorKind::NotPermitted, text);
-            return with_header(
-                refusal(StatusCode::UNAUTHORIZED, &error),
-                WWW_AUTHENTICATE,
-                "Bearer",
-            );
-        }
-        let (body, mut reserved) = match self.read(body).await {
+            return unauthorized(&Error::new(ErrorKind::NotPermitted, text));
+        };
+        let response = self.answer(&head, route, body, &permit, signals).await;
+        response::holding(response, permit)
+    }
+
+    /// Answers a request that has a valid token.
+    async fn answer(
+        &self,
+        head: &Parts,
+        route: Option<Route>,
+        body: Incoming,
+        permit: &Arc<Permit>,
+        signals: &Signals,
+    ) -> Response {
+        let read = tokio::select! {
+            biased;
+            read = self.read(body) => read,
+            error = permit.revoked() => {
+                self.audit_entry(permit.caller(), route.as_ref(), "").refuse(error.message());
+                return with_header(failure(&error, permit), CONNECTION, "close");
+            }
+        };
+        let (body, mut reserved) = match read {
             Ok(body) => body,
             Err((status, error)) => return refusal(status, &error),
         };
-        let Some(route) = Route::parse(&head.uri) else {
+        let Some(route) = route else {
             let text = "no such route; use POST /v1/NAME/OP, GET /v1 or GET /openapi.json";
             return error_with_status(StatusCode::NOT_FOUND, &invalid(text));
         };
-        let (is_allowed, allowed) = match route {
-            Route::Operation { .. } => (head.method == Method::POST, "POST"),
-            _ => (matches!(head.method, Method::GET | Method::HEAD), "GET, HEAD"),
-        };
-        if !is_allowed {
-            let error = invalid(&format!("this route takes only {allowed}"));
-            let response = error_with_status(StatusCode::METHOD_NOT_ALLOWED, &error);
-            return with_header(response, ALLOW, allowed);
+        if let Some(response) = misuse(head, &route) {
+            return response;
         }
-        // A condition must never be ignored.
-        if head.method == Method::POST && head.uri.query().is_some_and(|query| !query.is_empty()) {
-            return response::error(&invalid("arguments belong in the JSON body, not in the URL"));
-        }
-        if head.method == Method::POST
-            && let Some(name) = PRECONDITIONS.iter().find(|name| head.headers.contains_key(**name))
-        {
-            return response::error(&invalid(&format!(
-                "the header `{name}` is not supported; use `if`, `if_absent` or `if_version` in the body"
-            )));
-        }
-        match &route {
-            Route::Operation { verb: Ok(Verb::Call | Verb::Pub), .. } => reserved.on_passed_on(),
+        match route.operation() {
+            Some((_, Verb::Call | Verb::Pub)) => reserved.on_passed_on(),
             _ => reserved.on_received(),
         }
-        let deadline = async {
-            signals.stopping().await;
-            sleep(STOP_GRACE).await;
-        };
+        let text = input::text(body);
+        let entry = self.audit_entry(permit.caller(), Some(&route), text.as_deref().unwrap_or(""));
         let outcome = tokio::select! {
             biased;
-            outcome = self.execute(&route, &head.headers, body, signals) => outcome,
-            () = deadline => Err(route.interrupted()),
+            outcome = self.execute(&route, &head.headers, text, permit, signals) => outcome,
+            error = after_stop(&route, signals) => Err(error),
+            error = after_revocation(&route, permit, signals) => Err(error),
         };
-        let response = outcome.unwrap_or_else(|error| response::error(&error));
+        entry.finish(&outcome);
+        let response = outcome.unwrap_or_else(|error| failure(&error, permit));
         let wants_text = head.headers.get(ACCEPT).is_some_and(|accepted| accepted == TEXT);
         if wants_text && response.headers()[CONTENT_TYPE] == JSON_LINES {
             return with_header(response, CONTENT_TYPE, "text/plain; charset=utf-8");
         }
         response
+    }
+
+    fn audit_entry(&self, caller: Caller, route: Option<&Route>, arguments: &str) -> AuditEntry {
+        match route {
+            Some(Route::Operation { name, verb: Ok(verb) }) => {
+                self.audit.begin(caller, name, *verb, arguments)
+            }
+            Some(Route::Operation { name, .. }) => self.audit.begin_other(caller, "unknown", name),
+            Some(Route::Names) => self.audit.begin_other(caller, "ls", ""),
+            Some(Route::Description) => self.audit.begin_other(caller, "openapi", ""),
+            None => self.audit.begin_other(caller, "unknown", ""),
+        }
     }
 
     /// Returns the error for a `part` of a request that did not arrive in time.
@@ -188,26 +203,27 @@ impl Routes {
         }
     }
 
+    /// JSON-62: every route passes its token's rights here, before the service hears of it.
     async fn execute(
         &self,
         route: &Route,
         headers: &HeaderMap,
-        body: Vec<u8>,
+        body: Option<String>,
+        permit: &Arc<Permit>,
         signals: &Signals,
     ) -> Result<Response, Error> {
+        let names = async || permit.narrow(self.client.list().await?);
         Ok(match route {
-            Route::Names => {
-                response::json(json!({ "names": self.client.list().await? }).to_string())
-            }
-            Route::Description => {
-                response::json(openapi::describe(&self.client.list().await?).to_string())
-            }
+            Route::Names => response::json(json!({ "names": names().await? }).to_string()),
+            Route::Description => response::json(openapi::describe(&names().await?).to_string()),
             Route::Operation { name, verb } => {
-                let arguments =
-                    input::text(body).ok_or_else(|| invalid("the body is not UTF-8"))?;
+                let arguments = body.ok_or_else(|| invalid("the body is not UTF-8"))?;
                 let verb = verb.clone()?;
-                self.operate(&self.client_for(verb, headers)?, name, verb, arguments, signals)
-                    .await?
+                // A recorded result answers only the same name, verb and arguments (JSON-40), so
+                // this covers an idempotency key of another token too.
+                permit.check(name, verb, &arguments)?;
+                let client = self.client_for(verb, headers)?;
+                self.operate(&client, name, verb, arguments, permit, signals).await?
             }
         })
     }
@@ -232,6 +248,7 @@ impl Routes {
         name: &str,
         verb: Verb,
         arguments: String,
+        permit: &Arc<Permit>,
         signals: &Signals,
     ) -> Result<Response, Error> {
         signals.end_with_input(waits(verb, &arguments));
@@ -239,7 +256,9 @@ impl Routes {
         let reply = match verb.class() {
             Class::Stream | Class::Follow => {
                 let lines = forwarder.stream(client, name, verb, &arguments).await?;
-                return Ok(response::lines(lines, signals.clone()));
+                let revoked =
+                    Self::revoked(self.audit.clone(), name.into(), verb, Arc::clone(permit));
+                return Ok(response::lines(lines, signals.clone(), Box::pin(revoked)));
             }
             Class::Read | Class::Write | Class::IdempotentWrite | Class::Publish => {
                 forwarder.request(client, name, verb, arguments).await?
@@ -256,6 +275,13 @@ impl Routes {
             }
         };
         Ok(response::reply(reply))
+    }
+
+    /// Resolves with the error that ends an open stream whose token has lost the right, and logs that.
+    async fn revoked(audit: Audit, name: String, verb: Verb, permit: Arc<Permit>) -> Error {
+        let error = permit.revoked().await;
+        audit.begin(permit.caller(), &name, verb, "").refuse(error.message());
+        error
     }
 
     /// Takes a job in a task of its own, which returns the job if this future is dropped.
@@ -304,31 +330,48 @@ impl Routes {
     }
 }
 
-impl Route {
-    fn parse(uri: &Uri) -> Option<Self> {
-        let decode = |segment| percent_decode_str(segment).decode_utf8_lossy().into_owned();
-        let path = uri.path().strip_suffix('/').unwrap_or_else(|| uri.path());
-        match path.split('/').collect::<Vec<_>>()[..] {
-            ["", "v1"] => Some(Self::Names),
-            ["", "openapi.json"] | ["", "v1", "openapi.json"] => Some(Self::Description),
-            ["", "v1", name, op] => {
-                Some(Self::Operation { name: decode(name), verb: decode(op).parse() })
-            }
-            _ => None,
-        }
+/// Returns the refusal of a request whose method, URL or headers do not fit its route.
+fn misuse(head: &Parts, route: &Route) -> Option<Response> {
+    let (is_allowed, allowed) = match route {
+        Route::Operation { .. } => (head.method == Method::POST, "POST"),
+        _ => (matches!(head.method, Method::GET | Method::HEAD), "GET, HEAD"),
+    };
+    if !is_allowed {
+        let error = invalid(&format!("this route takes only {allowed}"));
+        let response = error_with_status(StatusCode::METHOD_NOT_ALLOWED, &error);
+        return Some(with_header(response, ALLOW, allowed));
     }
+    if head.method != Method::POST {
+        return None;
+    }
+    // A condition must never be ignored.
+    if head.uri.query().is_some_and(|query| !query.is_empty()) {
+        return Some(response::error(&invalid(
+            "arguments belong in the JSON body, not in the URL",
+        )));
+    }
+    let name = PRECONDITIONS.iter().find(|name| head.headers.contains_key(**name))?;
+    Some(response::error(&invalid(&format!(
+        "the header `{name}` is not supported; use `if`, `if_absent` or `if_version` in the body"
+    ))))
+}
 
-    /// Returns the error of a request that was still running when the server stopped.
-    fn interrupted(&self) -> Error {
-        match self {
-            Self::Operation { verb: Ok(verb), .. } if verb.writes() => {
-                let text =
-                    "the HTTP server has stopped; the write may or may not have been applied";
-                Error::new(ErrorKind::UnknownOutcome, text)
-            }
-            _ => stopped(),
-        }
+/// Resolves with the error of a request that is still running when the server has stopped.
+async fn after_stop(route: &Route, signals: &Signals) -> Error {
+    signals.stopping().await;
+    sleep(STOP_GRACE).await;
+    if route.writes() { unknown_outcome("the HTTP server has stopped") } else { stopped() }
+}
+
+/// Resolves with the error of a request that is still running when its token has lost the right.
+async fn after_revocation(route: &Route, permit: &Permit, signals: &Signals) -> Error {
+    let error = permit.revoked().await;
+    // A `take` or `lock` that is dropped returns what it gets.
+    if signals.is_waiting() {
+        return error;
     }
+    sleep(REVOCATION_GRACE).await;
+    if route.writes() { unknown_outcome("the token has lost its right") } else { error }
 }
 
 /// Returns the size of the buffer for the first `needed` bytes of a body.
@@ -353,13 +396,27 @@ fn waits(verb: Verb, arguments: &str) -> bool {
     let may_wait = |argument: &Argument| matches!(argument.name, "follow" | "wait_ms");
     verb.class() == Class::Follow
         || Operation::find(verb.name()).is_some_and(|it| it.arguments.iter().any(may_wait))
-            && serde_json::from_str(arguments)
+            && serde_json::from_str(arguments.trim_start_matches('\u{feff}'))
                 .is_ok_and(|Waiting { follow, wait_ms }| follow || wait_ms > 0)
 }
 
 /// Responds to a request whose body was not read, so that its connection cannot be used again.
 fn refusal(status: StatusCode, error: &Error) -> Response {
     with_header(error_with_status(status, error), CONNECTION, "close")
+}
+
+fn unauthorized(error: &Error) -> Response {
+    with_header(refusal(StatusCode::UNAUTHORIZED, error), WWW_AUTHENTICATE, "Bearer")
+}
+
+fn failure(error: &Error, permit: &Permit) -> Response {
+    let is_removed = error.kind() == ErrorKind::NotPermitted && permit.is_removed();
+    if is_removed { unauthorized(error) } else { response::error(error) }
+}
+
+fn unknown_outcome(cause: &str) -> Error {
+    let text = format_args!("{cause}; the write may or may not have been applied");
+    Error::new(ErrorKind::UnknownOutcome, text)
 }
 
 fn stopped() -> Error {

@@ -3,6 +3,7 @@
 use std::{
     convert::Infallible,
     fmt::Display,
+    future::poll_fn,
     io,
     net::SocketAddr,
     num::NonZeroU32,
@@ -19,15 +20,20 @@ use mosaik::{
     json::{Error, ErrorKind},
 };
 use tokio::{
+    io::AsyncWriteExt as _,
     net::{TcpListener, TcpSocket, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{sleep, timeout},
 };
 
 use super::{
+    access::Access,
     response::{self, Signals},
     routes::{Routes, STOP_GRACE},
-    socket::Socket,
+    socket::{LINGER, Socket},
+    tcp::Tcp,
+    tls::Tls,
+    token::Tokens,
 };
 
 /// The number of connections that the kernel holds until they are accepted.
@@ -43,15 +49,23 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Server {
     routes: Arc<Routes>,
+    tokens: watch::Receiver<Tokens>,
+    tls: Option<Arc<Tls>>,
     max_connections: usize,
     /// Becomes true when the server stops. Each connection holds a receiver.
     stopping: watch::Sender<bool>,
 }
 
 impl Server {
-    pub(super) fn new(routes: Routes, max_connections: NonZeroU32) -> Self {
+    pub(super) fn new(
+        routes: Routes,
+        tokens: watch::Receiver<Tokens>,
+        tls: Option<Arc<Tls>>,
+        max_connections: NonZeroU32,
+    ) -> Self {
         let max_connections = Semaphore::MAX_PERMITS.min(max_connections.get() as usize);
-        Self { routes: Arc::new(routes), max_connections, stopping: watch::Sender::new(false) }
+        let stopping = watch::Sender::new(false);
+        Self { routes: Arc::new(routes), tokens, tls, max_connections, stopping }
     }
 
     /// Serves each connection in a task. Dropping the future closes only the listener.
@@ -60,12 +74,12 @@ impl Server {
         let refusals = Arc::new(Semaphore::new(MAX_REFUSALS));
         let mut acceptor = Acceptor { listener, warned: None };
         loop {
-            let socket = Socket::new(acceptor.next().await, self.routes.client_timeout);
+            let (stream, address) = acceptor.next().await;
+            let tcp = Tcp::new(stream, self.routes.client_timeout);
             if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
-                let signals = Signals::new(self.stopping.subscribe(), Arc::clone(&socket.shared));
-                tokio::spawn(serve(Arc::clone(&self.routes), socket, signals, permit));
+                tokio::spawn(self.connection(tcp, address, permit));
             } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-                tokio::spawn(refuse(socket, self.max_connections, permit));
+                tokio::spawn(refuse(tcp, self.tls.clone(), self.max_connections, permit));
             }
         }
     }
@@ -76,6 +90,34 @@ impl Server {
         // The extra second is for the responses to requests that did not finish.
         _ = timeout(STOP_GRACE + Duration::from_secs(1), self.stopping.closed()).await;
     }
+
+    /// Returns the task of a connection, which counts against the limit from before its handshake.
+    fn connection(
+        &self,
+        tcp: Tcp,
+        address: SocketAddr,
+        permit: OwnedSemaphorePermit,
+    ) -> impl Future<Output = ()> + use<> {
+        let routes = Arc::clone(&self.routes);
+        let tls = self.tls.clone();
+        let mut stopping = self.stopping.subscribe();
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let access = Access::new(address, self.tokens.clone());
+        async move {
+            let _permit = permit;
+            let opened = tokio::select! {
+                biased;
+                opened = timeout(routes.client_timeout, open(tcp, tls.as_deref())) => opened,
+                _ = stopping.wait_for(|stopping| *stopping) => return,
+            };
+            let Ok(Some(socket)) = opened else { return };
+            let signals = Signals::new(stopping, Arc::clone(&socket.shared));
+            tokio::select! {
+                () = serve(&routes, socket, &signals, &access) => {}
+                () = access.overdue() => {}
+            }
+        }
+    }
 }
 
 /// Accepts connections while there are file descriptors for them. The others wait in the backlog.
@@ -85,14 +127,14 @@ struct Acceptor {
 }
 
 impl Acceptor {
-    async fn next(&mut self) -> TcpStream {
+    async fn next(&mut self) -> (TcpStream, SocketAddr) {
         loop {
             let accepted = match self.listener.accept().await {
-                Ok((stream, _)) => self.move_into_share(stream).await,
+                Ok((stream, from)) => self.move_into_share(stream).await.map(|moved| (moved, from)),
                 Err(error) => Err(error),
             };
             match accepted {
-                Ok(stream) => return stream,
+                Ok(accepted) => return accepted,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => self.pause(error).await,
             }
@@ -134,13 +176,24 @@ pub(super) fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn serve(
-    routes: Arc<Routes>,
-    socket: Socket,
-    signals: Signals,
-    _permit: OwnedSemaphorePermit,
-) {
-    let service = service_fn(|request| routes.respond(request, &signals).map(Ok::<_, Infallible>));
+/// JSON-64: completes the handshake, if there is one. The caller limits its time.
+async fn open(tcp: Tcp, tls: Option<&Tls>) -> Option<Socket> {
+    let Some(tls) = tls else { return Some(Socket::new(tcp)) };
+    // A method begins with a letter, and a TLS record does not.
+    if poll_fn(|cx| tcp.poll_peek(cx)).await.ok()??.is_ascii_alphabetic() {
+        let text = "this port needs TLS, so use https://; nothing changed. If the request had a \
+                    token, that was sent unencrypted";
+        let error = Error::new(ErrorKind::Invalid, text);
+        Socket::new(tcp).close(response::raw(StatusCode::BAD_REQUEST, &error).as_bytes()).await;
+        return None;
+    }
+    // The handshake's state is large, and only connections with TLS should pay for it.
+    Box::pin(tls.acceptor().accept(tcp)).await.ok().map(Socket::new)
+}
+
+async fn serve(routes: &Routes, socket: Socket, signals: &Signals, access: &Access) {
+    let service =
+        service_fn(|request| routes.respond(request, signals, access).map(Ok::<_, Infallible>));
     // A client that has closed its sending side may still read. `Socket` cancels requests that wait.
     let mut connection = http1::Builder::new()
         .half_close(true)
@@ -154,7 +207,9 @@ async fn serve(
     };
     let Some(ended) = ended else {
         Pin::new(&mut connection).graceful_shutdown();
-        _ = connection.await;
+        _ = (&mut connection).await;
+        // Without a `close_notify`, clients report a failure of TLS instead of an incomplete stream.
+        _ = connection.into_parts().io.into_inner().shutdown().now_or_never();
         return;
     };
     let parts = connection.into_parts();
@@ -173,7 +228,8 @@ async fn serve(
     }
 }
 
-async fn refuse(socket: Socket, limit: usize, _permit: OwnedSemaphorePermit) {
+async fn refuse(tcp: Tcp, tls: Option<Arc<Tls>>, limit: usize, _permit: OwnedSemaphorePermit) {
+    let Ok(Some(socket)) = timeout(LINGER, open(tcp, tls.as_deref())).await else { return };
     let text = format!(
         "the HTTP server has reached its limit of {limit} connections; nothing changed; try again, \
          or raise --max-connections"

@@ -1,4 +1,4 @@
-//! A client's TCP connection.
+//! A client's connection, with or without TLS.
 
 use std::{
     io::{self, IoSlice},
@@ -11,42 +11,42 @@ use std::{
     time::Duration,
 };
 
-use socket2::SockRef;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf},
-    net::TcpStream,
+    io::{AsyncBufRead as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf},
     sync::Notify,
-    time::{Instant, Sleep, sleep, timeout},
+    time::timeout,
 };
+use tokio_rustls::server::TlsStream;
+
+use super::tcp::Tcp;
 
 /// How long the rest of a refused request is read before the connection is closed.
-const LINGER: Duration = Duration::from_secs(5);
-/// How often a blocked write is tried within the stall timeout.
-const STALL_CHECKS: u32 = 16;
+pub(super) const LINGER: Duration = Duration::from_secs(5);
 
-/// A connection whose writes fail if the client stops reading.
+/// A connection that is ready for HTTP.
 pub(super) struct Socket {
-    stream: TcpStream,
-    stall_timeout: Duration,
-    /// When a write was first blocked, and the timer of its next attempt.
-    stall: Option<(Instant, Pin<Box<Sleep>>)>,
+    stream: Box<dyn Stream>,
     pub(super) shared: Arc<Shared>,
 }
 
 /// What a connection shares with its responses.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// Notified whenever hyper has written everything that it had buffered.
+    /// Notified whenever everything that hyper and TLS had buffered is written.
     pub(super) flushed: Notify,
     /// True if the end of the client's input cancels its current request.
     pub(super) ends_with_input: AtomicBool,
 }
 
+/// TCP, or TLS over it.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Returns true at the end of the input, and false if there is more. Consumes nothing.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>>;
+}
+
 impl Socket {
-    pub(super) fn new(stream: TcpStream, stall_timeout: Duration) -> Self {
-        // This fails only if the connection is already lost.
-        _ = stream.set_nodelay(true);
-        Self { stream, stall_timeout, stall: None, shared: Arc::default() }
+    pub(super) fn new(stream: impl Stream + 'static) -> Self {
+        Self { stream: Box::new(stream), shared: Arc::default() }
     }
 
     /// Writes `last`, and discards input until the client closes its side. Closing with unread input
@@ -67,17 +67,21 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        match ready!(Pin::new(&mut self.stream).poll_read(cx, buf)) {
+            // Many clients send no `close_notify`. HTTP itself detects an incomplete request.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            read => Poll::Ready(read),
+        }
     }
 }
 
 impl AsyncWrite for Socket {
     fn poll_write(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+        Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -85,43 +89,20 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        if written.is_ready() {
-            self.stall = None;
-            return written;
-        }
-        let limit = self.stall_timeout;
-        let interval = limit / STALL_CHECKS;
-        let Self { stream, stall, .. } = &mut *self;
-        let (since, timer) =
-            stall.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(interval))));
-        // The kernel reports room only once much of its buffer is free, which takes a slow reader
-        // minutes. It accepts bytes as soon as the client has read any.
-        let written = loop {
-            ready!(timer.as_mut().poll(cx));
-            match SockRef::from(&*stream).send_vectored(bufs) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                written => break written,
-            }
-            if since.elapsed() >= limit {
-                break Err(io::ErrorKind::TimedOut.into());
-            }
-            timer.as_mut().reset(Instant::now() + interval);
-        };
-        *stall = None;
-        Poll::Ready(written)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
         true
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         self.shared.flushed.notify_waiters();
         // hyper does not read during a response, but it flushes whenever it is polled.
         if self.shared.ends_with_input.load(Ordering::Relaxed)
-            && let Poll::Ready(peeked) = self.stream.poll_peek(cx, &mut ReadBuf::new(&mut [0]))
-            && peeked? == 0
+            && let Poll::Ready(has_ended) = self.stream.poll_end(cx)
+            && has_ended?
         {
             return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
         }
@@ -130,5 +111,18 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl Stream for Tcp {
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        self.poll_peek(cx).map_ok(|byte| byte.is_none())
+    }
+}
+
+impl Stream for TlsStream<Tcp> {
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        // To TCP, a `close_notify` looks like more input.
+        Pin::new(self).poll_fill_buf(cx).map_ok(<[u8]>::is_empty)
     }
 }

@@ -1,24 +1,63 @@
-//! The bearer token and its file.
+//! The bearer tokens, and their file.
+
+mod format;
 
 use std::{
     env,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use hyper::header::HeaderValue;
 use mosaik::Digest;
 use subtle::ConstantTimeEq as _;
+use tokio::sync::watch;
 
-use crate::{input, keys, process::Fallible};
+pub(super) use self::format::Token;
+use self::format::{Parsed, parse};
+use super::reload::{self, Contents, Reloaded, Source};
+use crate::{input::is_blank, keys, process::Fallible};
 
-/// The length below which a token causes a warning.
-const SHORT_TOKEN_BYTES: usize = 16;
+/// The reads that must find a file empty or missing, as it is for a moment while it is replaced.
+const EMPTY_CONFIRMATIONS: u32 = 4;
+/// The number of broken lines that a reload reports.
+const REPORTED_LINES: usize = 10;
 
-/// The secret that a request needs in its `Authorization` header.
-pub(super) struct Token(String);
+/// The tokens that are valid at one time.
+#[derive(Clone, Default)]
+pub(super) struct Tokens(Arc<[Arc<Token>]>);
 
-impl Token {
-    /// Reads the token, after writing a random one if the file is missing.
+/// The token file, which publishes its latest tokens.
+pub(super) struct TokenFile {
+    source: Source,
+    tokens: watch::Sender<Tokens>,
+}
+
+impl Tokens {
+    /// Returns the token in `authorization`. The time depends only on the lengths.
+    pub(super) fn find(&self, authorization: &HeaderValue) -> Option<Arc<Token>> {
+        let (scheme, given) = authorization.as_bytes().split_at_checked("Bearer ".len())?;
+        let given = given.trim_ascii();
+        // `$(cat FILE)` keeps the file's byte-order mark.
+        let given = given.strip_prefix("\u{feff}".as_bytes()).unwrap_or(given);
+        let mut found = None;
+        for token in &*self.0 {
+            if given.ct_eq(token.secret.as_bytes()).into() {
+                found = Some(token);
+            }
+        }
+        found.filter(|_| scheme.eq_ignore_ascii_case(b"Bearer ")).cloned()
+    }
+
+    /// Returns what has become of a token that was valid earlier.
+    pub(super) fn successor(&self, earlier: &Token) -> Option<Arc<Token>> {
+        // No client chooses what is compared here.
+        self.0.iter().find(|token| token.secret == earlier.secret).cloned()
+    }
+}
+
+impl TokenFile {
+    /// Reads the tokens, after writing a random one if the file is missing.
     pub(super) fn read_or_create(file: &Path) -> Fallible<Self> {
         if !file.exists() && file != Path::new("-") {
             // No newline, because many clients put the file's content into a header as it is.
@@ -26,30 +65,76 @@ impl Token {
             // Another server may have been faster.
             created.or_else(|error| if file.exists() { Ok(()) } else { Err(error) })?;
         }
-        let name = file.display();
-        let text = input::text(input::read(file)?).ok_or_else(|| format!("{name}: not text"))?;
-        let token = text.trim_start_matches('\u{feff}').trim();
-        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            let problem = if token.is_empty() { "is empty" } else { "is not one word of ASCII" };
-            let advice = "write a token into it, or delete it to get a random one";
-            return Err(format!("{name}: the token file {problem}; {advice}").into());
+        let source = Source::open(file)?;
+        let text = reload::text(source.first());
+        let advice = "or delete it to get a random one";
+        if text.chars().all(is_blank) {
+            let problem = format!("the token file is empty; write a token into it, {advice}");
+            return Err(format!("{source}: {problem}").into());
         }
-        if token.len() < SHORT_TOKEN_BYTES {
-            errln!("warning: the token in {name} is short; delete the file to get a random one");
+        let Parsed { tokens, problems } = parse(&text, None);
+        if let Some((line, problem)) = problems.first() {
+            return Err(format!("{source}, line {line}: {problem}").into());
         }
-        Ok(Self(token.to_owned()))
+        let file = Self { source, tokens: watch::Sender::new(Tokens(tokens.into())) };
+        file.warn_of_weak_tokens();
+        Ok(file)
     }
 
-    /// Returns true if `authorization` has this token. The time depends only on the lengths.
-    pub(super) fn accepts(&self, authorization: &HeaderValue) -> bool {
-        let Some((scheme, token)) = authorization.as_bytes().split_at_checked("Bearer ".len())
-        else {
-            return false;
+    pub(super) fn subscribe(&self) -> watch::Receiver<Tokens> {
+        self.tokens.subscribe()
+    }
+
+    fn warn_of_weak_tokens(&self) {
+        let file = &self.source;
+        let Tokens(tokens) = self.tokens.borrow().clone();
+        if tokens.is_empty() {
+            errln!("warning: {file} has no token, so every request is refused");
+        }
+        if tokens.iter().any(|token| token.is_short()) {
+            errln!(
+                "warning: the token in {file} is short; `openssl rand -hex 32` makes a good one"
+            );
+        }
+        if tokens.iter().any(|token| token.is_ambiguous()) {
+            errln!(
+                "warning: the word in {file} looks like a comment or a field, but is a token with \
+                 all rights"
+            );
+        }
+    }
+}
+
+impl Reloaded<1> for TokenFile {
+    fn sources(&self) -> [Source; 1] {
+        [self.source.clone()]
+    }
+
+    fn confirmations([contents]: &[Contents; 1]) -> u32 {
+        let has_text = |bytes: &Vec<u8>| !reload::text(bytes).chars().all(is_blank);
+        if contents.as_ref().is_ok_and(has_text) { 1 } else { EMPTY_CONFIRMATIONS }
+    }
+
+    /// JSON-61: the lines that are usable replace all tokens, so that no mistake undoes a removal.
+    fn reload(&self, [contents]: &[Contents; 1]) {
+        let file = &self.source;
+        let bytes = match contents {
+            Ok(bytes) => bytes,
+            Err(error) if error.is_about_file => {
+                self.tokens.send_replace(Tokens::default());
+                return errln!("warning: every request is refused until there are tokens: {error}");
+            }
+            Err(error) => return errln!("warning: the previous tokens stay in use: {error}"),
         };
-        let token = token.trim_ascii();
-        // `$(cat FILE)` keeps the file's byte-order mark.
-        let token = token.strip_prefix("\u{feff}".as_bytes()).unwrap_or(token);
-        scheme.eq_ignore_ascii_case(b"Bearer ") && token.ct_eq(self.0.as_bytes()).into()
+        let Tokens(in_use) = self.tokens.borrow().clone();
+        let Parsed { tokens, problems } = parse(&reload::text(bytes), Some(&in_use));
+        let count = tokens.len();
+        self.tokens.send_replace(Tokens(tokens.into()));
+        for (line, problem) in problems.iter().take(REPORTED_LINES) {
+            errln!("warning: {file}, line {line}: {problem}. Correct it before the next restart");
+        }
+        self.warn_of_weak_tokens();
+        errln!("Reloaded the tokens in {file}; valid now: {count}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of `mosaik http`.
 
+mod access;
+mod certificates;
 mod client;
 mod limits;
 mod other_clients;
@@ -8,3 +10,5 @@ mod requests;
 mod serving;
 mod starting;
 mod streams;
+mod tls;
+mod tokens;

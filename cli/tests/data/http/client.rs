@@ -2,12 +2,18 @@
 
 use std::{
     fs,
-    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    io::{self, BufRead as _, BufReader, Read, Write},
     net::{Shutdown, SocketAddr, TcpStream},
     process::Command,
+    sync::Arc,
 };
 
 use mosaik_testkit::{Process, timeout};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore,
+    crypto::ring,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
 use serde_json::Value;
 
 use crate::host::Host;
@@ -16,14 +22,20 @@ pub(super) struct Server {
     pub(super) running: Process,
     pub(super) addr: SocketAddr,
     pub(super) token: String,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 pub(super) struct Connection {
-    socket: BufReader<TcpStream>,
+    socket: BufReader<Transport>,
     /// The header line with the token.
     pub(super) authorization: String,
     /// The part of a stream that has arrived but was not returned yet.
     pending: Vec<u8>,
+}
+
+struct Transport {
+    tcp: TcpStream,
+    tls: Option<ClientConnection>,
 }
 
 #[derive(Debug)]
@@ -50,15 +62,25 @@ impl Server {
         Self::of(host, host.spawn(&format!("http -n shop -l 0 --token-file http.token {options}")))
     }
 
-    /// Waits until a process with the token file `http.token` listens.
+    /// Waits until a process with the token file `http.token` listens. With TLS, `ca.pem` is trusted.
     pub(super) fn of(host: &Host, running: Process) -> Self {
-        let addr = address(&running.wait_for_line("Listening on"));
+        let line = running.wait_for_line("Listening on");
+        let tls = line.contains("https://").then(|| client_config(host));
+        let addr = address(&line.replace("https://", "http://"));
         let token = fs::read(host.0.join("http.token")).expect("a token file");
-        Self { running, addr, token: String::from_utf8_lossy(&token).into() }
+        Self { running, addr, token: String::from_utf8_lossy(&token).into(), tls }
     }
 
     pub(super) fn connect(&self) -> Connection {
-        Connection::open(self.addr, &self.token)
+        self.connect_as(&self.token)
+    }
+
+    pub(super) fn connect_as(&self, token: &str) -> Connection {
+        let mut connection = Connection::open(self.addr, token);
+        let name = self.addr.ip().into();
+        let session = self.tls.clone().map(|config| ClientConnection::new(config, name));
+        connection.socket.get_mut().tls = session.transpose().expect("a valid configuration");
+        connection
     }
 
     /// Sends a request for `NAME/OP` on a new connection.
@@ -82,7 +104,21 @@ impl Connection {
         socket.set_read_timeout(Some(timeout())).expect("an open socket");
         socket.set_nodelay(true).expect("an open socket");
         let authorization = format!("Authorization: Bearer {token}\r\n");
-        Self { socket: BufReader::new(socket), authorization, pending: Vec::new() }
+        let socket = BufReader::new(Transport { tcp: socket, tls: None });
+        Self { socket, authorization, pending: Vec::new() }
+    }
+
+    /// Returns the certificates that the server has presented.
+    pub(super) fn certificates(&self) -> &[CertificateDer<'static>] {
+        let session = self.socket.get_ref().tls.as_ref();
+        session.and_then(|session| session.peer_certificates()).expect("a completed handshake")
+    }
+
+    /// Ends the TLS session's sending side, and keeps the TCP connection open.
+    pub(super) fn close_notify(&mut self) {
+        let transport = self.socket.get_mut();
+        transport.tls.as_mut().expect("TLS").send_close_notify();
+        transport.flush().expect("an open connection");
     }
 
     pub(super) fn post(&mut self, path: &str, body: impl AsRef<[u8]>) -> Response {
@@ -107,11 +143,12 @@ impl Connection {
 
     pub(super) fn send(&mut self, bytes: impl AsRef<[u8]>) {
         self.socket.get_mut().write_all(bytes.as_ref()).expect("the server reads");
+        self.socket.get_mut().flush().expect("the server reads");
     }
 
     /// Closes the sending side.
     pub(super) fn half_close(&self) {
-        self.socket.get_ref().shutdown(Shutdown::Write).expect("an open socket");
+        self.socket.get_ref().tcp.shutdown(Shutdown::Write).expect("an open socket");
     }
 
     /// Reads and discards this many bytes.
@@ -169,9 +206,34 @@ impl Connection {
     pub(super) fn rest(mut self) -> String {
         let mut bytes = Vec::new();
         if let Err(error) = self.socket.read_to_end(&mut bytes) {
-            assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
+            // The second is the end of TCP in the middle of a TLS session.
+            let abrupt = [io::ErrorKind::ConnectionReset, io::ErrorKind::UnexpectedEof];
+            assert!(abrupt.contains(&error.kind()), "{error}");
         }
         String::from_utf8_lossy(&bytes).into()
+    }
+}
+
+impl Read for Transport {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        match &mut self.tls {
+            Some(session) => rustls::Stream::new(session, &mut self.tcp).read(buf),
+            None => self.tcp.read(buf),
+        }
+    }
+}
+
+impl Write for Transport {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        match &mut self.tls {
+            Some(session) => rustls::Stream::new(session, &mut self.tcp).write(buf),
+            None => self.tcp.write(buf),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let Self { tcp, tls } = self;
+        tls.as_mut().map_or(Ok(()), |session| rustls::Stream::new(session, tcp).flush())
     }
 }
 
@@ -197,6 +259,15 @@ impl Response {
         assert!(self.head.contains("content-type: application/json"), "{self:?}");
         serde_json::from_str(&self.body).expect("JSON")
     }
+}
+
+fn client_config(host: &Host) -> Arc<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    let root = CertificateDer::from_pem_file(host.0.join("ca.pem")).expect("a certificate");
+    roots.add(root).expect("a valid certificate");
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has them");
+    Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
 /// Returns the address in the first line that the server prints.

@@ -1,6 +1,6 @@
 //! Runs the examples of `docs/guides/http.md`, and schemathesis.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use mosaik_testkit::{CommandOutput, Process, blocking::eventually, reserved_addr, size};
 use serde_json::Value;
@@ -28,6 +28,42 @@ fn the_curl_session_of_the_manual_prints_what_it_shows() {
     let printed = CommandOutput::of(bash.env("no_proxy", "*")).success();
     let shown = session.lines().filter(|line| !line.starts_with("$ "));
     assert_eq!(without_counters(printed.lines()), without_counters(shown));
+}
+
+#[test]
+fn the_recipes_of_the_manual_add_and_rotate_a_token_and_serve_https() {
+    if !has_programs(&["bash", "curl", "openssl"]) {
+        return;
+    }
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let server = Server::start(&host, "");
+    let recipe = |start: &str| {
+        let mut blocks = GUIDE.split("```sh\n").filter_map(|rest| rest.split("```").next());
+        blocks.find(|block| block.starts_with(start)).expect(start)
+    };
+    let bash = |script: &str| {
+        let mosaik = host.cli("");
+        let directory = Path::new(mosaik.get_program()).parent().expect("a directory");
+        let mut bash = Command::new("bash");
+        bash.envs(mosaik.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        bash.args(["-ec", &format!("PATH=\"$0:$PATH\"\n{script}")]).arg(directory);
+        CommandOutput::of(bash.env("no_proxy", "*").current_dir(host.0.path())).success()
+    };
+    let status = |token: &str, path| server.connect_as(token).post(path, "").status;
+
+    let shop = bash(&format!("{}echo $SHOP", recipe("echo >>")));
+    eventually(|| status(&shop, "stock/clear") == 403);
+    let new = bash(&format!("SHOP={shop}\n{}echo $NEW", recipe("NEW=")));
+    eventually(|| status(&shop, "stock/list") == 401);
+    assert_eq!([&new, &server.token].map(|token| status(token, "stock/list")), [200, 200]);
+
+    let port = reserved_addr().port().to_string();
+    let https = recipe("openssl req").replace("4480", &port).replace("--retry 5", "--retry 9");
+    let settings = format!("export MOSAIK_NETWORK=shop MOSAIK_HTTP_LISTEN={port}");
+    assert!(
+        bash(&format!("trap 'kill $!' EXIT\n{settings}\n{https}")).contains(r#""name":"stock""#)
+    );
 }
 
 #[test]

@@ -1,0 +1,231 @@
+//! Several tokens, their rights, their reloading, and the audit log.
+
+use std::{fs, os::unix::fs::symlink};
+
+use mosaik_testkit::blocking::eventually;
+use serde_json::json;
+
+use super::client::{Connection, Next, Server, address};
+use crate::host::Host;
+
+pub(super) const OLD: &str = "old-0123456789abcdef";
+pub(super) const NEW: &str = "new-0123456789abcdef";
+const ADMIN: &str = "admin-0123456789abcdef";
+
+/// Starts `mosaik serve --http`, and creates each `KIND NAME`.
+pub(super) fn member(host: &Host, options: &str, names: &[&str]) -> Server {
+    let running = host.spawn(&format!("serve data --http 0 --token-file http.token {options}"));
+    let server = Server::of(host, running);
+    for name in names {
+        host.ok(&format!("create {name}"));
+    }
+    server
+}
+
+/// Changes the token file, and waits until the server has read it.
+pub(super) fn reloaded(server: &Server, change: impl FnOnce()) {
+    let reloads = || server.running.log().matches("Reloaded the tokens").count();
+    let before = reloads();
+    change();
+    eventually(|| reloads() > before);
+}
+
+fn is_valid(server: &Server, token: &str) -> bool {
+    server.connect_as(token).request("GET /").status != 401
+}
+
+fn follow(server: &Server, token: &str, path: &str) -> Connection {
+    let mut connection = server.connect_as(token);
+    assert_eq!(connection.post(path, "").status, 200);
+    connection
+}
+
+#[track_caller]
+fn assert_revoked(mut stream: Connection) {
+    assert_eq!(stream.value()["error"]["kind"], "not_permitted");
+    assert_eq!(stream.next(), Next::Truncated);
+}
+
+#[test]
+fn json_61_a_removal_takes_effect_however_the_file_is_left() {
+    let host = Host::new();
+    let file = host.0.join("http.token");
+    let valid = format!("name=old token={OLD} read=a\nname=new token={NEW} read=a\n");
+    host.0.write("http.token", &valid);
+    let server = Server::start(&host, "");
+    let typo = format!("name=new token={NEW} read=a\nname=admin {ADMIN} read=a\n");
+    reloaded(&server, || host.replace("http.token", &typo));
+    assert_eq!([OLD, NEW, ADMIN].map(|token| is_valid(&server, token)), [false, true, false]);
+    server.running.wait_for_log("http.token, line 2");
+    let refused = host.mosaik("http -n shop -l 0 --token-file http.token");
+    assert!(!refused.err.contains(ADMIN));
+    refused.fails(2, &["http.token, line 2"]);
+
+    let commented = format!("#{OLD}");
+    for rest in [Some("# no tokens\n"), Some(&commented), Some(""), None] {
+        reloaded(&server, || host.replace("http.token", &valid));
+        assert!(is_valid(&server, OLD));
+        rest.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
+        eventually(|| !is_valid(&server, OLD));
+        assert!(![NEW, &commented, ""].iter().any(|token| is_valid(&server, token)));
+    }
+    assert!(!file.exists());
+    reloaded(&server, || host.replace("http.token", NEW));
+    assert!(is_valid(&server, NEW));
+    assert!(!server.running.log().contains("0123456789abcdef"));
+}
+
+#[test]
+fn json_61_the_links_of_a_kubernetes_secret_are_followed() {
+    let host = Host::new();
+    let publish = |directory: &str, token: &str| {
+        fs::create_dir(host.0.join(directory)).unwrap();
+        host.0.write(&format!("{directory}/token"), token);
+        symlink(directory, host.0.join("..data_tmp")).unwrap();
+        fs::rename(host.0.join("..data_tmp"), host.0.join("..data")).unwrap();
+    };
+    publish("..1", OLD);
+    symlink("..data/token", host.0.join("http.token")).unwrap();
+    let server = Server::start(&host, "");
+    reloaded(&server, || publish("..2", NEW));
+    assert_eq!([OLD, NEW].map(|token| is_valid(&server, token)), [false, true]);
+}
+
+#[test]
+fn json_60_a_word_from_a_stream_is_a_token_that_stays() {
+    let host = Host::new();
+    let servers = ["-", "/dev/stdin"].map(|file| {
+        let mut server = host.spawn(&format!("http -n shop -l 0 --token-file {file}"));
+        server.say("#name=a");
+        server.close_stdin();
+        (address(&server.next_line()), server)
+    });
+    // The streams have been at their end for longer than it takes this server to notice that.
+    let clock = Server::start(&host, "");
+    reloaded(&clock, || host.replace("http.token", ""));
+    for (addr, _server) in servers {
+        assert_eq!(Connection::open(addr, "#name=a").request("GET /").status, 404);
+    }
+}
+
+#[test]
+fn json_62_open_requests_end_with_their_right_and_others_continue() {
+    let host = Host::new();
+    let file = |rights: &str| format!("{ADMIN}\nname=app token={OLD} {rights}\n");
+    host.0.write("http.token", file("read=* write=*"));
+    let server = member(&host, "", &["map a", "map b", "lock till", "queue mails"]);
+    let mut admin = server.connect_as(ADMIN);
+    admin.post("till/lock", r#"{"ttl_ms":3600000}"#).ok();
+    let [mut kept, narrowed] = ["a/watch", "b/watch"].map(|path| follow(&server, OLD, path));
+    let [mut worker, mut waiter, mut uploader, mut pooled] =
+        [OLD; 4].map(|it| server.connect_as(it));
+    pooled.post("a/put", r#"{"key":"k","value":0}"#).ok();
+    kept.value();
+    worker.send_request("POST /v1/mails/take", r#"{"wait_ms":300000}"#);
+    waiter.send_request("POST /v1/till/lock", r#"{"ttl_ms":3600000,"wait_ms":300000}"#);
+    uploader.send_head("POST /v1/a/clear", "Content-Length: 2\r\nExpect: 100-continue");
+    assert_eq!(uploader.response().status, 100);
+    eventually(|| admin.post("till/get", "").ok()["value"]["waiters"] == 1);
+
+    host.replace("http.token", &file("read=a,mails write=mails"));
+    assert_revoked(narrowed);
+    waiter.response().fails(403, "not_permitted");
+    uploader.response().fails(403, "not_permitted");
+    eventually(|| admin.post("till/get", "").ok()["value"]["waiters"] == 0);
+    admin.post("a/put", r#"{"key":"k","value":1}"#).ok();
+    assert_eq!(kept.value()["changes"][0]["value"], 1);
+
+    host.replace("http.token", ADMIN);
+    assert_revoked(kept);
+    worker.response().fails(401, "not_permitted");
+    admin.post("mails/push", r#"{"value":1}"#).ok();
+    assert_eq!(admin.post("mails/take", r#"{"wait_ms":300000}"#).ok()["job"]["deliveries"], 1);
+    // A proxy uses an idle connection for any client.
+    pooled.authorization.clone_from(&admin.authorization);
+    pooled.post("a/get", r#"{"key":"k"}"#).ok();
+    pooled.authorization = worker.authorization;
+    pooled.post("a/get", r#"{"key":"k"}"#).fails(401, "not_permitted");
+}
+
+#[test]
+fn json_62_a_removed_token_loses_a_connection_that_it_does_not_read() {
+    /// Together more than the kernel buffers for a connection.
+    const VALUES: usize = 12;
+    let host = Host::new();
+    host.0.write("http.token", format!("{OLD}\n{NEW}"));
+    let server = member(&host, "--max-connections 2 --client-timeout 1h", &["map a"]);
+    let mut writer = server.connect_as(NEW);
+    let mut stalled = follow(&server, OLD, "a/watch");
+    let body = json!({ "key": "k", "value": "x".repeat(900_000) }).to_string();
+    for round in 0..VALUES {
+        writer.post("a/put", body.replacen('x', &round.to_string(), 1)).ok();
+    }
+    stalled.skip(1);
+    assert_eq!(server.connect_as(NEW).request("GET /").status, 503);
+    host.replace("http.token", NEW);
+    eventually(|| server.connect_as(NEW).request("GET /").status == 404);
+}
+
+#[test]
+fn json_62_a_token_learns_nothing_about_other_names() {
+    let host = Host::new();
+    host.0.write("http.token", format!("{ADMIN}\nname=app token={OLD} read=a write=a\n"));
+    let server = member(&host, "", &["map a", "queue hidden"]);
+    let mut app = server.connect_as(OLD);
+    let step = r#"{"then":[{"name":"NAME","op":"push","value":1}]}"#;
+    for (path, body) in [
+        ("NAME/stats", ""),
+        ("NAME/get", "{"),
+        ("NAME/fly", ""),
+        ("a/txn", step),
+        ("_names/create", r#"{"name":"NAME","kind":"map"}"#),
+        ("_names/drop", r#"{"name":"NAME"}"#),
+    ] {
+        let [exists, absent] = ["hidden", "absent"].map(|name| {
+            let response = app.post(&path.replace("NAME", name), body.replace("NAME", name));
+            (response.status, response.body.replace(name, "NAME"))
+        });
+        assert!(exists == absent && exists.0 != 200, "{exists:?} {absent:?}");
+    }
+    for line in ["GET /v1", "GET /openapi.json"] {
+        assert!(!app.request(line).ok().to_string().contains("hidden"));
+    }
+
+    let with_key = |token, path: &str| {
+        let mut http = server.connect_as(token);
+        http.send_head(&format!("POST /v1/{path}"), "Idempotency-Key: k\r\nContent-Length: 0");
+        http.response()
+    };
+    server.connect_as(ADMIN).post("hidden/push", r#"{"value":"confidential"}"#).ok();
+    assert_eq!(with_key(ADMIN, "hidden/take").ok()["job"]["value"], "confidential");
+    with_key(OLD, "hidden/take").fails(403, "not_permitted");
+    with_key(OLD, "a/clear").fails(400, "invalid");
+}
+
+/// JSON-56
+#[test]
+fn both_servers_audit_refusals_and_destructive_operations_without_tokens_or_values() {
+    let host = Host::new();
+    host.0.write("http.token", format!("{ADMIN}\nname=app token={OLD} read=a\n"));
+    let member = member(&host, "", &["map a"]);
+    let start = |options| host.spawn(&format!("http -l 0 --token-file http.token {options}"));
+    let gateway = Server::of(&host, start(""));
+    let verbose = Server::of(&host, start("--log mosaik::audit=debug"));
+    let entry = r#"{"key":"confidential","value":"confidential"}"#;
+    for (server, logs_all) in [(&member, false), (&gateway, false), (&verbose, true)] {
+        server.connect_as(ADMIN).post("a/put", entry).ok();
+        server.connect_as(OLD).post("a/put", entry).fails(403, "not_permitted");
+        server.connect_as(NEW).post("a%0Aforged/put", entry).fails(401, "not_permitted");
+        server.connect_as(ADMIN).post("a/del_prefix", r#"{"prefix":"confidential"}"#).ok();
+        let has_line = |caller: &str, rest: &str| {
+            let start = format!("mosaik::audit: caller={caller} address=127.0.0.1:");
+            server.running.log().lines().any(|line| line.contains(&start) && line.contains(rest))
+        };
+        eventually(|| has_line("token:line-1", r#"operation=del_prefix name="a" outcome=ok"#));
+        assert!(has_line("token:app", r#"operation=put name="a" outcome=refused"#));
+        assert!(has_line("anonymous", r#"name="a\nforged" outcome=refused reason="wrong token""#));
+        assert_eq!(has_line("token:line-1", "operation=put"), logs_all);
+        let log = server.running.log();
+        assert!(!log.contains("0123456789abcdef") && !log.contains("confidential"), "{log}");
+    }
+}
