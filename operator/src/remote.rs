@@ -6,6 +6,7 @@
 
 mod client;
 mod gate;
+mod observer;
 mod relay;
 mod server;
 mod wire;
@@ -13,7 +14,8 @@ mod wire;
 pub use self::{
     client::{Error, Remote},
     gate::Administrators,
+    observer::{Ending, Observer},
     relay::IDLE,
-    server::{BACKUPS, Service, serve},
+    server::{BACKUPS, Service, serve, serve_observed},
     wire::FUNCTION,
 };

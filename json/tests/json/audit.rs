@@ -6,7 +6,7 @@ use futures::FutureExt;
 use mosaik::{
     collections::{Counter, Map, Store},
     json::{
-        Audience, Error, ErrorKind,
+        Administration, Audience, Error, ErrorKind,
         internal::{AUDIT_TARGET, Audit, Caller, ClientExt, Verb},
     },
     tickets::{Hs256, Jwt, JwtTicketBuilder},
@@ -19,8 +19,9 @@ use tracing::{
 };
 
 use crate::{
+    administration::{self, Terminal},
     rights::{grant, serve},
-    support::{Node, SECOND, script, simulate},
+    support::{Node, SECOND, run, script, simulate},
 };
 
 thread_local! {
@@ -166,6 +167,29 @@ fn json_56_the_outcome_claims_no_more_than_is_known() {
         let start = r#"caller=token:ci address=127.0.0.1:9 operation=clear name="a\nb" outcome="#;
         let outcomes = ["unknown", "unknown", "failed error=Unavailable", "unknown"];
         assert_eq!(take(Level::INFO), outcomes.map(|outcome| format!("{start}{outcome}")));
+    });
+}
+
+#[test]
+fn adm_11_backups_and_refused_administrators_are_logged() {
+    let (mut cluster, [server, admin, stranger]) = administration::start(1);
+    run(&mut cluster, async {
+        let counter = Counter::new(&server.network, "visits");
+        counter.when().online().await;
+        counter.add(1).await.unwrap();
+        let audience = Audience::only(admin.host.peer_id());
+        let _served = Administration::serve(&server.network, audience).unwrap();
+        take(Level::INFO);
+        let terminal = Terminal::on(&admin);
+        terminal.remote(&server).members().await.unwrap();
+        terminal.remote(&server).backup_to_pipe(&mut Vec::new(), false).await.unwrap();
+        assert_eq!(lines_of(&admin, Level::INFO).await, [r#"operation=backup name="" outcome=ok"#]);
+        Terminal::on(&stranger).remote(&server).members().await.unwrap_err();
+        let lines = lines_of(&stranger, Level::INFO).await;
+        assert!(
+            lines[0].starts_with(r#"operation=administer name="" outcome=refused"#),
+            "{lines:?}"
+        );
     });
 }
 

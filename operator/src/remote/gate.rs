@@ -18,6 +18,8 @@ use mosaik_proto::{
     time::{Instant, Now, UnixMillis},
 };
 
+use super::observer::Observer;
+
 /// The time for which a caller repeats a refused call. Its refusals in that time share a log line.
 const QUIET: Duration = limits::CALL_GRACE;
 /// The peers whose refusals are logged within that time.
@@ -38,14 +40,17 @@ impl Administrators {
         self,
         handler: Builder<'_, Bytes, Bytes>,
         clock: impl Fn() -> Now + Send + Sync + 'static,
+        observer: Option<Arc<dyn Observer>>,
     ) -> Builder<'_, Bytes, Bytes> {
         let administrators = self.clone();
         let logged = Mutex::new(BTreeMap::new());
         // This predicate only observes. The core decides, and logs no refusal that it repeats.
         let handler = handler.require(move |peer| {
             let now = clock();
-            if !administrators.include(peer, now.wall) {
-                log_refusal(&mut lock(&logged), peer.id(), now.mono);
+            let is_logged = !administrators.include(peer, now.wall)
+                && log_refusal(&mut lock(&logged), peer.id(), now.mono);
+            if is_logged && let Some(observer) = &observer {
+                observer.on_refused(peer);
             }
             true
         });
@@ -74,10 +79,13 @@ impl fmt::Debug for Administrators {
     }
 }
 
-fn log_refusal(logged: &mut BTreeMap<PeerId, Instant>, peer: PeerId, now: Instant) {
+/// Returns false if the line was left out.
+fn log_refusal(logged: &mut BTreeMap<PeerId, Instant>, peer: PeerId, now: Instant) -> bool {
     logged.retain(|_, at| now.since(*at) < QUIET);
-    if logged.len() < LOGGED_PEERS && !logged.contains_key(&peer) {
+    let is_due = logged.len() < LOGGED_PEERS && !logged.contains_key(&peer);
+    if is_due {
         logged.insert(peer, now);
         tracing::warn!(%peer, "refused remote administration: the peer is not an administrator");
     }
+    is_due
 }

@@ -23,10 +23,11 @@ use mosaik_driver::{
     groups::control::Responder,
     internal::{GroupsExt, backup::Saving, control::responder},
 };
-use mosaik_proto::PeerId;
+use mosaik_proto::{PeerId, discovery::PeerEntry};
 
 use super::{
     gate::Administrators,
+    observer::{Ending, Observer},
     relay::Relay,
     wire::{self, Command, FUNCTION, Frame, Request},
 };
@@ -59,6 +60,7 @@ struct Run {
     backups: Arc<AtomicUsize>,
     /// Why the command has not succeeded.
     failure: Option<String>,
+    ending: Option<Ending>,
 }
 
 /// Counts as a running backup until it is dropped.
@@ -69,20 +71,47 @@ struct BackupSlot<'a>(&'a AtomicUsize);
 /// # Errors
 /// Fails if the node serves it already, or cannot advertise another function.
 pub fn serve(network: &Network, administrators: Administrators) -> Result<Service, BuilderError> {
+    serve_observed(network, administrators, None)
+}
+
+/// Like [`serve`], and tells an observer of each command and refusal.
+///
+/// # Errors
+/// As for `serve`.
+pub fn serve_observed(
+    network: &Network,
+    administrators: Administrators,
+    observer: Option<Arc<dyn Observer>>,
+) -> Result<Service, BuilderError> {
     let node = Arc::new(responder(network));
     let groups = network.groups().clone();
     let backups = Arc::default();
     let handler = network.functions().handler().with_function_id(FUNCTION);
-    let handler = administrators.restrict(handler, node.clock());
+    let handler = administrators.restrict(handler, node.clock(), observer.clone());
     handler.with_max_concurrent(COMMANDS).serve_stream(move |request, call| {
         let request = wire::decode::<Request>(&request);
         let frames = if request.as_ref().is_some_and(|it| it.may_decline) && groups.is_cut_off() {
             stream::iter([Frame::Declined(node.peer())]).left_stream()
         } else {
-            respond(&node, &backups, call.caller().id(), request).right_stream()
+            let observed = observer.as_deref().zip(request.as_ref());
+            let ending = observed.map(|(it, request)| announce(it, call.caller(), request));
+            respond(&node, &backups, call.caller().id(), request, ending).right_stream()
         };
         frames.map(|frame| Ok(wire::encode(&frame)))
     })
+}
+
+fn announce(observer: &dyn Observer, peer: &PeerEntry, request: &Request) -> Ending {
+    let group = request.group.as_deref().unwrap_or_default();
+    match &request.command {
+        Command::Groups { .. } => observer.on_command(peer, "groups", group, false),
+        Command::Members => observer.on_command(peer, "members", group, false),
+        Command::Backup { .. } => observer.on_command(peer, "backup", group, true),
+        Command::RemoveMember { peer: member, approved } => {
+            let command = if approved.is_some() { "remove-member" } else { "plan-removal" };
+            observer.on_command(peer, command, member, approved.is_some())
+        }
+    }
 }
 
 fn respond(
@@ -90,6 +119,7 @@ fn respond(
     backups: &Arc<AtomicUsize>,
     administrator: PeerId,
     request: Option<Request>,
+    ending: Option<Ending>,
 ) -> impl Stream<Item = Frame> + Send + use<> {
     let approved = match &request {
         Some(Request { command: Command::RemoveMember { approved, .. }, .. }) => approved.clone(),
@@ -104,6 +134,7 @@ fn respond(
         failure: Some(
             "the administrator has left, stopped reading or lost access, or the node stops".into(),
         ),
+        ending,
     };
     relay.respond(Box::pin(run.complete(request)))
 }
@@ -116,6 +147,9 @@ impl Run {
                 Either::Right((result, _)) => result,
             };
         self.failure = result.as_ref().err().map(ToString::to_string);
+        if let Some(ending) = self.ending.take() {
+            ending(result.is_ok());
+        }
         self.relay.send(Frame::Done(result));
     }
 
