@@ -103,7 +103,9 @@ impl Cluster {
     pub(super) fn names(&self, caller: Caller) -> Vec<Value> {
         match caller.route {
             Route::Cli => {
-                let ran = CommandOutput::of(&mut self.cli(caller, "ls"));
+                // A listing waits for a node that admits it, until its timeout.
+                let words = if caller.identity.is_some() { "ls" } else { "ls --timeout 4s" };
+                let ran = CommandOutput::of(&mut self.cli(caller, words));
                 assert_eq!(ran.code == 0, caller.identity.is_some(), "{ran:?}");
                 json_lines(&ran.out)
             }
