@@ -14,7 +14,7 @@ use clap::{Arg, Args, builder::Resettable};
 use mosaik::{
     Network, NetworkBuilder,
     collections::Store,
-    json::{Api, Client, LIMITED_MEMBERS},
+    json::{Api, Client, LIMITED_MEMBERS, internal::ClientExt as _},
     network::RelayMode,
 };
 
@@ -139,7 +139,8 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
             node::announce(&network, &serve.node);
             match gateway {
                 Some(gateway) => {
-                    let client = Client::new(&network).with_members(audiences.members.clone());
+                    let client = Client::new(&network).refusing_surrogates();
+                    let client = client.with_members(audiences.members.clone());
                     gateway.run(&network, client, *timeout, stop).await
                 }
                 None => {

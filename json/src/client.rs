@@ -32,6 +32,7 @@ use crate::{
     audience::{Audience, warn_replaced_zone},
     error::{Error, ErrorKind, Result},
     operations::{Class, Kind, Verb},
+    surrogates::LoneSurrogate,
     wait::{TICK, before},
     wire::{self, Description, KIND, NO_JOB, Request},
 };
@@ -60,13 +61,15 @@ pub struct Client {
     router: Arc<Router>,
     timeout: Duration,
     ids: Ids,
+    refuses_surrogates: bool,
 }
 
 impl Client {
     /// Creates a client. It looks for nodes at its first request.
     pub fn new(network: &Network) -> Self {
         let scope = Scope { network: network.clone(), zone: None, members: None, node: None };
-        Self { router: Arc::new(Router::new(scope)), timeout: TIMEOUT, ids: Ids::None }
+        let router = Arc::new(Router::new(scope));
+        Self { router, timeout: TIMEOUT, ids: Ids::None, refuses_surrogates: false }
     }
 
     /// Sets how long a request may take, including the search for a node. The default is 30 s. For a
@@ -185,6 +188,11 @@ impl Client {
 
     async fn send_request(&self, name: &str, verb: Verb, request: Request) -> Result<String> {
         let arguments = &request.arguments;
+        if self.refuses_surrogates
+            && let Some(surrogate) = LoneSurrogate::find(arguments)
+        {
+            return Err(Error::invalid("arguments", surrogate));
+        }
         match verb.class() {
             Class::Read => lines::read_one(self, name, &request).await,
             Class::Stream | Class::Follow => {
@@ -254,6 +262,10 @@ pub trait ClientExt {
     /// Gives each write to a store a random id, so that the client can repeat it.
     #[must_use]
     fn with_random_ids(self) -> Self;
+
+    /// Refuses arguments with a lone surrogate, which a [`Document`](crate::Document) would keep (JSON-02).
+    #[must_use]
+    fn refusing_surrogates(self) -> Self;
 }
 
 impl ClientExt for Client {
@@ -301,6 +313,10 @@ impl ClientExt for Client {
 
     fn with_random_ids(self) -> Self {
         Self { ids: Ids::Drawn, ..self }
+    }
+
+    fn refusing_surrogates(self) -> Self {
+        Self { refuses_surrogates: true, ..self }
     }
 }
 

@@ -16,7 +16,6 @@ use crate::{
     error::{Error, ErrorKind, Result, escape, is_unsafe},
     finite::Finite,
     memory::PART_BYTES,
-    surrogates::LoneSurrogate,
     wire::MAX_REQUEST_BYTES,
 };
 
@@ -28,9 +27,6 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     text: &str,
     at: impl Fn() -> String,
 ) -> Result<T> {
-    if let Some(surrogate) = LoneSurrogate::find(text) {
-        return Err(Error::invalid(&at(), surrogate));
-    }
     if Document::is::<T>() {
         let value = serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why))?;
         // A document loses nothing, but its escapes can make it six times as long.
@@ -161,14 +157,7 @@ impl Object {
         self
     }
 
-    /// Returns a line of a response. JSON-13: a stored [`Document`] may have lone surrogates.
     pub(crate) fn finish(mut self) -> Result<String> {
-        self.text = LoneSurrogate::replace_all(self.text);
-        self.finish_unchanged()
-    }
-
-    /// Returns the arguments of a request, which the node checks.
-    pub(crate) fn finish_unchanged(mut self) -> Result<String> {
         if let Some(why) = self.error {
             let key = self.key.map(|at| self.text[at].to_owned());
             return Err(Error::new(ErrorKind::Unconvertible, why).with_key(key));

@@ -508,7 +508,7 @@ fn event<K: DeserializeOwned, V: DeserializeOwned>(line: &str) -> Result<Option<
 }
 
 fn text(arguments: Object) -> Result<String> {
-    arguments.finish_unchanged().map_err(|why| Error::invalid("arguments", why))
+    arguments.finish().map_err(|why| Error::invalid("arguments", why))
 }
 
 /// Rounds up, so that nothing ends early.

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::OnceLock};
 
 use clap::Args;
-use mosaik::json::{Audience, Client};
+use mosaik::json::{Audience, Client, internal::ClientExt as _};
 
 use super::Guest;
 use crate::{
@@ -50,6 +50,7 @@ impl Members {
 
     pub(crate) fn client(&self, guest: &Guest) -> Fallible<Client> {
         let members = self.resolve(guest)?;
-        Ok(members.into_iter().fold(Client::new(&guest.network), Client::with_members))
+        let client = Client::new(&guest.network).refusing_surrogates();
+        Ok(members.into_iter().fold(client, Client::with_members))
     }
 }

@@ -23,7 +23,6 @@ pub(super) struct Buffer(String);
 impl Buffer {
     /// Adds an equal JSON text without the characters that a terminal would interpret.
     pub(super) fn push(&mut self, json: &str) {
-        // A node of an earlier release sends them as they are stored.
         if LoneSurrogate::find(json).is_some() {
             return self.push(&LoneSurrogate::replace_all(json.into()));
         }

@@ -53,6 +53,7 @@ fn a_lone_surrogate_is_refused() {
     let _member = serve(&host, "data");
     host.ok("create map kv");
     host.mosaik(r#"put kv a '"a\ud83d"'"#).fails(2, &[r"\ud83d is a lone surrogate"]);
+    host.mosaik(r#"request kv put '{"key":"a","value":"\ud83d"}'"#).fails(2, &["lone surrogate"]);
     let lines = "{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"value\":{\"\\uDC00\":1}}";
     host.redirected("put kv", lines)
         .fails(2, &["line 2: \\uDC00 is a lone", "Nothing was written"]);

@@ -15,9 +15,11 @@ use crate::{
     error::Result,
     memory::{Buffers, Item, LineKind, Outgoing, Piece, Reservation, Spawn, Step, Text},
     operations::{Class, Verb},
+    surrogates::{LoneSurrogate, Replacer},
 };
 
 /// Sends requests like a [`Client`], and keeps them and their responses within the node's memory limit.
+/// Lone surrogates in responses are replaced (JSON-13).
 pub struct Forwarder {
     buffers: Arc<Buffers>,
     spawn: Spawn,
@@ -37,6 +39,7 @@ pub struct Pieces {
     outgoing: Outgoing,
     version: Option<Cursor>,
     is_within_line: bool,
+    surrogates: Replacer,
 }
 
 impl Forwarder {
@@ -75,7 +78,7 @@ impl Forwarder {
         });
         let follows = verb.class() == Class::Follow;
         let outgoing = Outgoing::new(items.boxed(), follows, &self.buffers, &self.spawn);
-        Ok(Pieces { outgoing, version: lines.version, is_within_line: false })
+        Ok(Pieces::new(outgoing, lines.version))
     }
 
     /// Sends a request whose response is one line.
@@ -105,23 +108,34 @@ impl Forwarder {
 
     fn reply_with(&self, text: Text, kind: LineKind) -> Reply {
         if !text.has_parts() {
-            return Reply::Short(text.into_string());
+            return Reply::Short(LoneSurrogate::replace_all(text.into_string()));
         }
         let bytes = text.len() + 1;
         let outgoing = Outgoing::one(text, kind, &self.buffers, &self.spawn);
-        Reply::Long(bytes, Pieces { outgoing, version: None, is_within_line: false })
+        Reply::Long(bytes, Pieces::new(outgoing, None))
     }
 }
 
 impl Pieces {
+    fn new(outgoing: Outgoing, version: Option<Cursor>) -> Self {
+        Self { outgoing, version, is_within_line: false, surrogates: Replacer::default() }
+    }
+
     /// Returns the next piece. The last one of each line ends with a newline. A line begins only when
     /// all of it has arrived. Cancel safe.
     pub async fn next(&mut self) -> Option<Result<String>> {
-        let piece = match self.outgoing.next().await? {
-            Piece::Part(part) => Ok(part),
-            Piece::End(end, _) => end.map(|end| end + "\n"),
-        };
-        Some(piece.inspect(|text| self.is_within_line = !text.ends_with('\n')))
+        loop {
+            let piece = match self.outgoing.next().await? {
+                Piece::Part(part) => part,
+                Piece::End(Ok(end), _) => end + "\n",
+                Piece::End(Err(error), _) => return Some(Err(error)),
+            };
+            let text = self.surrogates.push(piece);
+            if !text.is_empty() {
+                self.is_within_line = !text.ends_with('\n');
+                return Some(Ok(text));
+            }
+        }
     }
 
     /// Returns true if the last piece has not ended its line. After an error, that line stays incomplete.

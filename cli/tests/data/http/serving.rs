@@ -17,6 +17,7 @@ fn a_member_creates_and_drops_names_over_http_and_stops_gracefully() {
     assert_eq!(create("map").ok()["created"], true);
     assert_eq!([create("queue").status, create("tree").status], [409, 400]);
     server.post("stock/put", r#"{"key":"k","value":{"b":1e400,"a":0.10}}"#).ok();
+    server.post("stock/put", r#"{"key":"k","value":"a\ud83d"}"#).fails(400, "invalid");
     let read = server.post("stock/get", r#"{"key":"k"}"#);
     assert!(read.body.starts_with(r#"{"value":{"b":1e400,"a":0.10},"#), "{read:?}");
     let description = server.connect().request("GET /openapi.json").ok();
