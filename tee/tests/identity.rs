@@ -2,7 +2,9 @@
 
 use mosaik_fixtures::tdx::{Machine, Maker, samples};
 use mosaik_proto::ids::Digest;
-use mosaik_tee::tdx::{Measurements, MeasurementsCriteria, ProviderError, Quote, QuoteProvider};
+use mosaik_tee::tdx::{
+    Measurements, MeasurementsCriteria, ProviderError, Quote, QuoteError, QuoteProvider,
+};
 
 fn measure(machine: &Machine) -> Measurements {
     Quote::parse(&Maker::default().quote(machine)).expect("a quote").measurements()
@@ -110,10 +112,14 @@ fn a_provider_of_azures_evidence_is_told_that_azure_is_unsupported() {
     let quote = Maker::default().quote(&paravisor);
     let report = [&b"HCLA"[..], &[2; 2_000]].concat();
     let document = format!("quote: {}\nhcl_report: SENMQQIAAAA", "B".repeat(20_000));
-    for evidence in [quote, report, document.into_bytes()] {
-        let error = Fixed(evidence).measurements().unwrap_err().to_string();
-        assert!(error.contains("Azure is not supported"), "{error}");
+    let errors = [quote, report, document.into_bytes()]
+        .map(|evidence| Fixed(evidence).measurements().unwrap_err());
+    for error in &errors {
+        assert!(error.to_string().contains("Azure is not supported"), "{error}");
     }
-    let other = Fixed(Maker::default().quote(&Machine::default())).measurements();
-    assert!(matches!(other, Err(ProviderError::Interference)), "{other:?}");
+    // Programs match on the variants, which all releases share.
+    let [quote, report, document] = &errors;
+    assert!(matches!(quote, ProviderError::Interference), "{quote:?}");
+    assert!(matches!(report, ProviderError::Odd(QuoteError::Malformed(_))), "{report:?}");
+    assert!(matches!(document, ProviderError::Odd(QuoteError::TooLarge { .. })), "{document:?}");
 }

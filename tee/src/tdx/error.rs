@@ -9,7 +9,10 @@ use super::{TcbStatus, quote::QUOTE_BYTES};
 #[non_exhaustive]
 pub enum QuoteError {
     /// The quote exceeds the size limit of 16 KiB.
-    #[error("the quote has {bytes} bytes, more than the limit of {QUOTE_BYTES}")]
+    #[error(
+        "the quote has {bytes} bytes, more than the limit of {QUOTE_BYTES}; if it is a vTPM's \
+         evidence, note that Azure is not supported"
+    )]
     TooLarge {
         /// The size of the input in bytes.
         bytes: usize,

@@ -2,7 +2,7 @@
 
 use std::{fmt, io};
 
-use super::{ConfigFs, Measurements, Quote, QuoteError, azure};
+use super::{ConfigFs, Measurements, Quote, QuoteError};
 
 /// Generates TDX quotes.
 ///
@@ -26,11 +26,7 @@ pub trait QuoteProvider: Send + Sync {
     fn tdx_quote(&self, report_data: &[u8; 64]) -> Result<Quote, ProviderError> {
         let quote = Quote::parse(&self.quote(report_data)?).map_err(ProviderError::Odd)?;
         if quote.report_data() != *report_data {
-            return Err(if azure::is_quote(&quote) {
-                ProviderError::Unavailable(azure::QUOTE.into())
-            } else {
-                ProviderError::Interference
-            });
+            return Err(ProviderError::Interference);
         }
         Ok(quote)
     }
@@ -111,7 +107,7 @@ pub enum ProviderError {
     /// The hardware is busy. Trying again later may help.
     Busy,
     /// The quote is for other report data. Another process requested a quote in the same report
-    /// directory at the same time, or a custom provider changes the data.
+    /// directory at the same time, or a custom provider changes the data, as it must on Azure.
     Interference,
     /// The quote exceeds the kernel's size limit.
     TooLarge,
@@ -135,8 +131,9 @@ impl fmt::Display for ProviderError {
             Self::Unavailable(why) => write!(f, "cannot generate TDX quotes: {why}"),
             Self::Busy => f.write_str("the quote provider is busy; try again later"),
             Self::Interference => f.write_str(
-                "the quote has other report data than was requested: another process is using the \
-                 same report directory, or the provider changes the data",
+                "the quote has other report data than was requested: the provider changes the \
+                 data (Azure is not supported for that reason), or another process shares its \
+                 report directory",
             ),
             Self::TooLarge => f.write_str("the quote exceeds the kernel's size limit"),
             Self::Io { step, error } => write!(f, "failed to generate a quote ({step}): {error}"),

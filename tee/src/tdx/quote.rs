@@ -30,8 +30,11 @@ impl Quote {
     /// # Errors
     /// Returns [`QuoteError::TooLarge`], [`QuoteError::Malformed`] or [`QuoteError::NotTdx`].
     pub fn parse(bytes: &[u8]) -> Result<Self, QuoteError> {
-        Self::parse_frame(bytes).map_err(|error| {
-            if azure::is_evidence(bytes) { QuoteError::Malformed(azure::EVIDENCE) } else { error }
+        Self::parse_frame(bytes).map_err(|error| match error {
+            QuoteError::Malformed(_) if azure::is_evidence(bytes) => {
+                QuoteError::Malformed(azure::EVIDENCE)
+            }
+            error => error,
         })
     }
 
