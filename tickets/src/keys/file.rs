@@ -19,7 +19,7 @@ impl Key {
     /// Decodes each key in a file. The outer error is about the file as a whole.
     pub(super) fn read_all(file: &[u8]) -> Result<Vec<Result<Self, KeyError>>, KeyError> {
         let binary = || pkcs::decode(file).unwrap_or_else(|| Ok(Material::Raw(file.to_vec())));
-        let material = match encoding::text(file) {
+        let material = match encoding::text(file).map(without_comments) {
             None => binary(),
             Some(text) if text.is_empty() => Err(KeyError::Empty),
             Some(text) if jwk::is_jwk(&text) => return jwk::decode(&text),
@@ -49,9 +49,10 @@ pub(super) fn usable<T>(keys: Vec<Result<T, KeyError>>) -> Result<Vec<T>, KeyErr
 /// Returns true if a file is complete although it has no usable key, for the reason `error`. Such a
 /// file no longer lists the earlier keys (TKT-14).
 pub(super) fn is_well_formed(file: &[u8], error: KeyError) -> bool {
-    let text = encoding::text(file).unwrap_or_default();
-    let is_comment = |line: &str| line.trim_start().chars().next().is_none_or(|first| first == '#');
+    let text = encoding::text(file).map(without_comments).unwrap_or_default();
     match error {
+        // A comment may hold a key that was taken out of use.
+        _ if is_only_comments(&text) => true,
         KeyError::Empty => false,
         // JSON and PEM show where they end, so a key that fails in them was written that way.
         _ if jwk::is_jwk(&text) => jwk::decode(&text).is_ok(),
@@ -60,8 +61,25 @@ pub(super) fn is_well_formed(file: &[u8], error: KeyError) -> bool {
         KeyError::Algorithm { .. } | KeyError::Kind | KeyError::OpenSsh | KeyError::RsaSize(_) => {
             true
         }
-        _ => !text.is_empty() && text.lines().all(is_comment),
+        _ => text.strip_prefix('[').is_some_and(|rest| rest.trim_start() == "]"),
     }
+}
+
+/// Returns true if trimmed text has `#` comments and nothing else.
+pub(super) fn is_only_comments(text: &str) -> bool {
+    text.starts_with('#') && text.lines().all(|line| is_comment(line) || line.trim().is_empty())
+}
+
+fn is_comment(line: &str) -> bool {
+    line.trim_start().starts_with('#')
+}
+
+/// Removes the comments from a list of PEM blocks or OpenSSH keys. Other text may be a secret, and
+/// is kept.
+fn without_comments(text: String) -> String {
+    let rest = Vec::from_iter(text.lines().filter(|line| !is_comment(line))).join("\n");
+    let rest = encoding::trim(&rest);
+    if rest.contains("-----BEGIN ") || openssh::is_public(rest) { rest.into() } else { text }
 }
 
 /// Decodes each PEM block, except the parameters that `openssl ecparam` writes.

@@ -7,7 +7,7 @@ use mosaik_proto::ids::{Digest, Hex};
 use ring::{digest, hmac};
 
 use super::{
-    KeyError, SigningKey, VerifyingKey, encoding,
+    KeyError, SigningKey, VerifyingKey, encoding, file,
     key::{Key, Material},
 };
 
@@ -44,6 +44,13 @@ impl Secret {
     fn bytes(&self) -> &[u8] {
         &self.bytes[..self.length]
     }
+}
+
+/// TKT-14: returns true for a comment in the place of a removed secret, which anyone could guess. A
+/// random secret may start with `#` too, but no space follows that.
+fn is_remark(key: &Key) -> bool {
+    let Material::Text { text, .. } = &key.material else { return false };
+    file::is_only_comments(text) && text.trim_start_matches('#').starts_with(char::is_whitespace)
 }
 
 macro_rules! shared_secret {
@@ -126,6 +133,9 @@ macro_rules! shared_secret {
             /// bytes, which also determine the fingerprint, and the text itself.
             pub(super) fn verifying_key(key: &Key) -> Result<VerifyingKey, KeyError> {
                 let secret = Self::from_key(key)?;
+                if is_remark(key) {
+                    return Err(KeyError::Empty);
+                }
                 let mut readings = vec![secret.hmac()];
                 if let Material::Text { text, decoded: Some(_) } = &key.material {
                     readings.push(Self::secret(text)?.hmac());

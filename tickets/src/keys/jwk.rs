@@ -14,8 +14,7 @@ use super::{
 /// public, so it must never be taken for a shared secret.
 pub(super) fn is_jwk(text: &str) -> bool {
     let object = text.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'));
-    let list = text.strip_prefix('[').is_some_and(|rest| rest.trim_start() == "]");
-    object || list || text.contains("\"kty\"")
+    object || text.contains("\"kty\"")
 }
 
 /// Decodes a JWK, or each key of a JWKS, which may have none.

@@ -1,6 +1,6 @@
 //! Tests that a key file replaces the keys of a set unless it is damaged (TKT-14).
 
-use mosaik_tickets::{EdDsaSigningKey, KeySet};
+use mosaik_tickets::{EdDsaSigningKey, KeyError, KeySet, VerifyingKey};
 
 const POINT: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
 const PEM: &str = "-----BEGIN PUBLIC KEY-----\n\
@@ -55,6 +55,36 @@ fn tkt_14_a_well_formed_file_without_a_usable_key_empties_the_set() {
     }
     for file in [&jwks(&jwk("")), PEM, SSH] {
         assert_eq!(load(file, Some("ES256")), Some(0), "{file}");
+    }
+}
+
+#[test]
+fn tkt_14_a_key_that_is_commented_out_is_removed() {
+    let commented = |key: &str| String::from_iter(key.lines().map(|line| format!("# {line}\n")));
+    for key in [&jwk(""), PEM, SSH, POINT] {
+        assert_eq!(load(commented(key), None), Some(0), "{key}");
+    }
+    for key in [PEM, SSH] {
+        let old = commented(key);
+        assert_eq!(load(format!("{old}{key}\n"), None), Some(1), "{key}");
+        assert_eq!(load(format!("{key}\r\n{old}"), None), Some(1), "{key}");
+        assert_eq!(load(format!("{old}{}", &key[..40]), None), None, "{key}");
+    }
+}
+
+#[test]
+fn tkt_14_a_comment_does_not_become_a_shared_secret() {
+    for comment in ["# revoked: no secret is in use any more", &format!("## none\n\n#{POINT}")] {
+        assert_eq!(load(comment, Some("HS256")), Some(0), "{comment}");
+        assert_eq!(VerifyingKey::read_all(comment.as_bytes(), Some("HS256")), Err(KeyError::Empty));
+    }
+    assert_eq!(load(format!("#{POINT}"), Some("HS256")), Some(1));
+}
+
+#[test]
+fn a_file_without_keys_has_the_error_of_all_releases() {
+    for (file, error) in [("[]", KeyError::Unreadable), (&jwks(""), KeyError::NoKeys)] {
+        assert_eq!(VerifyingKey::read_all(file.as_bytes(), None), Err(error), "{file}");
     }
 }
 
