@@ -304,6 +304,11 @@ fn renewed_collateral_keeps_its_owner_group_mode_and_link() {
     let new = fs::metadata(&file).unwrap();
     assert_ne!(new.ino(), old.ino());
     assert_eq!((new.uid(), new.gid(), new.mode()), (old.uid(), old.gid(), old.mode()));
+
+    symlink("missing.json", dir.join("dangling")).unwrap();
+    let (code, _, err) = run(&dir, &format!("collateral {options} --output dangling"));
+    assert!(code == 0 && !err.contains("warning"), "{err}");
+    assert_eq!(fs::read(dir.join("dangling")).unwrap(), fs::read(&file).unwrap());
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
     let mode = if old.is_some() { 0o600 } else { 0o666 };
     let mut output = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
     let written = writeln!(output, "{text}")
-        .and_then(|()| keep_access(&output, &file))
+        .and_then(|()| old.map_or(Ok(()), |_| keep_access(&output, &file)))
         .and_then(|()| output.sync_all())
         .and_then(|()| fs::rename(&temporary, &file));
     written.inspect_err(|_| _ = fs::remove_file(&temporary))
