@@ -1,6 +1,8 @@
 //! End-to-end tests that run the CLI against real nodes on loopback.
 
 #[cfg(unix)]
+mod backup_access;
+#[cfg(unix)]
 mod cluster;
 mod commands;
 mod corrupt;

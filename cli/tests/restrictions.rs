@@ -60,7 +60,8 @@ fn every_restriction_is_refused_or_reported_if_it_is_empty() {
     let host = Host::new();
     let mut restrictions = BTreeMap::new();
     find_restrictions(&host, "", &mut restrictions);
-    for known in ["SERVE_CLAIM", "REQUIRE_TICKET", "DENY", "STRICT", "TDX_VERIFY_MRTD", "MEMBERS"] {
+    let known = "SERVE_CLAIM REQUIRE_TICKET DENY STRICT TDX_VERIFY_MRTD MEMBERS NETWORK";
+    for known in known.split(' ') {
         assert!(restrictions.contains_key(&format!("MOSAIK_{known}")), "{known}");
     }
     for (variable, Restriction { command, flag, takes_json }) in &restrictions {

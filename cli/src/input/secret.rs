@@ -38,7 +38,7 @@ impl SecretOption {
         self.secret_file.is_some() || env::var_os("MOSAIK_SECRET").is_some()
     }
 
-    /// Prints the node's warnings about secrets and restores to standard error, for commands that have no log.
+    /// Prints the warnings about secrets, backups and restores to standard error, for commands that have no log.
     pub(crate) fn print_warnings() {
         // A line would corrupt the screen of `top`.
         let writer = || -> Box<dyn io::Write> {
@@ -50,6 +50,7 @@ impl SecretOption {
         let printer = fmt::layer().without_time().with_target(false).log_internal_errors(false);
         let filter = Targets::new()
             .with_target("mosaik_driver::network::secrets", Level::WARN)
+            .with_target("mosaik_driver::backup::file", Level::WARN)
             .with_target("mosaik_proto::groups::restore", Level::WARN);
         _ = tracing_subscriber::registry()
             .with(filter)

@@ -67,6 +67,7 @@ pub(crate) struct Restore {
     reinsert: bool,
     /// Refuse a backup of any other network
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
+    #[arg(restriction = Empty::Warned)]
     network: Option<String>,
     /// The id of the node, if the program supplies its key with `with_secret_key`
     #[arg(long)]
@@ -83,6 +84,7 @@ impl Backup {
         if is_pipe && io::stdout().is_terminal() {
             return Err("standard output is a terminal; redirect it, or name a file".into());
         }
+        input::SecretOption::print_warnings();
         let terminal = &if is_pipe { Terminal::piping() } else { Terminal::new() };
         let Self { first: dir, allow_stale, access, .. } = self;
         let timeout = access.timeout();

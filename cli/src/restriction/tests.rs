@@ -43,6 +43,13 @@ struct Declared {
     mark: Option<Empty>,
 }
 
+impl Declared {
+    /// For `restore`, the network is a condition. For other commands, it is an address.
+    fn is_exception(&self) -> bool {
+        self.variable == "MOSAIK_NETWORK" && self.mark.is_some()
+    }
+}
+
 fn options_of(command: &Command) -> Vec<Declared> {
     let own = command.get_arguments().filter_map(|option| {
         Some(Declared {
@@ -64,7 +71,7 @@ fn cli_01_every_option_is_a_restriction_or_known_to_be_harmless() {
     let harmless = BTreeSet::from_iter(HARMLESS.iter().flat_map(|names| names.split(' ')));
     let marked = options.iter().filter(|option| option.mark.is_some());
     let marked = BTreeSet::from_iter(marked.map(|option| option.long.as_str()));
-    let undecided = options.iter().filter(|option| {
+    let undecided = options.iter().filter(|option| !option.is_exception()).filter(|option| {
         let is_listed = harmless.contains(&*option.variable)
             || harmless.contains(&*option.long) && !marked.contains(&*option.long);
         option.mark.is_some() == is_listed
@@ -76,7 +83,7 @@ fn cli_01_every_option_is_a_restriction_or_known_to_be_harmless() {
 
 #[test]
 fn a_variable_has_the_same_mark_in_every_command() {
-    let options = options();
+    let options = Vec::from_iter(options().into_iter().filter(|option| !option.is_exception()));
     for option in &options {
         let mut same = options.iter().filter(|other| other.variable == option.variable);
         assert!(same.all(|other| other.mark == option.mark), "{}", option.variable);
