@@ -34,7 +34,7 @@ pub struct Administration {
     _service: Option<Service>,
 }
 
-/// Writes remote administration to the audit log (ADM-11).
+/// Writes remote administration to the audit log (ADM-17).
 struct Auditor {
     audit: Audit,
     administrators: Audience,

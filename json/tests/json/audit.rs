@@ -171,7 +171,7 @@ fn json_56_the_outcome_claims_no_more_than_is_known() {
 }
 
 #[test]
-fn adm_11_backups_and_refused_administrators_are_logged() {
+fn adm_17_backups_and_refused_administrators_are_logged() {
     let (mut cluster, [server, admin, stranger]) = administration::start(1);
     run(&mut cluster, async {
         let counter = Counter::new(&server.network, "visits");
