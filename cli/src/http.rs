@@ -3,8 +3,10 @@
 //! `server` accepts connections. A `socket` adds `tls` to `tcp`, which detects stalled clients.
 //! `routes` answers a request with a `response`, which may be the description that `openapi` generates.
 //! `access` ties a request to its `token`, and `reload` follows the files of tokens and certificates.
+//! `log` keeps the server running while nobody reads its messages.
 
 mod access;
+mod log;
 mod openapi;
 mod reload;
 mod response;
@@ -103,7 +105,7 @@ pub(crate) struct Gateway<'a> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Outcome {
-    node::start_log_with(arguments.log.as_deref().unwrap_or(LOG))?;
+    node::start_log_with(arguments.log.as_deref().unwrap_or(LOG), || log::Writer)?;
     open_files::raise_limit();
     let runtime = process::runtime(1)?;
     // Clients that connect while the guest starts wait in the backlog.

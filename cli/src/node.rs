@@ -215,15 +215,15 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
 }
 
 pub(crate) fn start_log(arguments: &Arguments) -> Fallible<()> {
-    start_log_with(&arguments.log)
+    start_log_with(&arguments.log, io::stderr)
 }
 
-/// Logs to standard error what a value of `--log` selects.
-pub(crate) fn start_log_with(filter: &str) -> Fallible<()> {
+/// Logs what a value of `--log` selects.
+pub(crate) fn start_log_with<W: Write + 'static>(filter: &str, writer: fn() -> W) -> Fallible<()> {
     let filter = parse_log(filter).map_err(|error| format!("--log: {error}"))?;
     // Reporting a failed write to standard error would panic.
     let logger = tracing_subscriber::fmt().log_internal_errors(false);
-    logger.with_env_filter(filter).with_writer(io::stderr).init();
+    logger.with_env_filter(filter).with_writer(writer).init();
     Ok(())
 }
 

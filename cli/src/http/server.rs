@@ -28,6 +28,7 @@ use tokio::{
 
 use super::{
     access::Access,
+    log,
     response::{self, Signals},
     routes::{Routes, STOP_GRACE},
     socket::{LINGER, Socket},
@@ -161,7 +162,7 @@ impl Acceptor {
     async fn pause(&mut self, cause: impl Display) {
         if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
-            errln!("warning: new connections must wait: {cause}; check `ulimit -n`");
+            log::line(&format!("warning: new connections must wait: {cause}; check `ulimit -n`"));
         }
         sleep(ACCEPT_PAUSE).await;
     }
@@ -223,6 +224,8 @@ async fn serve(routes: &Routes, socket: Socket, signals: &Signals, access: &Acce
         false => String::new(),
     };
     tokio::select! {
+        // The `close_notify` is due even if the server is stopping already.
+        biased;
         () = parts.io.into_inner().close(last.as_bytes()) => {}
         () = signals.stopping() => {}
     }

@@ -13,7 +13,10 @@ use rustls::{
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
-use super::reload::{self, Contents, Reloaded, Source};
+use super::{
+    log,
+    reload::{self, Contents, Reloaded, Source},
+};
 use crate::{input, process::Fallible};
 
 const BEGIN: &str = "-----BEGIN ";
@@ -56,9 +59,11 @@ impl Reloaded<2> for Tls {
             Ok(config) => {
                 // The new configuration has no sessions, so no client resumes one of the old key.
                 self.config.send_replace(config);
-                errln!("Reloaded the certificate in {}", self.certificate);
+                log::line(&format!("Reloaded the certificate in {}", self.certificate));
             }
-            Err(error) => errln!("warning: the previous certificate stays in use: {error}"),
+            Err(error) => {
+                log::line(&format!("warning: the previous certificate stays in use: {error}"));
+            }
         }
     }
 }
