@@ -15,7 +15,10 @@ use tokio::sync::watch;
 
 pub(super) use self::format::Token;
 use self::format::{Parsed, parse};
-use super::reload::{self, Contents, Reloaded, Source};
+use super::{
+    log,
+    reload::{self, Contents, Reloaded, Source},
+};
 use crate::{input::is_blank, keys, process::Fallible};
 
 /// The reads that must find a file empty or missing, as it is for a moment while it is replaced.
@@ -31,6 +34,8 @@ pub(super) struct Tokens(Arc<[Arc<Token>]>);
 pub(super) struct TokenFile {
     source: Source,
     tokens: watch::Sender<Tokens>,
+    /// True if the server has started with a short token.
+    allows_short: bool,
 }
 
 impl Tokens {
@@ -76,7 +81,8 @@ impl TokenFile {
         if let Some((line, problem)) = problems.first() {
             return Err(format!("{source}, line {line}: {problem}").into());
         }
-        let file = Self { source, tokens: watch::Sender::new(Tokens(tokens.into())) };
+        let allows_short = tokens.iter().any(|token| token.is_short());
+        let file = Self { source, tokens: watch::Sender::new(Tokens(tokens.into())), allows_short };
         file.warn_of_weak_tokens();
         Ok(file)
     }
@@ -89,18 +95,25 @@ impl TokenFile {
         let file = &self.source;
         let Tokens(tokens) = self.tokens.borrow().clone();
         if tokens.is_empty() {
-            errln!("warning: {file} has no token, so every request is refused");
+            log::line(&format!("warning: {file} has no token, so every request is refused"));
         }
         if tokens.iter().any(|token| token.is_short()) {
-            errln!(
+            log::line(&format!(
                 "warning: the token in {file} is short; `openssl rand -hex 32` makes a good one"
-            );
+            ));
+        }
+        if let Some(token) = tokens.iter().find(|token| token.is_like_a_heading()) {
+            let line = token.line;
+            log::line(&format!(
+                "warning: {file}, line {line}: the word looks like a heading, but is a token with \
+                 all rights; a comment begins with #"
+            ));
         }
         if tokens.iter().any(|token| token.is_ambiguous()) {
-            errln!(
+            log::line(&format!(
                 "warning: the word in {file} looks like a comment or a field, but is a token with \
                  all rights"
-            );
+            ));
         }
     }
 }
@@ -122,19 +135,29 @@ impl Reloaded<1> for TokenFile {
             Ok(bytes) => bytes,
             Err(error) if error.is_about_file => {
                 self.tokens.send_replace(Tokens::default());
-                return errln!("warning: every request is refused until there are tokens: {error}");
+                return log::line(&format!(
+                    "warning: every request is refused until there are tokens: {error}"
+                ));
             }
-            Err(error) => return errln!("warning: the previous tokens stay in use: {error}"),
+            Err(error) => {
+                return log::line(&format!("warning: the previous tokens stay in use: {error}"));
+            }
         };
         let Tokens(in_use) = self.tokens.borrow().clone();
-        let Parsed { tokens, problems } = parse(&reload::text(bytes), Some(&in_use));
+        let mut parsed = parse(&reload::text(bytes), Some(&in_use));
+        if !self.allows_short {
+            parsed.refuse_short();
+        }
+        let Parsed { tokens, problems } = parsed;
         let count = tokens.len();
         self.tokens.send_replace(Tokens(tokens.into()));
         for (line, problem) in problems.iter().take(REPORTED_LINES) {
-            errln!("warning: {file}, line {line}: {problem}. Correct it before the next restart");
+            log::line(&format!(
+                "warning: {file}, line {line}: {problem}. Correct it before the next restart"
+            ));
         }
         self.warn_of_weak_tokens();
-        errln!("Reloaded the tokens in {file}; valid now: {count}");
+        log::line(&format!("Reloaded the tokens in {file}; valid now: {count}"));
     }
 }
 

@@ -25,12 +25,17 @@ const WITHHELD: &str = "a new token with all rights waits until the other lines 
 const AMBIGUOUS: &str = "the file's only word looks like a comment or a field, but a restart would \
                          take it for a token with all rights; remove it";
 
+const SHORT: &str = "a new token needs at least 16 characters, but a restart would take this word for \
+                     one with all rights; replace it";
+const DISABLED: &str = "only `#` begins a comment, and a restart would take this word for a token \
+                        with all rights; remove it";
+
 /// A secret that a request can have in its `Authorization` header.
 pub(in crate::http) struct Token {
     pub(super) secret: String,
     /// `None` for a token that is alone on its line.
     name: Option<String>,
-    line: usize,
+    pub(super) line: usize,
     pub(in crate::http) rights: Rights,
 }
 
@@ -59,6 +64,14 @@ impl Token {
     pub(super) fn is_ambiguous(&self) -> bool {
         self.name.is_none() && begins_like_a_line(&self.secret)
     }
+
+    /// Returns true for a token such as `Production-tokens`. Random text has digits or mixed case.
+    pub(super) fn is_like_a_heading(&self) -> bool {
+        let is_word = |word: &str| word.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
+        self.name.is_none()
+            && is_encoded(&self.secret)
+            && self.secret.split(|c: char| c.is_ascii_punctuation()).all(is_word)
+    }
 }
 
 /// Parses a file. `in_use` is `None` when the server starts.
@@ -70,6 +83,7 @@ pub(super) fn parse(text: &str, in_use: Option<&[Arc<Token>]>) -> Parsed {
     if !is_one_word || joined(word, &unnamed).is_some() {
         let mut parsed = Parsed::of_lines(text, &unnamed);
         if in_use.is_some() {
+            parsed.refuse_disabled(&unnamed);
             parsed.withhold_unnamed(&unnamed);
         }
         return parsed;
@@ -78,7 +92,10 @@ pub(super) fn parse(text: &str, in_use: Option<&[Arc<Token>]>) -> Parsed {
     if in_use.is_some() && begins_like_a_line(word) && !unnamed.contains(&word) {
         return Parsed { tokens: Vec::new(), problems: vec![(1, AMBIGUOUS)] };
     }
-    Parsed { tokens: vec![Arc::new(Token::unnamed(word, 1))], problems: Vec::new() }
+    let mut parsed =
+        Parsed { tokens: vec![Arc::new(Token::unnamed(word, 1))], problems: Vec::new() };
+    parsed.refuse_disabled(&unnamed);
+    parsed
 }
 
 impl Parsed {
@@ -114,6 +131,21 @@ impl Parsed {
         let all = parsed.tokens.clone();
         parsed.refuse(REPEATED, |it| all.iter().filter(|of| of.secret == it.secret).count() > 1);
         parsed
+    }
+
+    /// A tool that has failed writes a word such as `null`, which anybody could guess.
+    pub(super) fn refuse_short(&mut self) {
+        self.refuse(SHORT, Token::is_short);
+    }
+
+    /// `//` or `;` before a token in use was meant to revoke it, and its holder could add that too.
+    fn refuse_disabled(&mut self, in_use: &[&str]) {
+        self.refuse(DISABLED, |Token { secret, name, .. }| {
+            let is_mark = |mark: &str| mark.bytes().all(|byte| byte.is_ascii_punctuation());
+            name.is_none()
+                && !in_use.contains(&&secret[..])
+                && in_use.iter().any(|old| secret.strip_suffix(old).is_some_and(is_mark))
+        });
     }
 
     /// Beside a broken line, a word that is alone may belong to that line.
@@ -179,11 +211,13 @@ fn joined<'a>(line: &str, unnamed: &[&'a str]) -> Option<&'a str> {
     unnamed.iter().copied().find(is_start).filter(|_| !unnamed.contains(&line))
 }
 
-/// Returns true for a long `b64token` of RFC 6750, which no field and no list of names is.
+/// Returns true for a long `b64token` of RFC 6750, which no field, list of names or line of dashes is.
 fn is_encoded(word: &str) -> bool {
     let digits = word.trim_end_matches('=');
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/".contains(&byte);
-    digits.len() >= MIN_TOKEN_BYTES && digits.bytes().all(fits)
+    digits.len() >= MIN_TOKEN_BYTES
+        && digits.bytes().all(fits)
+        && digits.bytes().any(|byte| byte.is_ascii_alphanumeric())
 }
 
 fn begins_like_a_line(word: &str) -> bool {

@@ -1,8 +1,13 @@
 //! Several tokens, their rights, their reloading, and the audit log.
 
-use std::{fs, os::unix::fs::symlink};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    os::unix::fs::symlink,
+    process::Stdio,
+};
 
-use mosaik_testkit::blocking::eventually;
+use mosaik_testkit::{ChildGuard, blocking::eventually};
 use serde_json::json;
 
 use super::client::{Connection, Next, Server, address};
@@ -73,6 +78,40 @@ fn json_61_a_removal_takes_effect_however_the_file_is_left() {
     reloaded(&server, || host.replace("http.token", NEW));
     assert!(is_valid(&server, NEW));
     assert!(!server.running.log().contains("0123456789abcdef"));
+}
+
+#[test]
+fn json_61_a_short_word_becomes_a_token_only_if_the_server_has_started_with_one() {
+    let host = Host::new();
+    let servers = [OLD, "short"].map(|token| {
+        host.replace("http.token", token);
+        Server::start(&host, "")
+    });
+    host.replace("http.token", "null\n");
+    servers[0].running.wait_for_log("a new token needs at least 16 characters");
+    assert_eq!([OLD, "null"].map(|token| is_valid(&servers[0], token)), [false, false]);
+    eventually(|| is_valid(&servers[1], "null"));
+}
+
+#[test]
+fn json_65_a_server_whose_log_is_not_read_serves_and_reloads() {
+    /// Their lines have several times the size of a pipe.
+    const REFUSALS: usize = 200;
+    let host = Host::new();
+    host.0.write("http.token", OLD);
+    let mut command = host.command("http -n shop -l 0 --token-file http.token");
+    let mut server =
+        ChildGuard::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped())).unwrap();
+    let mut out = BufReader::new(server.stdout.take().unwrap()).lines();
+    let addr = address(&out.next().unwrap().unwrap());
+    for at in 0..REFUSALS {
+        let path = format!("{at}{}/get", "%01".repeat(250));
+        Connection::open(addr, NEW).post(&path, "").fails(401, "not_permitted");
+    }
+    for token in [NEW, ADMIN] {
+        host.replace("http.token", token);
+        eventually(|| Connection::open(addr, token).request("GET /").status == 404);
+    }
 }
 
 #[test]

@@ -73,6 +73,8 @@ fn a_broken_line_is_reported_and_has_no_token() {
         format!("name=ci token={NEW} wirte=a"),
         "wirte=a-map-with-a-long-name".into(),
         "short".into(),
+        "-".repeat(40),
+        "/".repeat(40),
     ] {
         let parsed = parse(&format!("{OLD}\n{line}\n"), None);
         assert_eq!(secrets(&parsed), [OLD], "{line}");
@@ -91,6 +93,24 @@ fn a_reload_makes_no_token_of_what_remains_of_a_line() {
     for text in [format!("#{OLD}"), format!("token={OLD}"), format!("{NEW}\nname=ci read=a")] {
         assert!(reloaded(OLD, &text).tokens.is_empty(), "{text}");
     }
+}
+
+#[test]
+fn a_reload_makes_no_token_of_one_that_was_commented_out_in_another_syntax() {
+    for mark in ["//", "--", ";", "!"] {
+        assert!(reloaded(OLD, &format!("{mark}{OLD}")).tokens.is_empty(), "{mark}");
+        let parsed = reloaded(&format!("{OLD}\n{NEW}"), &format!("{mark}{OLD}\n{NEW}"));
+        assert_eq!(secrets(&parsed), [NEW], "{mark}");
+    }
+}
+
+#[test]
+fn a_heading_is_told_from_a_random_token() {
+    let words = ["production-tokens", "Tokens_Of_The_Shop", OLD, "kXbQzrTwaLmnPsdf"];
+    assert_eq!(
+        words.map(|it| Token::unnamed(it, 1).is_like_a_heading()),
+        [true, true, false, false]
+    );
 }
 
 #[test]
