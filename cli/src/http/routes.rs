@@ -223,7 +223,8 @@ impl Routes {
                 // this covers an idempotency key of another token too.
                 permit.check(name, verb, &arguments)?;
                 let client = self.client_for(verb, headers)?;
-                self.operate(&client, name, verb, arguments, permit, signals).await?
+                let response = self.operate(&client, name, verb, arguments, permit, signals).await;
+                response.map_err(of_server)?
             }
         })
     }
@@ -412,6 +413,17 @@ fn unauthorized(error: &Error) -> Response {
 fn failure(error: &Error, permit: &Permit) -> Response {
     let is_removed = error.kind() == ErrorKind::NotPermitted && permit.is_removed();
     if is_removed { unauthorized(error) } else { response::error(error) }
+}
+
+/// Says whose right is missing if the service refuses a request that its token permits.
+fn of_server(error: Error) -> Error {
+    if error.kind() != ErrorKind::NotPermitted || !error.message().contains("` needs the right to ")
+    {
+        return error;
+    }
+    let text =
+        format_args!("{error}. The token has this right, but the HTTP server's --ticket lacks it");
+    Error::new(ErrorKind::NotPermitted, text)
 }
 
 fn unknown_outcome(cause: &str) -> Error {

@@ -8,14 +8,14 @@ use crate::host::Host;
 const MEMBERS: &str = "--members claim:role=member --require-ticket issuer.key";
 const MEMBER: &str = "--claim role=member --read * --write *";
 
-fn with_issuer() -> Host {
+pub(super) fn with_issuer() -> Host {
     let host = Host::new();
     host.ok("ticket keygen issuer.key");
     host
 }
 
 /// Creates a key and a ticket, and returns the options that use them.
-fn identity(host: &Host, name: &str, claims: &str) -> String {
+pub(super) fn identity(host: &Host, name: &str, claims: &str) -> String {
     let id = host.ok(&format!("key generate {name}.key"));
     let ticket = host.ok(&format!("ticket issue --key issuer.key --peer {id} {claims}"));
     host.0.write(&format!("{name}.jwt"), ticket);

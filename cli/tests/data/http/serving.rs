@@ -6,7 +6,10 @@ use mosaik_testkit::{blocking::eventually, reserved_addr};
 use serde_json::Value;
 
 use super::client::{Connection, Server, with_file_limit};
-use crate::host::Host;
+use crate::{
+    data::rights::{identity, with_issuer},
+    host::Host,
+};
 
 #[test]
 fn a_member_creates_and_drops_names_over_http_and_stops_gracefully() {
@@ -26,6 +29,18 @@ fn a_member_creates_and_drops_names_over_http_and_stops_gracefully() {
     assert_eq!(server.post("stock/get", r#"{"key":"k"}"#).status, 404);
     server.running.signal("TERM");
     assert!(server.running.exited().success());
+}
+
+#[test]
+fn a_refusal_over_http_says_if_the_ticket_of_the_server_lacks_the_right() {
+    let host = with_issuer();
+    let member = identity(&host, "a", "--claim role=member --write *");
+    let member =
+        host.spawn(&format!("serve data --rights {member} --http 0 --token-file http.token"));
+    let server = Server::of(&host, member);
+    server.post("_names/create", r#"{"name":"stock","kind":"map"}"#).ok();
+    let refused = server.post("stock/get", r#"{"key":"k"}"#);
+    assert!(refused.status == 403 && refused.body.contains("server's --ticket"), "{refused:?}");
 }
 
 #[test]
