@@ -71,7 +71,7 @@ pub(crate) async fn lines_of(caller: &Node, least: Level) -> Vec<String> {
 fn audit(node: &Node) -> Audit {
     take(Level::INFO);
     let host = node.host.clone();
-    Audit::new(&node.network, move |task| _ = host.spawn(task))
+    Audit::new(&node.network, move |task| host.spawn(task))
 }
 
 fn token(name: &str) -> Caller {
