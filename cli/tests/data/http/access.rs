@@ -6,7 +6,7 @@ use std::thread;
 
 use mosaik::json::{Kind, internal::Verb};
 use mosaik_testkit::blocking::eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::cluster::Cluster;
 use crate::host::has_programs;
@@ -147,8 +147,12 @@ fn every_identity_may_do_exactly_what_its_rights_say() {
     let before = cluster.state();
     for_each_caller(|caller| check_requests(&cluster, caller, false));
     assert_eq!(cluster.state(), before);
-    cluster.admin().post("app.topic/pub", r#"{"value":"first"}"#).ok();
-    assert_eq!(topic.value()["value"], "first");
+    // A busy member can be silent for so long that the tail is resumed, with a gap.
+    let first = eventually(|| {
+        cluster.admin().post("app.topic/pub", r#"{"value":"first"}"#).ok();
+        Some(topic.value()).filter(|line| *line != json!({ "missed": null }))
+    });
+    assert_eq!(first, json!({ "value": "first" }));
     for_each_caller(|caller| check_requests(&cluster, caller, true));
 }
 
