@@ -2,7 +2,7 @@
 //! the cluster that it was copied from (STORE-90).
 //!
 //! The first line of the file is its own inode and birth time, which copying does not preserve. Each
-//! further line is a seed.
+//! further line is a seed. A node that has found its peers without a seed has only the first.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -58,7 +58,7 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
     let updated = if is_clone {
         tracing::warn!(
             file = ?members,
-            "the data directory is a copy and all its seeds were replaced, so it forgets the saved \
+            "the data directory is a copy and has only new seeds, so it forgets the saved \
              addresses of its members. If the original still runs, give the copy another network secret"
         );
         // In this order, so that the next start detects the clone again after a crash or an error.
@@ -72,17 +72,27 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
     is_clone
 }
 
-/// Returns whether the directory is a copy, and the recorded seeds, if there are any.
+/// Records that the file `members` belongs to no seed, unless something is recorded already. Blocks.
+pub(super) fn record_if_missing(members: &Path) {
+    let path = members.with_file_name(SEEDS);
+    if !fs::is_present(&path)
+        && let Err(error) = write(&path, &SeedAddresses(SortedSet::new()), false)
+    {
+        tracing::debug!(?path, %error, "cannot record that there are no seeds");
+    }
+}
+
+/// Returns whether the directory is a copy, and the recorded seeds.
 fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
     let file = File::open(path).ok()?;
     let found = file_id(&file).ok()?;
     let mut text = String::new();
     file.take(FILE_BYTES).read_to_string(&mut text).ok()?;
     let mut lines = text.lines();
-    let is_copy = parse_identity(lines.next()?)
-        .is_none_or(|recorded| copy_detection::is_copy(recorded, found));
+    let identity = parse_identity(lines.next()?);
+    let is_copy = identity.is_none_or(|recorded| copy_detection::is_copy(recorded, found));
     let seeds: SortedSet<_> = lines.map(str::to_owned).collect();
-    (!seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
+    (identity.is_some() || !seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
 }
 
 fn remove(members: &Path) -> io::Result<()> {
@@ -146,5 +156,16 @@ mod tests {
             assert!(forgets(&copy, "d e"));
             assert!(!forgets(&copy, "d e") && !forgets(&copy, "f"), "these members are its own");
         }
+    }
+
+    #[test]
+    fn store_90_a_copy_of_a_node_without_seeds_forgets_its_members_once_it_has_seeds() {
+        let [original, copy] = [(); 2].map(|()| TempDir::new());
+        record_if_missing(&original.join("peers"));
+        fs::write(copy.join(SEEDS), fs::read(original.join(SEEDS)).unwrap()).unwrap();
+        record_if_missing(&copy.join("peers"));
+        assert!(!forgets(&copy, ""), "it has only been moved");
+        assert!(forgets(&copy, "a"));
+        assert!(!forgets(&original, "a"), "not a copy");
     }
 }
