@@ -13,8 +13,14 @@ const STRICT_VARIABLE: &str = "MOSAIK_STRICT";
 /// Settles whether the node is strict, and loads its secrets.
 pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
     // Any value but `off` enables it, so that a typing error never weakens a node.
-    let is_set = env::var_os(STRICT_VARIABLE).is_some_and(|value| !value.is_empty());
-    config.strict |= is_set && !is_switched_off(STRICT_VARIABLE) && !config.secrets.ignore_env;
+    let value = env::var_os(STRICT_VARIABLE).filter(|_| !config.secrets.ignore_env);
+    let is_empty = value.as_ref().is_some_and(|value| value.is_empty());
+    config.strict |= value.is_some() && !is_empty && !is_switched_off(STRICT_VARIABLE);
+    if is_empty && !config.strict {
+        tracing::warn!(
+            "{STRICT_VARIABLE} is empty, so the node is not strict; set it to on or off"
+        );
+    }
     if let Some(secrets) = config.secrets.load(config.strict)? {
         let fingerprints = secrets.fingerprints(&config.network).join(",");
         tracing::info!(count = secrets.count(), %fingerprints, "loaded the network secrets");
