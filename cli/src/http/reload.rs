@@ -1,6 +1,6 @@
 //! Follows the files with tokens and certificates.
 //!
-//! Unlike a `WatchedFile`, these are read in pairs, and a deleted one can revoke. Each read opens the
+//! Unlike a `WatchedFile`, these are read in pairs, and an unreadable one can revoke. Each read opens the
 //! path again, and so follows renames and symbolic links.
 
 use std::{
@@ -35,8 +35,9 @@ pub(super) struct Source {
 #[derive(Clone, PartialEq)]
 pub(super) struct Unreadable {
     cause: String,
-    /// False for a failure of the host, such as a lack of descriptors, which says nothing about the file.
-    pub(super) is_about_file: bool,
+    /// True if the file is there, and may have changed. False if it is missing, or for a failure of the
+    /// host, such as a lack of descriptors.
+    pub(super) hides_contents: bool,
 }
 
 /// What is made of `N` files.
@@ -62,14 +63,13 @@ impl Source {
     }
 
     fn read(&self) -> Contents {
-        use io::ErrorKind::{InvalidData, NotADirectory, NotFound, PermissionDenied};
+        use io::ErrorKind::{InvalidData, PermissionDenied};
         if self.is_stream {
             return Ok(self.first.clone());
         }
         read_regular(&self.path).map_err(|error| Unreadable {
             cause: format!("{self}: {error}"),
-            is_about_file: [InvalidData, NotADirectory, NotFound, PermissionDenied]
-                .contains(&error.kind()),
+            hides_contents: [InvalidData, PermissionDenied].contains(&error.kind()),
         })
     }
 }

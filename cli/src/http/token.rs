@@ -133,7 +133,7 @@ impl Reloaded<1> for TokenFile {
         let file = &self.source;
         let bytes = match contents {
             Ok(bytes) => bytes,
-            Err(error) if error.is_about_file => {
+            Err(error) if error.hides_contents => {
                 self.tokens.send_replace(Tokens::default());
                 return log::line(&format!(
                     "warning: every request is refused until there are tokens: {error}"

@@ -67,14 +67,18 @@ fn json_61_a_removal_takes_effect_however_the_file_is_left() {
     refused.fails(2, &["http.token, line 2"]);
 
     let commented = format!("#{OLD}");
-    for rest in [Some("# no tokens\n"), Some(&commented), Some(""), None] {
+    for rest in ["# no tokens\n", &commented, ""] {
         reloaded(&server, || host.replace("http.token", &valid));
         assert!(is_valid(&server, OLD));
-        rest.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
+        fs::write(&file, rest).unwrap();
         eventually(|| !is_valid(&server, OLD));
         assert!(![NEW, &commented, ""].iter().any(|token| is_valid(&server, token)));
     }
-    assert!(!file.exists());
+    // A script may delete the file once the server has read it.
+    reloaded(&server, || host.replace("http.token", &valid));
+    fs::remove_file(&file).unwrap();
+    server.running.wait_for_log("the previous tokens stay in use");
+    assert!(is_valid(&server, OLD) && !file.exists());
     reloaded(&server, || host.replace("http.token", NEW));
     assert!(is_valid(&server, NEW));
     assert!(!server.running.log().contains("0123456789abcdef"));
