@@ -19,6 +19,7 @@ mod data {
         mod streams;
     }
     mod locking;
+    mod rights;
     mod scripting;
     mod service;
     mod serving;
