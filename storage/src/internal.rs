@@ -29,7 +29,7 @@ pub mod copy_detection {
 }
 
 pub mod kept_files {
-    pub use crate::kept_files::{KeptFiles, replace};
+    pub use crate::kept_files::{KeptFiles, replace, replace_with};
 }
 
 pub mod permissions {

@@ -63,10 +63,15 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
 
 /// Replaces a file atomically and durably with one that only its owner can read.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(path, &|file| file.write_all(bytes))
+}
+
+/// Like [`replace`], for contents that depend on the new file.
+pub fn replace_with(path: &Path, write: &dyn Fn(&mut File) -> io::Result<()>) -> io::Result<()> {
     let temporary = path.with_added_extension("tmp");
     let mut options = File::options();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
+    let written = write(&mut file).and_then(|()| file.sync_all());
     drop(file);
     if let Err(error) = written.and_then(|()| fs::rename(&temporary, path)) {
         let _ = fs::remove_file(&temporary);

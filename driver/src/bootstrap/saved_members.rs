@@ -88,11 +88,7 @@ async fn serve(
         if origin::forget_if_cloned(&source, &seeds) {
             return Vec::new();
         }
-        let saved = file::read(&source).unwrap_or_default();
-        if !saved.is_empty() {
-            origin::record_if_missing(&source);
-        }
-        saved
+        file::read(&source).unwrap_or_default()
     };
     let mut saved = shared.background.run_and_wait(read).await;
     supply(shared, &saved);
@@ -106,10 +102,7 @@ async fn serve(
         saved.clone_from(&merged);
         supply(shared, &saved);
         let target = path.clone();
-        let write = move || {
-            origin::record_if_missing(&target);
-            file::write(&target, &merged)
-        };
+        let write = move || file::write(&target, &merged);
         if let Err(error) = shared.background.run_and_wait(write).await {
             tracing::info!(?path, %error, "cannot save member addresses; a restart will need a seed");
         }

@@ -3,10 +3,13 @@
 //!
 //! TCP addresses have lines of their own at the end. Earlier releases skip a line that has one, and
 //! read only the start of the file, so they still find every UDP address.
+//!
+//! If no seeds are recorded, a comment on the last line has the file's own identity, by which a copy is
+//! recognized (STORE-90). A further file would cost such a directory another block.
 
 use std::{
     collections::BTreeSet,
-    io::{self, Read as _},
+    io::{self, Read as _, Write as _},
     path::Path,
 };
 
@@ -14,9 +17,12 @@ use mosaik_host::internal::fs::File;
 use mosaik_proto::{PeerId, internal::address::Address, limits};
 use mosaik_storage::internal::kept_files;
 
+use super::origin;
+
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 2_048 * (limits::SAVED_MEMBERS + limits::SAVED_PEERS) as u64;
 const PEER_PREFIX: &str = "peer ";
+const COMMENT: &str = " # ";
 
 /// A member of the network and its last known addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,13 +34,28 @@ pub(super) struct Member {
 }
 
 pub(super) fn read(path: &Path) -> io::Result<Vec<Member>> {
+    Ok(parse(&text_of(File::open(path)?)?))
+}
+
+/// Returns the comment with the identity that the file had when it was written.
+pub(super) fn recorded_identity(file: File) -> Option<String> {
+    Some(text_of(file).ok()?.rsplit_once(COMMENT)?.1.trim().into())
+}
+
+fn text_of(file: File) -> io::Result<String> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES).read_to_end(&mut bytes)?;
-    Ok(parse(&String::from_utf8_lossy(&bytes)))
+    file.take(FILE_BYTES).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into())
 }
 
 pub(super) fn write(path: &Path, members: &[Member]) -> io::Result<()> {
-    kept_files::replace(path, format(members).as_bytes())
+    kept_files::replace_with(path, &|file| {
+        let mut text = format(members);
+        if !origin::has_seeds(path) {
+            text = format!("{}{COMMENT}{}\n", text.trim_end(), origin::identity(file)?);
+        }
+        file.write_all(text.as_bytes())
+    })
 }
 
 /// Applies two separate limits, so that passing workers never displace a voter.
@@ -57,6 +78,7 @@ fn parse(text: &str) -> Vec<Member> {
 }
 
 fn parse_line(line: &str) -> Option<Member> {
+    let line = line.split_once(COMMENT).map_or(line, |(line, _)| line);
     let of_peer = line.strip_prefix(PEER_PREFIX);
     let (id, addrs) = of_peer.unwrap_or(line).trim().split_once('@')?;
     let addrs = addrs.split(',').map(|addr| addr.trim().parse().ok()).collect::<Option<_>>()?;
@@ -92,6 +114,7 @@ mod tests {
         let members = [Member { id, addrs: [Address::Udp(udp), tcp].into(), in_group: true }];
         let text = format(&members);
         assert_eq!(parse(&format!("corrupt\n{text}{id}@\n")), members);
+        assert_eq!(parse(&format!("{}{COMMENT}1 2\n", text.trim_end())), members);
 
         // Those releases write each line from an `EndpointAddr`, and keep the lines that parse as one.
         let released = EndpointAddr::new(id, [udp]);

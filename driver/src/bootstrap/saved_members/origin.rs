@@ -2,7 +2,8 @@
 //! the cluster that it was copied from (STORE-90).
 //!
 //! The first line of the file is its own inode and birth time, which copying does not preserve. Each
-//! further line is a seed. A node that has found its peers without a seed has only the first.
+//! further line is a seed. A node that has never had seeds lacks this file, so the file of its saved
+//! members records its identity instead.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -17,6 +18,7 @@ use mosaik_host::internal::{
 use mosaik_proto::{discovery::EndpointAddr, internal::sorted::SortedSet};
 use mosaik_storage::internal::copy_detection::{self, FileId, file_id};
 
+use super::file;
 use crate::{bootstrap::seed::Name, data_dir::SEEDS};
 
 /// The maximum number of bytes read from the file.
@@ -52,6 +54,7 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
     if recorded.as_ref().is_some_and(|(_, recorded)| recorded == seeds) {
         return false;
     }
+    let recorded = recorded.or_else(|| Some((is_copy(members)?, SeedAddresses(SortedSet::new()))));
     let inherited = recorded.and_then(|(is_copy, recorded)| is_copy.then_some(recorded));
     let is_gone = |seed| !seeds.0.contains(seed);
     let is_clone = inherited.as_ref().is_some_and(|inherited| inherited.0.iter().all(is_gone));
@@ -72,27 +75,29 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
     is_clone
 }
 
-/// Records that the file `members` belongs to no seed, unless something is recorded already. Blocks.
-pub(super) fn record_if_missing(members: &Path) {
-    let path = members.with_file_name(SEEDS);
-    if !fs::is_present(&path)
-        && let Err(error) = write(&path, &SeedAddresses(SortedSet::new()), false)
-    {
-        tracing::debug!(?path, %error, "cannot record that there are no seeds");
-    }
+/// Returns true if seeds are recorded beside the file `members`. Blocks.
+pub(super) fn has_seeds(members: &Path) -> bool {
+    fs::is_present(members.with_file_name(SEEDS))
 }
 
-/// Returns whether the directory is a copy, and the recorded seeds.
+/// Returns whether the directory is a copy, and the recorded seeds, if there are any.
 fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
     let file = File::open(path).ok()?;
     let found = file_id(&file).ok()?;
     let mut text = String::new();
     file.take(FILE_BYTES).read_to_string(&mut text).ok()?;
     let mut lines = text.lines();
-    let identity = parse_identity(lines.next()?);
-    let is_copy = identity.is_none_or(|recorded| copy_detection::is_copy(recorded, found));
+    let is_copy = parse_identity(lines.next()?)
+        .is_none_or(|recorded| copy_detection::is_copy(recorded, found));
     let seeds: SortedSet<_> = lines.map(str::to_owned).collect();
-    (identity.is_some() || !seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
+    (!seeds.is_empty()).then_some((is_copy, SeedAddresses(seeds)))
+}
+
+/// Returns whether the file of the saved members is a copy, if it records its identity.
+fn is_copy(members: &Path) -> Option<bool> {
+    let file = File::open(members).ok()?;
+    let found = file_id(&file).ok()?;
+    Some(copy_detection::is_copy(parse_identity(&file::recorded_identity(file)?)?, found))
 }
 
 fn remove(members: &Path) -> io::Result<()> {
@@ -116,7 +121,8 @@ fn write(path: &Path, seeds: &SeedAddresses, is_copy: bool) -> io::Result<()> {
     fs::rename(temporary, path)
 }
 
-fn identity(file: &File) -> io::Result<String> {
+/// Returns the text that identifies this file.
+pub(super) fn identity(file: &File) -> io::Result<String> {
     let (inode, born) = file_id(file)?;
     Ok(format!("{} {}", inode.unwrap_or(0), born.unwrap_or_default().as_nanos()))
 }
@@ -160,12 +166,13 @@ mod tests {
 
     #[test]
     fn store_90_a_copy_of_a_node_without_seeds_forgets_its_members_once_it_has_seeds() {
-        let [original, copy] = [(); 2].map(|()| TempDir::new());
-        record_if_missing(&original.join("peers"));
-        fs::write(copy.join(SEEDS), fs::read(original.join(SEEDS)).unwrap()).unwrap();
-        record_if_missing(&copy.join("peers"));
-        assert!(!forgets(&copy, ""), "it has only been moved");
-        assert!(forgets(&copy, "a"));
-        assert!(!forgets(&original, "a"), "not a copy");
+        let dirs = [(); 2].map(|()| TempDir::new());
+        let [original, copy] = dirs.each_ref().map(|dir| dir.join("peers"));
+        file::write(&original, &[]).unwrap();
+        fs::write(&copy, fs::read(&original).unwrap()).unwrap();
+        assert!(!forget_if_cloned(&copy, &SeedAddresses(SortedSet::new())), "it has only moved");
+        let seeds = SeedAddresses(["a".to_owned()].into_iter().collect());
+        assert!(forget_if_cloned(&copy, &seeds) && !fs::is_present(&copy));
+        assert!(!forget_if_cloned(&original, &seeds), "not a copy");
     }
 }
