@@ -283,14 +283,14 @@ fn votes_of_many_maps(
     let maps: Vec<_> = (0..40).map(|number| open(format!("map {number}"))).collect();
     cluster.wait_until(|| maps.iter().flatten().all(Map::is_online));
     for handles in &maps {
-        cluster.wait(handles[0].insert(0, 0)).unwrap();
+        cluster.wait(handles[0].insert(0, 0)).expect("the group works");
     }
     cluster.within(time, pending::<()>());
 
     let mut leads = BTreeMap::<PeerId, usize>::new();
     let mut votes = BTreeMap::<PeerId, usize>::new();
     for status in maps.iter().map(|handles| handles[0].admin().status()) {
-        *leads.entry(status.leader.unwrap()).or_default() += 1;
+        *leads.entry(status.leader.expect("a leader")).or_default() += 1;
         for voter in &status.voters {
             *votes.entry(voter.seat.peer).or_default() += 1;
         }
