@@ -13,11 +13,11 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::fs::File;
+use mosaik_host::internal::fs::{self, File};
 use mosaik_proto::{PeerId, internal::address::Address, limits};
-use mosaik_storage::internal::kept_files;
+use mosaik_storage::internal::{copy_detection::file_id, kept_files};
 
-use super::origin;
+use crate::data_dir::SEEDS;
 
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 2_048 * (limits::SAVED_MEMBERS + limits::SAVED_PEERS) as u64;
@@ -42,6 +42,12 @@ pub(super) fn recorded_identity(file: File) -> Option<String> {
     Some(text_of(file).ok()?.rsplit_once(COMMENT)?.1.trim().into())
 }
 
+/// Returns the text that identifies this file.
+pub(super) fn identity(file: &File) -> io::Result<String> {
+    let (inode, born) = file_id(file)?;
+    Ok(format!("{} {}", inode.unwrap_or(0), born.unwrap_or_default().as_nanos()))
+}
+
 fn text_of(file: File) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(FILE_BYTES).read_to_end(&mut bytes)?;
@@ -51,8 +57,8 @@ fn text_of(file: File) -> io::Result<String> {
 pub(super) fn write(path: &Path, members: &[Member]) -> io::Result<()> {
     kept_files::replace_with(path, &|file| {
         let mut text = format(members);
-        if !origin::has_seeds(path) {
-            text = format!("{}{COMMENT}{}\n", text.trim_end(), origin::identity(file)?);
+        if !fs::is_present(path.with_file_name(SEEDS)) {
+            text = format!("{}{COMMENT}{}\n", text.trim_end(), identity(file)?);
         }
         file.write_all(text.as_bytes())
     })

@@ -18,7 +18,7 @@ use mosaik_host::internal::{
 use mosaik_proto::{discovery::EndpointAddr, internal::sorted::SortedSet};
 use mosaik_storage::internal::copy_detection::{self, FileId, file_id};
 
-use super::file;
+use super::file::{self, identity};
 use crate::{bootstrap::seed::Name, data_dir::SEEDS};
 
 /// The maximum number of bytes read from the file.
@@ -75,11 +75,6 @@ pub(super) fn forget_if_cloned(members: &Path, seeds: &SeedAddresses) -> bool {
     is_clone
 }
 
-/// Returns true if seeds are recorded beside the file `members`. Blocks.
-pub(super) fn has_seeds(members: &Path) -> bool {
-    fs::is_present(members.with_file_name(SEEDS))
-}
-
 /// Returns whether the directory is a copy, and the recorded seeds, if there are any.
 fn read(path: &Path) -> Option<(bool, SeedAddresses)> {
     let file = File::open(path).ok()?;
@@ -119,12 +114,6 @@ fn write(path: &Path, seeds: &SeedAddresses, is_copy: bool) -> io::Result<()> {
         file.sync_data()?;
     }
     fs::rename(temporary, path)
-}
-
-/// Returns the text that identifies this file.
-pub(super) fn identity(file: &File) -> io::Result<String> {
-    let (inode, born) = file_id(file)?;
-    Ok(format!("{} {}", inode.unwrap_or(0), born.unwrap_or_default().as_nanos()))
 }
 
 /// Reads what [`identity`] has written, where zero stands for an unknown value.
