@@ -6,9 +6,8 @@
 //! ```
 
 use mosaik::{
-    Cbor, Network,
-    collections::Map,
     json::{Api, Audience},
+    prelude::*,
 };
 use std::{env, io, net::SocketAddr};
 use tokio::signal;
@@ -66,8 +65,9 @@ async fn main() -> anyhow::Result<()> {
 async fn join(dir: &str) -> anyhow::Result<Network> {
     let mut builder = Network::builder("kv").with_data_dir(dir).with_autopilot();
     if let Ok(seeds) = env::var("MOSAIK_BOOTSTRAP") {
-        // A seed needs a known port. Two founders are a majority of three servers.
+        // A seed needs a known port.
         builder = builder.with_bootstrap(seeds).with_addresses(([0, 0, 0, 0], 4400));
+        // Only needed where DNS may omit some seeds, as on Kubernetes.
         builder = builder.with_founders(2);
     }
     if let Ok(zone) = env::var("MOSAIK_FAILURE_DOMAIN") {
