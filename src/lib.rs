@@ -5,7 +5,7 @@
 //! guide for each feature.
 //!
 //! ```no_run
-//! use mosaik::*;
+//! use mosaik::prelude::*;
 //! use serde::{Deserialize, Serialize};
 //!
 //! #[derive(Serialize, Deserialize)]
@@ -28,6 +28,7 @@
 //!
 //! # Overview
 //!
+//! - [`prelude`] has the names that a typical service needs.
 //! - [`Network`] is a running node on tokio. [Its methods](#the-methods-of-network) are listed below.
 //! - [`streams`]: pub/sub and job queues.
 //! - [`functions`]: remote procedure calls (RPC).
@@ -70,6 +71,7 @@ mod collection_traits;
 mod function_traits;
 #[cfg(any(doc, doctest))]
 pub mod manual;
+pub mod prelude;
 mod stream_traits;
 #[cfg(feature = "tdx")]
 #[doc(hidden)]
@@ -212,7 +214,7 @@ pub mod streams {
 /// Typed RPC, addressed by function name and load balanced across the nodes that serve it.
 ///
 /// ```no_run
-/// use mosaik::{declare::function, *};
+/// use mosaik::prelude::*;
 ///
 /// function!(pub Double = u64 -> u64, "double");
 ///
@@ -234,7 +236,7 @@ pub mod functions {
 /// Raft groups that replicate your own state machine.
 ///
 /// ```no_run
-/// use mosaik::{groups::{ApplyContext, LogReplaySync, StateMachine}, *};
+/// use mosaik::{groups::{ApplyContext, LogReplaySync, StateMachine}, prelude::*};
 ///
 /// #[derive(Default)]
 /// struct Counter(i64);
@@ -266,7 +268,7 @@ pub mod functions {
 /// let group = network.groups().with_key(key).with_state_machine(Counter::default()).join();
 /// group.when().online().await;
 /// group.execute(42).await?;
-/// assert_eq!(group.query((), Strong).await?, 42);
+/// assert_eq!(group.query((), Consistency::Strong).await?, 42);
 /// # Ok(())
 /// # }
 /// ```
@@ -277,7 +279,7 @@ pub mod groups {
 /// Replicated collections, with the same content on all nodes that open them under the same name.
 ///
 /// ```no_run
-/// use mosaik::{collections::Map, *};
+/// use mosaik::prelude::*;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -376,7 +378,7 @@ macro_rules! unique_id {
 /// generics and a where-clause.
 ///
 /// ```
-/// use mosaik::{declare::stream, *};
+/// use mosaik::prelude::*;
 ///
 /// stream!(
 ///     /// One number a second.
@@ -409,7 +411,7 @@ macro_rules! unique_id {
 /// `producer require` in a `producer` declaration, the compiler and the log warn.
 ///
 /// ```
-/// use mosaik::declare::stream;
+/// use mosaik::prelude::*;
 ///
 /// // Consumers only; they are online while connected to at least two producers.
 /// stream!(pub consumer Quotes = String, "quotes", online_when: |c| c.minimum_of(2));
@@ -439,7 +441,7 @@ macro_rules! stream {
 /// `E` the application error. Without an id, the function is identified by its types.
 ///
 /// ```
-/// use mosaik::{declare::function, *};
+/// use mosaik::prelude::*;
 ///
 /// function!(
 ///     /// The price of an order.
@@ -489,7 +491,7 @@ macro_rules! function {
 /// `pub(crate)`.
 ///
 /// ```
-/// use mosaik::{collections::Map, declare::collection, *};
+/// use mosaik::prelude::*;
 ///
 /// collection!(
 ///     /// Points of each player.

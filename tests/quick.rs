@@ -15,6 +15,7 @@ mod api {
     mod function_streams;
     mod functions;
     mod ids;
+    mod prelude;
     mod runtimes;
     mod secret_files;
     mod seed_lists;

@@ -45,7 +45,7 @@
 //!     let network = host.network("greetings").build().await.expect("a node");
 //!     let mut consumer = network.streams().consume::<String>();
 //!     network.discovery().dial(host.endpoint_of(a)).await;
-//!     assert!(consumer.recv().await.is_some_and(|text| text.starts_with("hello")));
+//!     assert!(consumer.next().await.is_some_and(|text| text.starts_with("hello")));
 //! });
 //! world.inject(Fault::Loss(50_000));
 //! world.run_for(Duration::from_secs(5))?;

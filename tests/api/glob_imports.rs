@@ -23,3 +23,17 @@ fn the_modules_of_the_driver_have_no_module_internal() {
     use program::*;
     assert_eq!(internal::NAME, "ours");
 }
+
+/// `mosaik::*` includes `prelude`, but a module that the program defines beside it takes precedence.
+mod with_its_own_prelude {
+    mod prelude {
+        pub(super) const NAME: &str = "ours";
+    }
+    use mosaik::*;
+    use prelude::*;
+
+    #[test]
+    fn a_program_keeps_its_own_prelude() {
+        assert_eq!(Tag::from(NAME), id!("ours"));
+    }
+}

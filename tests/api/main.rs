@@ -8,6 +8,7 @@ mod glob_imports;
 mod ids;
 mod ignored_guards;
 mod node_defaults;
+mod prelude;
 mod runtimes;
 mod secret_files;
 mod seed_lists;

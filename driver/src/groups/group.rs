@@ -94,15 +94,15 @@ pub enum Consistency {
 ///
 /// # Examples
 /// ```no_run
-/// use mosaik::{GroupKey, Strong, groups::StateMachine};
+/// use mosaik::{groups::StateMachine, prelude::*};
 ///
-/// # async fn example<M>(network: mosaik::Network, counter: M) -> Result<(), Box<dyn std::error::Error>>
+/// # async fn example<M>(network: Network, counter: M) -> Result<(), Box<dyn std::error::Error>>
 /// # where M: StateMachine<Command = i64, Query = (), QueryResult = i64> {
 /// let key = GroupKey::from_secret("the counter of my app");
 /// let group = network.groups().with_key(key).with_state_machine(counter).join();
 /// group.when().online().await;
 /// group.execute(42).await?;
-/// assert_eq!(group.query((), Strong).await?, 42);
+/// assert_eq!(group.query((), Consistency::Strong).await?, 42);
 /// # Ok(())
 /// # }
 /// ```
