@@ -93,6 +93,7 @@ impl CollectionConfig {
 
     /// Has no effect. Exists for [source compatibility](SyncConfig) with the `mosaik` 0.4 crate.
     #[must_use]
+    #[deprecated(note = "has no effect: snapshot transfer needs no tuning; remove the call")]
     pub fn with_sync(self, sync: SyncConfig) -> Self {
         let _ = sync;
         self
@@ -160,8 +161,8 @@ impl fmt::Debug for CollectionConfig {
 }
 
 impl From<SyncConfig> for CollectionConfig {
-    fn from(sync: SyncConfig) -> Self {
-        Self::default().with_sync(sync)
+    fn from(_: SyncConfig) -> Self {
+        Self::default()
     }
 }
 
@@ -175,24 +176,28 @@ pub struct SyncConfig(());
 impl SyncConfig {
     /// Has no effect: the chunk size is not configurable.
     #[must_use]
+    #[deprecated(note = "has no effect: snapshot transfer needs no tuning; remove the call")]
     pub const fn with_fetch_batch_size(self, _: u64) -> Self {
         self
     }
 
     /// Has no effect: snapshots do not expire during a transfer.
     #[must_use]
+    #[deprecated(note = "has no effect: snapshot transfer needs no tuning; remove the call")]
     pub const fn with_snapshot_ttl(self, _: Duration) -> Self {
         self
     }
 
     /// Has no effect: the timeout of snapshot requests is not configurable.
     #[must_use]
+    #[deprecated(note = "has no effect: snapshot transfer needs no tuning; remove the call")]
     pub const fn with_snapshot_request_timeout(self, _: Duration) -> Self {
         self
     }
 
     /// Has no effect: the timeout of chunk requests is not configurable.
     #[must_use]
+    #[deprecated(note = "has no effect: snapshot transfer needs no tuning; remove the call")]
     pub const fn with_fetch_timeout(self, _: Duration) -> Self {
         self
     }

@@ -34,6 +34,7 @@ fn errors_return_their_input_unless_the_write_was_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(deprecated, reason = "released programs call these setters")]
 async fn definitions_keep_their_id_and_configuration() -> anyhow::Result<()> {
     const WRITER: WriterDef<Map<u8, u8>> = WriterDef::new(id!("secret")).with_config(|| {
         let sync = SyncConfig::default().with_snapshot_ttl(Duration::ZERO);

@@ -92,6 +92,7 @@ fn only_members_share_a_collection() -> anyhow::Result<()> {
 /// TKT-11: a corridor forwards items across three nodes of a zone. A node outside the zone is
 /// refused with a reason, and so is a corridor whose output would leave the zone.
 #[tokio::test]
+#[expect(deprecated, reason = "released programs have such corridors")]
 async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     let [source, hop, sink] = nodes().await;
     let pass = Pass::new("corridor");

@@ -263,6 +263,7 @@ fn the_log_replay_configuration_of_0_4_compiles() {
         }
         fn apply(&mut self, _: u8, _: &dyn ApplyContext) {}
         fn query(&self, (): ()) {}
+        #[expect(deprecated, reason = "released programs call these setters")]
         fn state_sync(&self) -> Self::StateSync {
             let entries = std::num::NonZeroU64::new(100).expect("not zero");
             LogReplaySync::default()

@@ -127,6 +127,9 @@ impl ConfigBuilder {
 
     /// Does nothing, because the Mainline DHT is disabled by default. Provided for compatibility.
     #[must_use]
+    #[deprecated(
+        note = "has no effect: the DHT is off unless you call `with_dht`; remove the call"
+    )]
     pub const fn no_dht_bootstrap(self) -> Self {
         self
     }

@@ -310,24 +310,16 @@ impl Streams {
     /// Each type must occur once in the whole pipeline, which a single stage cannot check, and a
     /// stage that stops loses its unread items. Prefer a [`Corridor`], which has neither limit.
     ///
-    /// ```no_run
-    /// # use mosaik_driver::{Network, tickets::Zone};
-    /// # async fn hop(network: &Network, zone: Zone) -> Result<(), Box<dyn std::error::Error>> {
-    /// use mosaik::futures::{SinkExt, StreamExt};
-    /// let (mut scans, mut findings) = network.streams().corridor::<String, u64>(&zone)?;
-    /// while let Some(scan) = scans.next().await {
-    ///     findings.send(scan.len() as u64).await?;
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
     /// # Errors
     /// [`CorridorError`] if this node is not in the zone, an item would leave it, or both types
     /// identify the same stream.
     ///
     /// # Panics
     /// As [`ProducerBuilder::build`](super::producer::Builder::build).
+    #[deprecated(
+        note = "a stage loses its unread items when it stops, and no `missed()` counts them; use \
+                `Corridor::named` and `corridor_stage` on all nodes of the corridor"
+    )]
     pub fn corridor<In: Datum, Out: Datum>(
         &self,
         zone: &Zone,

@@ -129,8 +129,9 @@ impl ConsensusConfig {
 pub struct ConsensusConfigBuilder(ConsensusConfig);
 
 macro_rules! setters {
-    ($($setter:ident($field:ident: $type:ty);)*) => {$(
+    ($($(#[$attribute:meta])* $setter:ident($field:ident: $type:ty);)*) => {$(
         #[doc = concat!("Sets [`ConsensusConfig::", stringify!($field), "`].")]
+        $(#[$attribute])*
         pub const fn $setter(mut self, $field: $type) -> Self {
             self.0.$field = $field;
             self
@@ -141,7 +142,15 @@ macro_rules! setters {
 impl ConsensusConfigBuilder {
     setters! {
         with_heartbeat_interval(heartbeat_interval: Duration);
+        #[deprecated(
+            note = "has no effect on replication; use `with_election_timeout_jitter`, and remove the \
+                    call once no member or data directory of release 0.1.0 remains"
+        )]
         with_heartbeat_jitter(heartbeat_jitter: Duration);
+        #[deprecated(
+            note = "has no effect on replication; use `with_election_timeout`, and remove the \
+                    call once no member or data directory of release 0.1.0 remains"
+        )]
         with_max_missed_heartbeats(max_missed_heartbeats: u32);
         with_election_timeout(election_timeout: Duration);
         with_election_timeout_jitter(election_timeout_jitter: Duration);
