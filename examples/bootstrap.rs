@@ -20,8 +20,8 @@ use std::{net::SocketAddr, path::PathBuf, pin::pin};
 
 use clap::Parser;
 use mosaik::{
-    discovery::{Event, RecvError},
-    *,
+    discovery::{Config, Event, RecvError},
+    prelude::*,
 };
 
 /// Runs a seed node, or a node that joins through one.
@@ -51,17 +51,15 @@ async fn main() -> anyhow::Result<()> {
     let builder = Network::builder(&args.network);
     let builder = match &args.join {
         Some(Some(seed)) => builder.with_bootstrap(seed),
-        Some(None) => {
-            builder.with_discovery(discovery::Config::builder().with_local_discovery(true))
-        }
+        Some(None) => builder.with_discovery(Config::builder().with_local_discovery(true)),
         // Any node with a well-known port can be a seed.
         None => builder.with_addresses(args.listen).with_data_dir(args.data_dir),
     };
     #[cfg(feature = "dht")]
     let builder = match args.dht.as_deref() {
         // Strict access requires a secret, without which anyone who guesses the name could join.
-        Some("public") => builder.with_dht(Dht::public()).with_strict_access(),
-        Some(node) => builder.with_dht(Dht::at([node])),
+        Some("public") => builder.with_dht(mosaik::Dht::public()).with_strict_access(),
+        Some(node) => builder.with_dht(mosaik::Dht::at([node])),
         None => builder,
     };
     let network = builder.build().await?;

@@ -10,7 +10,7 @@ use std::{error::Error, time::Instant};
 
 use clap::Parser;
 use futures::{StreamExt as _, stream};
-use mosaik::{declare::function, discovery::Config, functions::CallError, *};
+use mosaik::{discovery::Config, functions::CallError, prelude::*};
 
 function!(
     /// A function that returns the sum of a list of numbers.

@@ -2,7 +2,7 @@
 
 use mosaik::{
     groups::{ApplyContext, Image, SnapshotMachine, SnapshotSync, StateMachine},
-    *,
+    prelude::*,
 };
 
 #[derive(Default)]
@@ -15,7 +15,7 @@ impl StateMachine for Counter {
     type StateSync = SnapshotSync<Self>; // the log is compacted
 
     fn signature(&self) -> UniqueId {
-        unique_id!("my-app.counter")
+        id!("my-app.counter")
     }
     fn apply(&mut self, by: i64, _: &dyn ApplyContext) {
         self.0 += by;
@@ -55,7 +55,7 @@ async fn main() -> anyhow::Result<()> {
         eprintln!("no quorum confirmed the write; showing the last committed count known here");
         group.status().blocked.iter().for_each(|why| eprintln!("{why}"));
     }
-    println!("{}", group.read(|counter| counter.0)); // local; `query((), Strong)` is linearizable
+    println!("{}", group.read(|counter| counter.0)); // local; `query` can be linearizable
     network.shutdown().await;
     Ok(())
 }

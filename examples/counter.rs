@@ -18,7 +18,7 @@ use std::{
 
 use mosaik::{
     groups::{ApplyContext, CommandError, LogReplaySync, QueryError, StateMachine},
-    *,
+    prelude::*,
 };
 use tokio::time::timeout;
 
@@ -32,7 +32,7 @@ impl StateMachine for Counter {
     type StateSync = LogReplaySync<Self>;
 
     fn signature(&self) -> UniqueId {
-        unique_id!("mosaik.example.counter.v1")
+        id!("mosaik.example.counter.v1")
     }
 
     fn apply(&mut self, by: i64, _: &dyn ApplyContext) {
@@ -75,7 +75,7 @@ async fn add(group: &Group<Counter>, by: i64) -> Result<(), Box<dyn Error + Send
 /// Prints the counter's value after a linearizable read.
 async fn show(group: &Group<Counter>) -> Result<(), Box<dyn Error + Send + Sync>> {
     let value = loop {
-        match group.query((), Strong).await {
+        match group.query((), Consistency::Strong).await {
             // No leader answered in time, for example during an election.
             Err(QueryError::Offline(())) => group.when().online().await,
             result => break result?,

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use mosaik::embed::{Driver, Task, Threads};
-use mosaik::{Wait, collections::Map, functions::Caller};
+use mosaik::{Wait, functions::Caller, prelude::*};
 use std::time::{Duration, Instant};
 
 fn main() -> Result<()> {

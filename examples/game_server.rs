@@ -13,7 +13,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use mosaik::{Network, collections::Map};
+use mosaik::prelude::*;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

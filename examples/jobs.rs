@@ -14,7 +14,7 @@
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
 use clap::Parser;
-use mosaik::{discovery::Config, streams::DeadLetter, *};
+use mosaik::{discovery::Config, prelude::*, streams::DeadLetter};
 use serde::{Deserialize, Serialize};
 
 /// Submits jobs, or runs a worker.

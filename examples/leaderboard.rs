@@ -3,8 +3,9 @@
 //! Three nodes in one process submit scores, and all end up with the same leaderboard.
 
 use mosaik::{
+    NetworkId,
     collections::{BoundedPriorityQueue, Version},
-    *,
+    prelude::*,
 };
 
 /// Player names ranked by points. Only the ten highest scores are kept.

@@ -1,6 +1,6 @@
 //! The publisher from the guide to streams. It waits for a consumer and sends one reading.
 
-use mosaik::*;
+use mosaik::prelude::*;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct SensorReading {

@@ -19,10 +19,10 @@ use std::{ops::Range, path::PathBuf, time::Duration};
 use clap::Parser;
 use futures::future::try_join_all;
 use mosaik::{
-    collections::{Condition, Counter, Error, Log, Map, Queue, Step, Store},
-    declare::function,
+    NetworkId,
+    collections::{Condition, Error, Step},
     discovery::Config,
-    *,
+    prelude::*,
 };
 use serde::{Deserialize, Serialize};
 

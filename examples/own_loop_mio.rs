@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use mosaik::{
     Wait,
-    collections::{CollectionConfig, Counter},
     embed::{Driver, Task, Threads},
+    prelude::*,
 };
 
 use self::game::Game;

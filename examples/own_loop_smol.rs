@@ -3,11 +3,7 @@
 
 mod game;
 
-use mosaik::{
-    Wait,
-    collections::{CollectionConfig, Counter},
-    smol::Network,
-};
+use mosaik::{Wait, prelude::*, smol::Network};
 
 use self::game::Game;
 

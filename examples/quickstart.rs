@@ -4,7 +4,7 @@
 //! cargo run -p quickstart
 //! ```
 
-use mosaik::{discovery::Config, *};
+use mosaik::{NetworkId, discovery::Config, prelude::*};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

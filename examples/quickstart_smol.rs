@@ -5,10 +5,10 @@
 //! ```
 
 use mosaik::{
+    NetworkId,
     discovery::Config,
     futures,
     smol::{Network, block_on},
-    *,
 };
 use serde::{Deserialize, Serialize};
 

@@ -12,8 +12,9 @@ use std::{
 
 use futures::future::{BoxFuture, join_all, try_join_all};
 use mosaik::{
-    collections::{Condition, Map, Set, Step, best_effort},
-    *,
+    Digest, NetworkId,
+    collections::{Condition, Step, best_effort},
+    prelude::*,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;

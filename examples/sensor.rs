@@ -1,6 +1,6 @@
 //! The program from the README. It publishes its argument, or without one prints all readings.
 
-use mosaik::*;
+use mosaik::prelude::*;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct SensorReading {

@@ -1,6 +1,6 @@
 //! The subscriber from the guide to streams. It prints every reading that `measure` sends.
 
-use mosaik::*;
+use mosaik::prelude::*;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct SensorReading {

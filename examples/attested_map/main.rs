@@ -17,13 +17,11 @@ use std::{collections::BTreeMap, error::Error, io, path::PathBuf, sync::Arc, tim
 
 use clap::{Args, Parser};
 use mosaik::{
-    CollectionConfig,
-    collections::Map,
     discovery::Config,
+    prelude::*,
     streams::{Replay, StreamKind},
     tdx::{Collaterals, Measurement, Measurements, MeasurementsCriteria, NetworkTdxExt},
     tickets::{Tdx, TicketValidator, WatchedFile},
-    *,
 };
 use recorded_quote::Recorded;
 use tokio::time::interval;
@@ -129,7 +127,7 @@ async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Err
     let copies = network.streams().consumer::<Copy>().require_ticket(attested);
     let mut copies = copies.with_replay(Replay::Last(1)).build();
     println!("waiting for an attested node");
-    while let Some(copy) = copies.recv().await {
+    while let Some(copy) = copies.next().await {
         println!("{copy:?}");
     }
     Ok(())

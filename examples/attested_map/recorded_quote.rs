@@ -4,9 +4,10 @@ use std::{error::Error, fs, path::Path};
 
 use mosaik::{
     discovery::PeerEntry,
+    prelude::*,
+    proto::time::UnixMillis,
     tdx::{Attestation, Collateral, Policy, Quote, Verifier},
     tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
-    *,
 };
 
 /// A recorded quote and a verifier set to its time. Unlike a real ticket, the quote is not bound to
@@ -14,7 +15,7 @@ use mosaik::{
 pub(crate) struct Recorded {
     quote: Vec<u8>,
     verifier: Verifier,
-    time: proto::time::UnixMillis,
+    time: UnixMillis,
     found: Attestation,
 }
 

@@ -4,7 +4,7 @@
 use std::{env, io, net::SocketAddr, process, thread, time::Duration};
 
 use anyhow::{Result, bail};
-use mosaik::{Network, collections::Set};
+use mosaik::prelude::*;
 use tokio::{
     sync::mpsc::{self, Receiver},
     time::sleep,

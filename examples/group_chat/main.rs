@@ -24,9 +24,10 @@ use std::{
 use clap::Parser;
 use futures::StreamExt;
 use mosaik::{
+    Tag,
     collections::eventual::{self, Change, Map},
     discovery::{Catalog, Config, EndpointAddr},
-    *,
+    prelude::*,
 };
 use serde::{Deserialize, Serialize};
 

@@ -23,10 +23,10 @@ use std::{error::Error, io, path::PathBuf, pin::pin, time::Instant};
 use clap::Parser;
 use futures::{Stream, StreamExt};
 use mosaik::{
-    declare::stream,
+    Digest, Inspection,
     discovery::{Config, EndpointAddr, Event, RecvError},
     driver::{Launch, Network, NetworkOn},
-    *,
+    prelude::*,
 };
 
 use crate::{reading::Reading, runtimes::Runtime, table::HostTable};

@@ -7,8 +7,8 @@ use mosaik::{
     driver::Network,
     futures::future,
     groups::{ApplyContext, LogReplaySync, StateMachine},
-    streams::{Consumer, Producer, producer},
-    *,
+    prelude::*,
+    streams::producer,
 };
 use serde::{Deserialize, Serialize};
 

@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik::{discovery::Config, groups::QueryError, *};
+use mosaik::{Inspection, discovery::Config, futures, groups::QueryError, prelude::*};
 use tokio::task::JoinHandle;
 
 use self::{
@@ -62,7 +62,7 @@ impl Matcher {
 
     /// Reads this matcher's replica once it has every committed order.
     async fn summary(&self) -> Result<Summary, Failure> {
-        while let Err(error) = self.group.query((), Strong).await {
+        while let Err(error) = self.group.query((), Consistency::Strong).await {
             // `Offline` means that no leader answered in time, for example during an election.
             if !matches!(error, QueryError::Offline(())) {
                 return Err(error.into());
@@ -183,7 +183,7 @@ async fn main() -> Result<(), Failure> {
 }
 
 /// Sends ten orders per second, in pairs that match each other.
-async fn keep_trading(books: &[streams::Producer<Order>; 2]) -> Result<(), Failure> {
+async fn keep_trading(books: &[Producer<Order>; 2]) -> Result<(), Failure> {
     let mut pace = tokio::time::interval(Duration::from_millis(100));
     for number in 1.. {
         let (quantity, price) = (1 + number * 7 % 50, 1_000 + number * 3 % 10);

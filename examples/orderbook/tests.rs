@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join};
-use mosaik::{Group, Strong, streams::Producer};
+use mosaik::prelude::*;
 use mosaik_sim::{Cluster, HostId, Role};
 use mosaik_testkit::seeds;
 
@@ -107,7 +107,7 @@ impl Market {
         let pairs = self.pairs;
         let books = self.matchers.map(|host| {
             let replica = self.replica(host);
-            self.cluster.wait(replica.query((), Strong)).expect("a quorum");
+            self.cluster.wait(replica.query((), Consistency::Strong)).expect("a quorum");
             replica.read(|Exchange { book, placed, .. }| {
                 assert_eq!(placed.len() as u64, 2 * pairs);
                 // An order that was applied twice would rest, or make another fill.

@@ -10,8 +10,8 @@ use std::{
 
 use mosaik::{
     discovery::Event,
+    prelude::*,
     tickets::{EdDsaSigningKey, JwtTicketBuilder, Revocation},
-    *,
 };
 use tokio::{sync::mpsc, time::interval};
 

@@ -18,10 +18,11 @@ use std::{error::Error, io, time::Duration};
 
 use clap::Parser;
 use mosaik::{
+    Tag,
     discovery::Config,
+    prelude::*,
     streams::{Replay, StreamEvent},
     tickets::{EdDsa, Jwt, Revocation, Revocations, Ticket},
-    *,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval};
@@ -138,7 +139,7 @@ async fn consume(network: &Network) -> Result<(), Box<dyn Error>> {
                 }
                 _ => {}
             },
-            Some(Reading(number)) = readings.recv() => println!("reading {number}"),
+            Some(Reading(number)) = readings.next() => println!("reading {number}"),
             Ok(event) = events.recv() => {
                 if matches!(event, StreamEvent::Disconnected { .. } | StreamEvent::Refused { .. }) {
                     let why = network.why(READINGS).await;
