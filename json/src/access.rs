@@ -25,7 +25,7 @@ use crate::{
     wire::{self, Description, Function, KIND, REVOKE},
 };
 
-/// Who may do what.
+/// The access policy: the peers that are allowed each kind of request.
 #[derive(Clone, Default)]
 pub(crate) struct Policy {
     pub(crate) readers: Audience,

@@ -35,7 +35,7 @@ pub struct Audit {
     quotas: Arc<Mutex<Quotas>>,
 }
 
-/// Who has sent a request.
+/// The sender of a request.
 #[derive(Clone, Debug)]
 pub enum Caller {
     /// A node. A delegate counts as its principal.

@@ -29,7 +29,9 @@ fn published(network: &Network) -> Vec<Ticket> {
 
 #[tokio::test]
 async fn keys_and_tickets_rotate_without_closing_a_subscription() -> anyhow::Result<()> {
-    let ([n0, n1], dir, keys) = (nodes().await, TempDir::new(), KeySet::new("provider"));
+    let [n0, n1] = nodes().await;
+    let dir = TempDir::new();
+    let keys = KeySet::new("provider");
     let [old, new] = [1, 2].map(|key| issuer(key).build(&n1.local().id()));
     dir.write("jwks", jwks(&[1]));
     dir.write("ticket", old.data());
@@ -64,7 +66,9 @@ async fn keys_and_tickets_rotate_without_closing_a_subscription() -> anyhow::Res
 /// TKT-05: a ticket of an unknown key is checked again, at both ends of a stream.
 #[tokio::test]
 async fn a_peer_is_admitted_once_its_key_is_known() -> anyhow::Result<()> {
-    let ([n0, n1], dir, keys) = (nodes().await, TempDir::new(), KeySet::new("provider"));
+    let [n0, n1] = nodes().await;
+    let dir = TempDir::new();
+    let keys = KeySet::new("provider");
     dir.write("jwks", jwks(&[1]));
     let mut file = WatchedFile::keys(dir.join("jwks"), &keys, None)?;
     let id = n1.local().id();
@@ -97,7 +101,9 @@ async fn a_peer_is_admitted_once_its_key_is_known() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn tkt_14_removing_the_last_key_ends_its_subscriptions() -> anyhow::Result<()> {
-    let ([n0, n1], dir, keys) = (nodes().await, TempDir::new(), KeySet::new("provider"));
+    let [n0, n1] = nodes().await;
+    let dir = TempDir::new();
+    let keys = KeySet::new("provider");
     let key = EdDsaSigningKey::random();
     let point = key.verifying_key().to_string();
     let ticket = JwtTicketBuilder::new(key).expires_in(Duration::hours(1));
@@ -120,7 +126,9 @@ async fn tkt_14_removing_the_last_key_ends_its_subscriptions() -> anyhow::Result
 
 #[tokio::test]
 async fn a_bad_file_changes_nothing() -> anyhow::Result<()> {
-    let ([node], dir, keys) = (nodes().await, TempDir::new(), KeySet::new("provider"));
+    let [node] = nodes().await;
+    let dir = TempDir::new();
+    let keys = KeySet::new("provider");
     let me = node.local().id();
     let good = issuer(1).build(&me);
     dir.write("file", jwks(&[1]));
@@ -154,7 +162,8 @@ async fn a_bad_file_changes_nothing() -> anyhow::Result<()> {
 /// TKT-08: peers may know only one of the keys, however often the ticket is renewed.
 #[tokio::test]
 async fn renewals_keep_a_ticket_of_each_recent_key() -> anyhow::Result<()> {
-    let ([node], dir) = (nodes().await, TempDir::new());
+    let [node] = nodes().await;
+    let dir = TempDir::new();
     let me = node.local().id();
     let unnamed = |key| JwtTicketBuilder::new(Hs256::new([key; 32])).expires_in(Duration::hours(1));
     let named: Vec<_> =
@@ -184,7 +193,8 @@ async fn renewals_keep_a_ticket_of_each_recent_key() -> anyhow::Result<()> {
 /// TKT-08: earlier tickets make room for a renewal.
 #[tokio::test]
 async fn a_renewal_fits_into_a_full_record() -> anyhow::Result<()> {
-    let ([node], dir) = (nodes().await, TempDir::new());
+    let [node] = nodes().await;
+    let dir = TempDir::new();
     node.discovery().add_ticket(Ticket::new("other".into(), vec![0; 30_000].into()))?;
     let large = |key| issuer(key).claim("padding", "x".repeat(11_000)).build(&node.local().id());
     dir.write("ticket", large(0).data());

@@ -32,8 +32,8 @@ impl Default for Volume {
 }
 
 impl Volume {
-    /// Records a measurement. Returns true if the volume has just become short: its idle stores then
-    /// have to compact, and to tell other members.
+    /// Records a measurement. Returns true if free space has just fallen below the threshold. The
+    /// volume's idle stores must then compact, and notify the other members.
     pub fn set_free(&mut self, free: u64) -> bool {
         self.available = free.saturating_add(self.staged);
         let is_short = self.available < self.needed();

@@ -40,7 +40,7 @@ pub enum Report {
     Job {
         /// The worker that has the job.
         consumer: ConsumerId,
-        /// The delivery of the job that changed.
+        /// Identifies the delivery attempt that this report concerns.
         claim: Claim,
         /// The new status.
         status: JobStatus,

@@ -47,7 +47,7 @@ pub(super) fn usable<T>(keys: Vec<Result<T, KeyError>>) -> Result<Vec<T>, KeyErr
 }
 
 /// Returns true if a file is complete although it has no usable key, for the reason `error`. Such a
-/// file no longer lists the earlier keys (TKT-14).
+/// file revokes the keys that were loaded before it (TKT-14).
 pub(super) fn is_well_formed(file: &[u8], error: KeyError) -> bool {
     let text = encoding::text(file).map(without_comments).unwrap_or_default();
     match error {

@@ -296,7 +296,7 @@ impl Halting {
     fn can_replay(member: &LocalMember, credit: &MemoryCredit, bytes: u64) -> bool {
         let memory = &member.memory;
         let fits = |size| memory.fits(size, Self::obsolete_log(member));
-        // Nobody tells a leader how large the content is, but its successor will.
+        // A leader gets no report of the content's size until its successor sends one.
         let hands_over = member.cluster.leads() && member.faults.halt().is_some();
         let is_worthwhile = bytes <= memory.growth()
             || !hands_over && Self::catch_up(member).content.is_none_or(fits);
