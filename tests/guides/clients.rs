@@ -23,12 +23,7 @@ fn serve(site: &mut Site, shop: &Store) -> impl Sized + use<> {
 
 #[rustfmt::skip]
 mod server {
-    use mosaik::{
-        collections::Store,
-        json::{Api, Audience},
-        tickets::Jwt,
-        *,
-    };
+    use mosaik::{json::{Api, Audience}, prelude::*, tickets::Jwt};
     use serde::{Deserialize, Serialize};
 
     #[derive(Clone, Serialize, Deserialize)]
@@ -86,11 +81,7 @@ fn a_client_moves_to_the_instance_that_runs() {
 
 #[rustfmt::skip]
 mod tool {
-    use mosaik::{
-        futures::StreamExt,
-        json::{Client, remote::Event},
-        *,
-    };
+    use mosaik::{futures::StreamExt, json::{Client, remote::Event}, prelude::*};
 
     pub(super) async fn tool(network: &Network) -> anyhow::Result<()> {
         let client = Client::new(network);

@@ -44,7 +44,7 @@ fn a_watcher_prints_the_changes_after_its_start_once() {
 
 #[rustfmt::skip]
 mod holder {
-    use mosaik::collections::Lock;
+    use mosaik::prelude::*;
 
     pub(super) async fn with_lock(lock: &Lock) -> anyhow::Result<()> {
         let guard = lock.lock().await?; // or `try_lock`, which does not wait for the holder
@@ -125,7 +125,7 @@ fn no_acknowledged_addition_is_lost() {
 
 #[rustfmt::skip]
 mod migration {
-    use mosaik::{Cbor, collections::{Condition, Step, Store}};
+    use mosaik::{collections::{Condition, Step}, prelude::*};
 
     pub(super) mod v1 {
         #[derive(Clone, serde::Serialize, serde::Deserialize)]

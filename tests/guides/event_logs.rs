@@ -6,7 +6,7 @@ use super::site::{Scenario, Site, assert_no_error, printed, printed_by};
 
 #[rustfmt::skip]
 mod reader {
-    use mosaik::{collections::Log, *};
+    use mosaik::prelude::*;
 
     pub(super) async fn example(network: &Network) -> anyhow::Result<()> {
         let events = Log::<String>::new(network, "events");
@@ -42,7 +42,7 @@ fn each_start_appends_an_event_and_reads_from_the_oldest() {
 
 #[rustfmt::skip]
 mod billing {
-    use mosaik::collections::{Condition, Error, Step, Store};
+    use mosaik::{collections::{Condition, Error, Step}, prelude::*};
 
     pub(super) async fn bill(shop: &Store) -> anyhow::Result<()> {
         let events = shop.log::<i64>("events").await?;

@@ -1,6 +1,6 @@
 //! The workers of in-memory queues, in `job-queues.md`.
 
-use mosaik::{StreamProducer, streams::Producer};
+use mosaik::streams::Producer;
 
 use super::site::{Scenario, Site, assert_each, printed};
 
@@ -18,12 +18,10 @@ fn process(site: &mut Site, producer: &Producer<String>) {
 
 #[rustfmt::skip]
 mod pictures {
-    use mosaik::{declare::stream, *};
-
-    stream!(pub Pictures = String, "shop.pictures");
+    use mosaik::prelude::*;
 
     pub(super) async fn work(network: &Network) {
-        let mut pictures = Pictures::worker(network, "resizers");
+        let mut pictures = network.streams().consumer::<String>().shared("resizers").build();
         while let Some(picture) = pictures.next().await {
             if picture.repeated() {
                 println!("delivery {} of {}", picture.deliveries(), *picture);
@@ -45,7 +43,7 @@ mod pictures {
 fn each_picture_is_resized_and_a_repeat_is_marked() {
     for scenario in Scenario::all() {
         let mut site = Site::new(scenario);
-        let producer = pictures::Pictures::producer(&site.servers[0]);
+        let producer = site.servers[0].streams().produce::<String>();
         site.start(|network| async move {
             pictures::work(&network).await;
             Ok(())
@@ -61,10 +59,10 @@ fn each_picture_is_resized_and_a_repeat_is_marked() {
 
 #[rustfmt::skip]
 mod videos {
-    use mosaik::{streams::DeadLetter, *};
+    use mosaik::{prelude::*, streams::DeadLetter};
     use std::time::Duration;
 
-    pub(super) fn open(network: &Network) -> anyhow::Result<streams::Producer<String>> {
+    pub(super) fn open(network: &Network) -> anyhow::Result<Producer<String>> {
         let producer = network.streams().producer::<String>().with_max_deliveries(5);
         let sink = |letter: DeadLetter<String>| eprintln!("{:?}: {}", letter.item(), letter.reason());
         Ok(producer.with_dead_letter_sink(sink).build()?)

@@ -12,7 +12,7 @@ const JOBS: u64 = 6;
 
 #[rustfmt::skip]
 mod pictures {
-    use mosaik::{collections::Queue, *};
+    use mosaik::prelude::*;
 
     pub(super) async fn submit(network: &Network) -> anyhow::Result<()> {
         let pictures = Queue::<String>::new(network, "pictures");
@@ -73,7 +73,7 @@ fn each_picture_is_resized_and_only_an_interrupted_one_twice() {
 
 #[rustfmt::skip]
 mod invoices {
-    use mosaik::collections::{Condition, Step, Store};
+    use mosaik::{collections::{Condition, Step}, prelude::*};
 
     pub(super) async fn place(shop: &Store, id: u64, item: String) -> anyhow::Result<()> {
         let (orders, invoices) = (shop.map::<u64, String>("orders"), shop.queue::<u64>("invoices").await?);
@@ -115,7 +115,7 @@ fn each_invoice_is_counted_once() {
 
 #[rustfmt::skip]
 mod exports {
-    use mosaik::{collections::Queue, *};
+    use mosaik::prelude::*;
     use std::time::Duration;
 
     pub(super) async fn work(network: &Network, exports: Queue<u64>, sigterm: impl Future) {
@@ -176,7 +176,7 @@ fn an_export_that_is_too_long_for_the_shutdown_is_given_up_and_repeated() {
 
 #[rustfmt::skip]
 mod service {
-    use mosaik::{collections::Store, json::Document, *};
+    use mosaik::{json::Document, prelude::*};
 
     pub(super) async fn service(network: &Network, members: Vec<PeerId>) -> anyhow::Result<()> {
         let config = CollectionConfig::default().non_voting().require(move |peer| members.contains(&peer.id()));

@@ -21,7 +21,7 @@ const PERIOD: Duration = Duration::from_secs(4);
 
 #[rustfmt::skip]
 mod reports {
-    use mosaik::collections::Queue;
+    use mosaik::prelude::*;
     use std::time::Duration;
 
     pub(super) async fn seed(reports: &Queue<()>, period: Duration) -> anyhow::Result<()> {

@@ -115,7 +115,7 @@ fn an_interrupted_counter_adds_at_most_once() {
 
 #[rustfmt::skip]
 mod ticketed {
-    use mosaik::{tickets::{Jwt, KeySet, WatchedFile}, *};
+    use mosaik::{prelude::*, tickets::{Jwt, KeySet, WatchedFile}};
 
     pub(super) async fn start() -> anyhow::Result<Network> {
         let keys = KeySet::new("plant.example");

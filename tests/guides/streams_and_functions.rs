@@ -5,7 +5,7 @@ use crate::common::simulated_nodes::Nodes;
 
 #[rustfmt::skip]
 mod follower {
-    use mosaik::{streams::StreamEvent, *};
+    use mosaik::{prelude::*, streams::StreamEvent};
 
     pub(super) async fn follow(network: &Network) {
         let mut prices = network.streams().consumer::<f64>().prefer_lowest_rtt().with_max_producers(2).build();
@@ -47,7 +47,7 @@ fn a_follower_reports_that_a_producer_was_replaced() {
 
 #[rustfmt::skip]
 mod price {
-    use mosaik::{declare::function, *};
+    use mosaik::prelude::*;
 
     function!(pub Price = Vec<u32> -> Result<u64, String>, "price");
 

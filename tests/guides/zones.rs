@@ -11,7 +11,7 @@ use crate::common::{Pass, simulated_nodes::Nodes};
 #[rustfmt::skip]
 #[allow(unused, reason = "the page only shows how to open the ends")]
 mod clinic {
-    use mosaik::{streams::{Corridor, CorridorError}, tickets::Zone, *};
+    use mosaik::{prelude::*, streams::{Corridor, CorridorError}, tickets::Zone};
 
     pub(super) fn records(zone: &Zone) -> Result<Corridor, CorridorError> {
         Corridor::named(zone, "records", ["raw", "redacted", "trimmed"])

@@ -1,6 +1,6 @@
 //! The program of `docs/guides/changing-types.md`, word for word.
 
-use mosaik::{Cbor, collections::Map, driver::Network, futures::StreamExt};
+use mosaik::{driver::Network, futures::StreamExt, prelude::*};
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Item {
