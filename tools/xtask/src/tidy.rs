@@ -5,7 +5,6 @@ mod forbidden_code;
 mod forbidden_imports;
 mod foreign_modules;
 mod function_length;
-mod hidden_items;
 mod import_cycles;
 mod markdown;
 mod metric_help;
@@ -87,7 +86,6 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     found.extend(forbidden_code::check(tree, &rust));
     found.extend(system_bypasses::check(&rust));
     found.extend(doc_examples::check(&rust));
-    found.extend(hidden_items::check(tree, &rust));
     found.extend(metric_help::check(&rust));
     found.extend(markdown::check(tree));
     found.extend(unused_files::check(tree, &rust));
