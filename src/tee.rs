@@ -9,7 +9,6 @@ use std::{
 use mosaik_driver::{
     LocalNode, Network,
     discovery::{Discovery, Error as DiscoveryError},
-    internal::LocalNodeExt,
 };
 use mosaik_proto::{
     tickets::{Expiration, Ticket},

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::{Network, internal::LocalNodeExt};
+use mosaik_driver::Network;
 use mosaik_host::internal::fs::File;
 use mosaik_tickets::KeySet;
 

@@ -12,7 +12,6 @@ use std::{
 
 use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
-    __private::driver::NetworkExt as _,
     Dht, Network, NetworkBuilder, PeerId, Tag,
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,

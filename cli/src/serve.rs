@@ -14,7 +14,7 @@ use clap::{Arg, Args, builder::Resettable};
 use mosaik::{
     Network, NetworkBuilder,
     collections::Store,
-    json::{Api, Client, LIMITED_MEMBERS, internal::ClientExt as _},
+    json::{Api, Client, LIMITED_MEMBERS},
     network::RelayMode,
 };
 

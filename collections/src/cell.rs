@@ -84,22 +84,17 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Cell`].
-pub trait CellExt<T: Value> {
+impl<T: Value> Cell<T, true> {
     /// Returns the bytes with which the value is stored.
+    #[doc(hidden)]
     #[must_use]
-    fn stored_bytes(&self) -> Option<Blob>;
-
-    /// Sets the value if it is stored with these bytes.
-    fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange>;
-}
-
-impl<T: Value> CellExt<T> for Cell<T, true> {
-    fn stored_bytes(&self) -> Option<Blob> {
+    pub fn stored_bytes(&self) -> Option<Blob> {
         self.0.read(|content| content.register.get().cloned())
     }
 
-    fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
+    /// Sets the value if it is stored with these bytes.
+    #[doc(hidden)]
+    pub fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
         let new = new.map(encode_value).transpose();
         let command = new.map(|new| Command::Exchange { expected: Some(bytes), new });
         self.0.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))

@@ -16,7 +16,7 @@ use futures_util::{
 use mosaik_driver::{
     groups::{Blocked, Index},
     internal::{
-        AdminRestore, Budget, GroupWhenExt,
+        AdminRestore, Budget,
         journal::{Backlog, Progress},
     },
 };

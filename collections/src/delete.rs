@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::{Group, GroupFuture, Index, OperatorError},
-    internal::{AdminExt, AdminHolders, WriteContext},
+    internal::{AdminHolders, WriteContext},
 };
 use mosaik_proto::{
     collections::{Blob, Lease},

@@ -6,7 +6,7 @@
 use std::iter;
 
 use futures_util::{StreamExt, stream};
-use mosaik_driver::internal::{Budget, GroupWhenExt};
+use mosaik_driver::internal::Budget;
 
 use crate::{
     Change, KeySelection, Undecodable, Version,

@@ -6,7 +6,7 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
-    internal::{AdminExt, AdminSessions, GroupExt, GroupUpgrade, UnsentWrite, WriteScope},
+    internal::{AdminSessions, GroupUpgrade, UnsentWrite, WriteScope},
 };
 use mosaik_proto::{
     PeerId,

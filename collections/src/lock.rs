@@ -7,7 +7,7 @@ mod guard;
 
 use std::time::Duration;
 
-use mosaik_driver::{Network, internal::AdminExt};
+use mosaik_driver::Network;
 use mosaik_proto::{
     PeerId,
     collections::Lease,

@@ -109,14 +109,10 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Log`].
-pub trait LogExt<T: Value> {
+impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     /// Like [`read_after`](Log::read_after), but is not woken by the writes to other collections.
-    fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T>;
-}
-
-impl<T: Value, const IS_WRITER: bool> LogExt<T> for Log<T, IS_WRITER> {
-    fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {
+    #[doc(hidden)]
+    pub fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {
         LogEntries::new(self.0.clone(), offset, Some(ticks))
     }
 }

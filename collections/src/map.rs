@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_driver::{Network, internal::AdminExt};
+use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
         Blob, Lease,
@@ -182,30 +182,10 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Map`].
-pub trait MapExt<K: Key, V: Value> {
+impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Like [`try_range`](Map::try_range) from `first` on, with the lease of each entry.
-    fn export(
-        &self,
-        first: Option<&K>,
-    ) -> impl Iterator<Item = Result<(K, V, Option<Lease>), ReadError>> + use<Self, K, V>;
-
-    /// Returns `None` for a reader.
-    #[must_use]
-    fn as_writer(&self) -> Option<MapWriter<K, V>>;
-
-    /// Returns the keys from `first` on without decoding their values.
-    fn keys_from(&self, first: K) -> impl Iterator<Item = Result<K, ReadError>> + use<Self, K, V>;
-
-    /// Returns the bytes with which a value is stored.
-    fn stored_bytes(&self, key: &K) -> Option<Blob>;
-
-    /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.
-    fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)>;
-}
-
-impl<K: Key, V: Value, const IS_WRITER: bool> MapExt<K, V> for Map<K, V, IS_WRITER> {
-    fn export(
+    #[doc(hidden)]
+    pub fn export(
         &self,
         first: Option<&K>,
     ) -> impl Iterator<Item = Result<(K, V, Option<Lease>), ReadError>> + use<K, V, IS_WRITER> {
@@ -219,11 +199,16 @@ impl<K: Key, V: Value, const IS_WRITER: bool> MapExt<K, V> for Map<K, V, IS_WRIT
         }))
     }
 
-    fn as_writer(&self) -> Option<MapWriter<K, V>> {
+    /// Returns `None` for a reader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_writer(&self) -> Option<MapWriter<K, V>> {
         IS_WRITER.then(|| Map(self.0.clone()))
     }
 
-    fn keys_from(
+    /// Returns the keys from `first` on without decoding their values.
+    #[doc(hidden)]
+    pub fn keys_from(
         &self,
         first: K,
     ) -> impl Iterator<Item = Result<K, ReadError>> + use<K, V, IS_WRITER> {
@@ -231,11 +216,15 @@ impl<K: Key, V: Value, const IS_WRITER: bool> MapExt<K, V> for Map<K, V, IS_WRIT
         self.0.try_iter(entries.map(|(key, value)| Entry::keyed(&key, &value).key()))
     }
 
-    fn stored_bytes(&self, key: &K) -> Option<Blob> {
+    /// Returns the bytes with which a value is stored.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self, key: &K) -> Option<Blob> {
         self.0.read(|entries| entries.by_key.get(key).cloned())
     }
 
-    fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
+    /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.
+    #[doc(hidden)]
+    pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
         let key = search_key(key).ok()?;
         let now = self.admin().now();
         self.0.read(|entries| {

@@ -1,7 +1,7 @@
 //! The replicated write-once cell.
 
 use futures_util::future::select;
-use mosaik_driver::{Network, internal::GroupWhenExt};
+use mosaik_driver::Network;
 use mosaik_proto::{
     collections::register::Command,
     ids::{GroupId, StoreId},

@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::Blocked,
-    internal::{AdminExt, GroupUpgrade, GroupWhenExt, WriteContext},
+    internal::{GroupUpgrade, WriteContext},
 };
 use mosaik_proto::{discovery::Abilities, groups::Rejection};
 

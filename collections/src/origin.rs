@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mosaik_driver::{
     Network,
     groups::{Group, GroupBuilder, GroupKey, Groups, StateMachine},
-    internal::{AdminSessions, GroupExt, GroupsExt},
+    internal::AdminSessions,
 };
 use mosaik_proto::{PeerId, collections::Session, ids::StoreId};
 

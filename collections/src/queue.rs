@@ -11,7 +11,7 @@ mod worker;
 
 use std::{time::Duration, vec::Vec};
 
-use mosaik_driver::{Network, internal::AdminExt};
+use mosaik_driver::Network;
 use mosaik_proto::{
     collections::queue::{self, Answer, Command, Retries},
     ids::{GroupId, StoreId},
@@ -252,14 +252,10 @@ impl<T: Value> Queue<T, true> {
     }
 }
 
-/// The internal methods of [`Queue`].
-pub trait QueueExt {
+impl<T: Value> Queue<T, true> {
     /// Sends a command of a client that has no worker.
-    fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)>;
-}
-
-impl<T: Value> QueueExt for Queue<T, true> {
-    fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
+    #[doc(hidden)]
+    pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
         self.0.call((), Ok(command), |version, answer, ()| match answer {
             Answer::Refused(why) => Err(Error::of_refusal(why, ())),
             answer => Ok((version, answer)),

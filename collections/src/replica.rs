@@ -21,11 +21,7 @@ use mosaik_proto::{
     collections::{Change, Decoder, RestoreError, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
-    internal::{
-        encoded_len,
-        invariants::Check,
-        journal::{ChangeSize, JournalExt},
-    },
+    internal::{encoded_len, invariants::Check, journal::ChangeSize},
     limits::{JOURNAL_BYTES, JOURNAL_CHANGES, SNAPSHOT_CHUNK},
 };
 

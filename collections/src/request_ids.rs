@@ -21,7 +21,7 @@ use futures_util::future::BoxFuture;
 use mosaik_driver::{
     Datum,
     groups::{Group, Index},
-    internal::{AdminExt, GroupCalls, GroupExt, WriteOptions},
+    internal::{GroupCalls, WriteOptions},
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, Table, table::v2::Condition},

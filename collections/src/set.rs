@@ -108,15 +108,11 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Set`].
-pub trait SetExt<T: Key, const IS_WRITER: bool> {
+impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     /// Returns a handle that treats the elements as keys.
+    #[doc(hidden)]
     #[must_use]
-    fn as_map(&self) -> crate::Map<T, (), IS_WRITER>;
-}
-
-impl<T: Key, const IS_WRITER: bool> SetExt<T, IS_WRITER> for Set<T, IS_WRITER> {
-    fn as_map(&self) -> crate::Map<T, (), IS_WRITER> {
+    pub fn as_map(&self) -> crate::Map<T, (), IS_WRITER> {
         crate::Map(self.0.clone())
     }
 }

@@ -337,22 +337,17 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Store`].
-pub trait StoreExt {
+impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// Returns the predicate that the other members must satisfy.
+    #[doc(hidden)]
     #[must_use]
-    fn member_predicate(&self) -> Option<&Predicate>;
-
-    /// Returns the validators of the other members' tickets, including those of the zone.
-    fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>>;
-}
-
-impl<const IS_WRITER: bool> StoreExt for Store<IS_WRITER> {
-    fn member_predicate(&self) -> Option<&Predicate> {
+    pub fn member_predicate(&self) -> Option<&Predicate> {
         self.origin.config.require.as_ref()
     }
 
-    fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>> {
+    /// Returns the validators of the other members' tickets, including those of the zone.
+    #[doc(hidden)]
+    pub fn member_validators(&self) -> impl Iterator<Item = &Arc<dyn TicketValidator>> {
         let config = &self.origin.config;
         config.validators.iter().chain(config.zone.iter().flat_map(Zone::validators))
     }

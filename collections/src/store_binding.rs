@@ -13,11 +13,9 @@ use bytes::Bytes;
 use mosaik_driver::{
     Datum,
     groups::{Group, Index},
-    internal::{GroupExt, GroupWhenExt, Versioned},
+    internal::Versioned,
 };
-use mosaik_proto::{
-    Short, collections::Blob, ids::StoreId, inspect::Collection, internal::InspectCollectionExt,
-};
+use mosaik_proto::{Short, collections::Blob, ids::StoreId, inspect::Collection};
 
 use crate::{
     catalog::{Declaration, Lookup},

@@ -28,7 +28,7 @@ use mosaik_driver::{
         Answering, ApplyContext, Here, Index, LeadershipPreference, SnapshotSync, StateMachine,
         Upkeep,
     },
-    internal::{HereExt, Versioned, journal::HistoryBudget},
+    internal::{Versioned, journal::HistoryBudget},
 };
 use mosaik_proto::{
     Digest, PeerId,

@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
     groups::Group,
-    internal::{GroupCalls, GroupExt, WriteOptions, WriteScope},
+    internal::{GroupCalls, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, register, sequence, table::v2 as table},
@@ -367,21 +367,16 @@ impl StoreTransaction {
     }
 }
 
-/// The internal methods of [`StoreTransaction`].
-pub trait StoreTransactionExt {
+impl StoreTransaction {
     /// Adds the condition that a value is stored with these bytes.
-    fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self;
-
-    /// Adds the condition that a client's claim still exists.
-    fn when_claimed(self, claim: &ClientClaim) -> Self;
-}
-
-impl StoreTransactionExt for StoreTransaction {
-    fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self {
+    #[doc(hidden)]
+    pub fn when_stored<K: Key, V: Value>(self, map: &Map<K, V>, key: &K, bytes: Blob) -> Self {
         self.when_encoded(address_to(&map.0, is_stored(key, bytes)))
     }
 
-    fn when_claimed(self, claim: &ClientClaim) -> Self {
+    /// Adds the condition that a client's claim still exists.
+    #[doc(hidden)]
+    pub fn when_claimed(self, claim: &ClientClaim) -> Self {
         let (lock, condition) = claim.condition();
         self.when_encoded(address_to(lock, Ok(condition)))
     }

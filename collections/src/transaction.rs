@@ -156,14 +156,10 @@ impl<K: Key, V: Value> Transaction<K, V> {
     }
 }
 
-/// The internal methods of [`Transaction`].
-pub trait TransactionExt<K: Key> {
+impl<K: Key, V: Value> Transaction<K, V> {
     /// Adds the condition that a value is stored with these bytes.
-    fn when_stored(self, key: K, bytes: Blob) -> Self;
-}
-
-impl<K: Key, V: Value> TransactionExt<K> for Transaction<K, V> {
-    fn when_stored(mut self, key: K, bytes: Blob) -> Self {
+    #[doc(hidden)]
+    pub fn when_stored(mut self, key: K, bytes: Blob) -> Self {
         self.0.stored.push((key, bytes));
         self
     }

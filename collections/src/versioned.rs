@@ -2,10 +2,7 @@
 
 use std::{fmt, vec::Vec};
 
-use mosaik_driver::{
-    groups::OperatorError,
-    internal::{AdminExt, WriteContext},
-};
+use mosaik_driver::{groups::OperatorError, internal::WriteContext};
 use mosaik_proto::collections::table::v2::{Command, Condition, Step};
 
 use crate::{

@@ -7,10 +7,7 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_driver::{
-    groups::{self, Blocked, GroupFuture},
-    internal::GroupWhenExt,
-};
+use mosaik_driver::groups::{self, Blocked, GroupFuture};
 
 use crate::{Version, store_binding::Binding, store_handles::Generation};
 
@@ -147,15 +144,11 @@ impl When {
     }
 }
 
-/// The internal methods of [`When`].
-pub trait WhenExt {
+impl When {
     /// Returns true if the collection was deleted, or its types are incompatible with the store's.
+    #[doc(hidden)]
     #[must_use]
-    fn is_blocked(&self) -> bool;
-}
-
-impl WhenExt for When {
-    fn is_blocked(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         self.blocked().is_some()
     }
 }

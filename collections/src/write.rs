@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum,
     groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine},
-    internal::{GroupCalls, GroupExt, GroupWhenExt, WriteOptions, WriteScope},
+    internal::{GroupCalls, WriteOptions, WriteScope},
 };
 
 use crate::{

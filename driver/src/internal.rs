@@ -1,17 +1,14 @@
 //! What the other mosaik crates use, and programs do not. Not a stable API.
 
+mod released;
+
+pub use self::released::*;
 #[cfg(feature = "conformance")]
 pub use crate::conformance::transport_without_node::{StandaloneChannel, StandaloneLink};
 pub use crate::{
     data_dir::schema::Versioned,
-    functions::{
-        caller::ext::{CallerBuilderExt, CallerExt},
-        streaming_client::{CallerStreaming, Offer},
-        upload_stream::RequestsExt,
-    },
+    functions::streaming_client::{CallerStreaming, Offer},
     groups::{
-        admin::AdminExt,
-        builder::GroupsExt,
         client::{
             call::GroupCalls,
             caller::{DroppedWrite, WriteContext, WriteLoad, task_number, thread_number},
@@ -19,8 +16,7 @@ pub use crate::{
             write_options::{IsRefusal, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
-        group::{GroupExt, upgrade::GroupUpgrade},
-        maintenance::HereExt,
+        group::upgrade::GroupUpgrade,
         member::backup::AdminRestore,
         sessions::{
             admin::{AdminDeletedLocks, AdminSessions},
@@ -29,9 +25,8 @@ pub use crate::{
             holders::AdminHolders,
             renewal::SessionHold,
         },
-        wait_conditions::GroupWhenExt,
     },
-    network::{LocalNodeExt, NetworkExt, config::ConfigExt, readiness::NetworkDraining},
+    network::readiness::NetworkDraining,
     panic_scope::PanicScope,
     quic::start::start_simulated,
     sync::budget::Budget,
@@ -84,10 +79,9 @@ pub mod backup {
     use crate::backup::{Phase, Progress};
     pub use crate::backup::{
         confirmation::{Confirmation, DISK_FAILED},
-        error::ErrorExt,
         file::{Parser, Writer},
         prefix::{describe_intact, find_prefix},
-        restoring::{RestoreOptionsExt, finish_interrupted},
+        restoring::finish_interrupted,
         saving::{Saving, describe, save_groups},
     };
 
@@ -115,10 +109,7 @@ pub mod control {
         message::{Request, Scope},
         on_demand::OPEN_DELAY,
     };
-    use crate::{
-        groups::control::Responder,
-        network::{Network, NetworkExt},
-    };
+    use crate::{groups::control::Responder, network::Network};
 
     /// Returns the access to a node's groups for commands that run in that node.
     pub fn responder(network: &Network) -> Responder {

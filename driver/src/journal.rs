@@ -14,7 +14,7 @@ use mosaik_proto::{
     groups::Index,
     internal::{
         admission::{Purpose, is_charge_outdated},
-        journal::{Bookmark, JournalExt, Page},
+        journal::{Bookmark, Page},
     },
     limits::JOURNAL_BYTES,
 };

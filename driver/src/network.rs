@@ -276,31 +276,25 @@ impl Network {
     }
 }
 
-/// The internal methods of [`Network`].
-pub trait NetworkExt {
+impl Network {
     /// Returns the registry of eventual collections.
+    #[doc(hidden)]
     #[must_use]
-    fn eventual(&self) -> &Arc<eventual::Registry>;
-
-    /// Returns the account of the node's memory.
-    #[must_use]
-    fn memory(&self) -> &Arc<Memory>;
-
-    /// Resolves if the data directory stays locked for so long that the program should exit
-    /// (STORE-97).
-    fn lock_timed_out(&self) -> impl Future<Output = error::Error> + Send;
-}
-
-impl NetworkExt for Network {
-    fn eventual(&self) -> &Arc<eventual::Registry> {
+    pub fn eventual(&self) -> &Arc<eventual::Registry> {
         &self.reporter.eventual
     }
 
-    fn memory(&self) -> &Arc<Memory> {
+    /// Returns the account of the node's memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> &Arc<Memory> {
         &self.shared.memory
     }
 
-    async fn lock_timed_out(&self) -> error::Error {
+    /// Resolves if the data directory stays locked for so long that the program should exit
+    /// (STORE-97).
+    #[doc(hidden)]
+    pub async fn lock_timed_out(&self) -> error::Error {
         let Some(data_dir) = &self.shared.data_dir else { return pending().await };
         error::Error::from_data_dir(data_dir.lock_timed_out().await)
     }
@@ -398,29 +392,21 @@ impl LocalNode {
     }
 }
 
-/// The internal methods of [`LocalNode`].
-pub trait LocalNodeExt {
+impl LocalNode {
     /// Like [`blocking`](LocalNode::blocking), for the node's own work, which starts no thread where the
     /// program forbids that.
-    fn node_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> impl Future<Output = T> + Send + 'static;
-
-    /// Reads the node's clock that keeps running while the host is suspended.
-    #[must_use]
-    fn uptime(&self) -> Duration;
-}
-
-impl LocalNodeExt for LocalNode {
-    fn node_blocking<T: Send + 'static>(
+    #[doc(hidden)]
+    pub fn node_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send + 'static {
         self.run_with(Background::run, work)
     }
 
-    fn uptime(&self) -> Duration {
+    /// Reads the node's clock that keeps running while the host is suspended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
         self.shared.clock.uptime()
     }
 }

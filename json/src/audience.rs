@@ -117,15 +117,11 @@ impl Audience {
     }
 }
 
-/// The internal methods of [`Audience`].
-pub trait AudienceExt {
+impl Audience {
     /// Checks a peer's record once, as for a listing. Access to a function is checked
     /// by the handlers and callers.
-    fn includes(&self, peer: &PeerEntry) -> bool;
-}
-
-impl AudienceExt for Audience {
-    fn includes(&self, peer: &PeerEntry) -> bool {
+    #[doc(hidden)]
+    pub fn includes(&self, peer: &PeerEntry) -> bool {
         match &self.0 {
             Rule::Nobody => false,
             Rule::Anybody => true,

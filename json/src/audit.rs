@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use mosaik_driver::{LocalNode, Network, internal::LocalNodeExt};
+use mosaik_driver::{LocalNode, Network};
 use mosaik_proto::PeerId;
 use tracing::{Level, field::display};
 

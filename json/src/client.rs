@@ -21,7 +21,7 @@ use futures::{
     StreamExt,
     future::{self, Either, select},
 };
-use mosaik_driver::{Network, internal::LocalNodeExt};
+use mosaik_driver::Network;
 use mosaik_proto::{PeerId, tickets::Zone};
 use serde::Deserialize;
 
@@ -237,47 +237,24 @@ impl Client {
     }
 }
 
-/// The internal methods of [`Client`].
-pub trait ClientExt {
+impl Client {
     /// Returns true if a node that serves an `Api` is connected, or connects within a second.
-    fn is_connected(&self) -> impl Future<Output = bool>;
-
-    /// Like [`kind`](Client::kind), before a request with this verb. The audit log has a refusal
-    /// as one of that request.
-    fn kind_for(&self, name: &str, verb: Verb) -> impl Future<Output = Result<Kind>>;
-
-    /// Like [`request_one`](Client::request_one) with the operation `take`, but stops waiting for a job
-    /// when `cancelled` resolves, and then returns `None`.
-    fn request_take(
-        &self,
-        name: &str,
-        arguments: &str,
-        cancelled: impl Future,
-    ) -> impl Future<Output = Result<Option<String>>>;
-
-    /// Returns the job in the response to a `take` to its queue, because the caller has left (JSON-41).
-    /// If that fails, the job's deadline returns it.
-    fn return_job(&self, name: &str, response: &str) -> impl Future<Output = ()>;
-
-    /// Gives each write to a store a random id, so that the client can repeat it.
-    #[must_use]
-    fn with_random_ids(self) -> Self;
-
-    /// Refuses arguments with a lone surrogate, which a [`Document`](crate::Document) would keep (JSON-02).
-    #[must_use]
-    fn refusing_surrogates(self) -> Self;
-}
-
-impl ClientExt for Client {
-    async fn is_connected(&self) -> bool {
+    #[doc(hidden)]
+    pub async fn is_connected(&self) -> bool {
         self.router.is_connected().await
     }
 
-    async fn kind_for(&self, name: &str, verb: Verb) -> Result<Kind> {
+    /// Like [`kind`](Client::kind), before a request with this verb. The audit log has a refusal
+    /// as one of that request.
+    #[doc(hidden)]
+    pub async fn kind_for(&self, name: &str, verb: Verb) -> Result<Kind> {
         self.kind_before(name, verb.name()).await
     }
 
-    async fn request_take(
+    /// Like [`request_one`](Client::request_one) with the operation `take`, but stops waiting for a job
+    /// when `cancelled` resolves, and then returns `None`.
+    #[doc(hidden)]
+    pub async fn request_take(
         &self,
         name: &str,
         arguments: &str,
@@ -290,7 +267,10 @@ impl ClientExt for Client {
         Ok((line != NO_JOB || cancelled.take_output().is_none()).then_some(line))
     }
 
-    async fn return_job(&self, name: &str, response: &str) {
+    /// Returns the job in the response to a `take` to its queue, because the caller has left (JSON-41).
+    /// If that fails, the job's deadline returns it.
+    #[doc(hidden)]
+    pub async fn return_job(&self, name: &str, response: &str) {
         #[derive(Deserialize)]
         struct Taken {
             job: Job,
@@ -311,11 +291,17 @@ impl ClientExt for Client {
         }
     }
 
-    fn with_random_ids(self) -> Self {
+    /// Gives each write to a store a random id, so that the client can repeat it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_random_ids(self) -> Self {
         Self { ids: Ids::Drawn, ..self }
     }
 
-    fn refusing_surrogates(self) -> Self {
+    /// Refuses arguments with a lone surrogate, which a [`Document`](crate::Document) would keep (JSON-02).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refusing_surrogates(self) -> Self {
         Self { refuses_surrogates: true, ..self }
     }
 }

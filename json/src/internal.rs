@@ -1,13 +1,13 @@
 //! What the other mosaik crates use, and programs do not. Not a stable API.
 
+mod released;
+
+pub use self::released::*;
 pub use crate::{
-    audience::AudienceExt,
     audit::{AUDIT_TARGET, Audit, AuditEntry, Caller},
     client::{
-        ClientExt,
         forwarder::{Forwarder, Pieces, Reply},
         import::{ClientImports, Import},
-        lines::LinesExt,
         scope::{ignores_rights, is_delegate_accepted, members_are_limited},
     },
     memory::Reservation,

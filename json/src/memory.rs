@@ -16,10 +16,7 @@ use std::{
 
 use mosaik_driver::{
     LocalNode, Network,
-    internal::{
-        LocalNodeExt, NetworkExt,
-        memory::{Charge, Estimate, Evict, Memory, Purpose},
-    },
+    internal::memory::{Charge, Estimate, Evict, Memory, Purpose},
 };
 
 pub use self::admission::Reservation;

@@ -32,7 +32,7 @@ use futures::{
 };
 use mosaik_collections::{
     self as collections, Admin, Exchange, ReadError, Version,
-    internal::{MarkState, Ticks, WhenExt},
+    internal::{MarkState, Ticks},
 };
 use mosaik_driver::{Datum, LocalNode, groups::Groups};
 use mosaik_proto::{

@@ -13,12 +13,7 @@ use futures::{
     future::select,
     stream::{self, BoxStream},
 };
-use mosaik_driver::{
-    LocalNode,
-    functions::Requests,
-    groups::Blocked,
-    internal::{GroupWhenExt, LocalNodeExt, RequestsExt, with_deadline},
-};
+use mosaik_driver::{LocalNode, functions::Requests, groups::Blocked, internal::with_deadline};
 use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
 
 use crate::{

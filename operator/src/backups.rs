@@ -8,11 +8,7 @@ use chrono::{DateTime, Utc};
 use mosaik_driver::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
     groups::control::Operation,
-    internal::{
-        backup::{ErrorExt as _, RestoreOptionsExt as _, Saving},
-        data_dir::RestoreMark,
-        repair,
-    },
+    internal::{backup::Saving, data_dir::RestoreMark, repair},
 };
 use mosaik_proto::Short;
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mosaik_driver::{backup, groups::control::GroupState, internal::backup::ErrorExt as _};
+use mosaik_driver::{backup, groups::control::GroupState};
 use serde::{Deserialize, Serialize};
 
 use super::console::Console;

@@ -11,7 +11,7 @@ use mosaik_driver::{
     backup,
     groups::control::{Condition, GroupState, Operation},
     internal::{
-        backup::{ErrorExt as _, describe, save_groups},
+        backup::{describe, save_groups},
         channel_dir::is_channel,
         data_dir::give_to_node,
         room,

@@ -6,7 +6,7 @@ use mosaik_driver::{
     backup::{self, GroupInfo},
     groups::control::{Condition, GroupState, MemberState},
     internal::{
-        backup::{ErrorExt as _, describe, describe_intact},
+        backup::{describe, describe_intact},
         closed_store,
         data_dir::{About, Unfinished},
         tombstone_file,

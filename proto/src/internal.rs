@@ -1,7 +1,9 @@
 //! What the other mosaik crates need of this one. Not a stable API.
 
+mod released;
+
+pub use self::released::*;
 pub use crate::{
-    books::dns::ext::SeedFinderExt,
     collections::{
         housekeeping::Housekeeping,
         queue::{
@@ -9,25 +11,16 @@ pub use crate::{
             follow_ups::Steps,
         },
     },
-    discovery::{entry::PeerEntryExt, validate::Verifier},
-    eventual::{
-        behind::BEHIND_FOR_MEMORY,
-        collection::memory::EventualCollectionExt,
-        state::{moving_snapshot::MovingSnapshot, recycle::EventualStateExt},
-    },
-    groups::{
-        schema::MismatchExt,
-        tombstone::{DeletionClaimExt, TombstoneExt},
-        write_history::WriteHistory,
-    },
-    inspect::topic::InspectCollectionExt,
+    discovery::validate::Verifier,
+    eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
+    groups::write_history::WriteHistory,
     links::{
         accept_queue::{AcceptQueue, Turn},
         rtt_monitor::{RttMonitor, RttReport},
     },
-    node::{ext::NodeCoreExt, inspect::NodeCoreQueues},
+    node::inspect::NodeCoreQueues,
     raft::placement::Placement,
-    reach::{advertisement::ReachConfigExt, flow::ext::FlowExt, transports::Transports},
+    reach::transports::Transports,
     safety::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },

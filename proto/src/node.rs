@@ -35,11 +35,10 @@
 mod channels;
 mod compat;
 mod events;
-pub(crate) mod ext;
 pub(crate) mod inspect;
 mod route;
 
-use alloc::collections::BTreeSet;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 #[doc(hidden)]
 pub use self::compat::Node;
@@ -129,6 +128,47 @@ impl NodeCore {
             last_step: now.mono,
         }
         .share_resources()
+    }
+
+    /// Replaces the signature check of gossiped records, so that simulated nodes can share results.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_verifier(mut self, verify: discovery::Verifier) -> Self {
+        self.discovery = self.discovery.with_verifier(verify);
+        self
+    }
+
+    /// Returns the last known addresses of a peer, which may have left the catalog.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_addresses(&self, peer: &PeerId) -> Vec<Address> {
+        let mut addrs = self.catalog().last_addrs(peer);
+        if addrs.is_empty() {
+            addrs.extend(self.links.members().get(peer).into_iter().flatten());
+        }
+        addrs
+    }
+
+    /// Returns the peers to save besides the [members](NodeCore::members) (DISC-70).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peers_to_save(&self) -> Vec<PeerId> {
+        self.discovery.saved_peers().ids()
+    }
+
+    /// Returns a counter that advances when those peers or the members have new addresses.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn saved_version(&self) -> u64 {
+        self.members_version() + self.discovery.saved_peers().version()
+    }
+
+    /// Returns the transports over which an [`Action::Dial`] of this peer is to be made.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transports(&self, peer: &PeerId) -> reach::transports::Transports {
+        self.reach.transports(peer)
     }
 
     fn share_resources(mut self) -> Self {

@@ -1,5 +1,8 @@
 //! What the other mosaik crates use, and programs do not. Not a stable API.
 
+mod released;
+
+pub use self::released::*;
 pub use crate::{
     advisory_lock::{AdvisoryLock, LockMode},
     blocking::{Backend, Background, Cancel, Sleep, Work},
@@ -8,7 +11,6 @@ pub use crate::{
     file_sharing::has_several_names,
     full_io::{read_full, write_full},
     loaded::last_command,
-    log_reader::LogReaderExt,
     memory_limit::{
         Charge, Estimate, Evict, Memory, NEARLY_FULL_BYTES, Probe, Replaced, StagedSnapshot,
         StateMark,
@@ -19,9 +21,8 @@ pub use crate::{
     salvage::Salvage,
     scan::{ReadOnly, Scan},
     space::{Exported, Proposed, RefusedWrites, Reserved, SizeGauges, Space},
-    thread::StoreThreadExt,
     verifier::Verifier,
-    wal::{Reopened, WalExt},
+    wal::Reopened,
 };
 
 pub mod copy_detection {

@@ -156,21 +156,16 @@ impl LogReader {
     }
 }
 
-/// The methods of a [`LogReader`] that only the driver uses.
-pub trait LogReaderExt {
+impl LogReader {
     /// Returns true if the store was opened with entries on disk that its snapshot has replaced.
-    fn had_covered_entries(&self) -> bool;
-
-    /// STORE-50: makes every later snapshot replace all segments before its marker.
-    fn begin_erasing(&self);
-}
-
-impl LogReaderExt for LogReader {
-    fn had_covered_entries(&self) -> bool {
+    #[doc(hidden)]
+    pub fn had_covered_entries(&self) -> bool {
         lock(&self.shared).had_covered_entries
     }
 
-    fn begin_erasing(&self) {
+    /// STORE-50: makes every later snapshot replace all segments before its marker.
+    #[doc(hidden)]
+    pub fn begin_erasing(&self) {
         lock(&self.shared).erases = true;
     }
 }

@@ -61,39 +61,10 @@ impl StoreThread {
     }
 }
 
-/// The methods of a [`StoreThread`] that only the driver uses.
-pub trait StoreThreadExt {
+impl StoreThread {
     /// Like [`StoreThread::start`], using a node's runtime for threads and timers.
-    fn on(
-        background: Background,
-        store: Box<dyn LogStore>,
-        report: impl FnMut(Report) + Send + 'static,
-    ) -> Self;
-
-    /// Like [`on`](Self::on), and counts the syncs that take [`limits::STORE_SLOW_SYNC`] or longer.
-    fn counting(
-        background: Background,
-        store: Box<dyn LogStore>,
-        slow_syncs: Counter,
-        report: impl FnMut(Report) + Send + 'static,
-    ) -> Self;
-
-    /// Like [`StoreThread::submit`], for any request.
-    fn request(&self, request: Request) -> Result<(), Box<Request>>;
-
-    /// Queues a call of [`LogStore::save_commit`]. Never blocks.
-    fn save_commit(&self, point: CommitPoint);
-
-    /// Returns the saved commit point and copy detection result of the last [`Report::Loaded`].
-    fn hints(&self) -> Hints;
-
-    /// Drops the handle without blocking. `ended` is called when the store is closed or that times
-    /// out.
-    fn end(self, ended: impl FnOnce() + Send + 'static);
-}
-
-impl StoreThreadExt for StoreThread {
-    fn on(
+    #[doc(hidden)]
+    pub fn on(
         background: Background,
         store: Box<dyn LogStore>,
         report: impl FnMut(Report) + Send + 'static,
@@ -101,7 +72,9 @@ impl StoreThreadExt for StoreThread {
         Self::counting(background, store, Counter::noop(), report)
     }
 
-    fn counting(
+    /// Like [`on`](Self::on), and counts the syncs that take [`limits::STORE_SLOW_SYNC`] or longer.
+    #[doc(hidden)]
+    pub fn counting(
         background: Background,
         store: Box<dyn LogStore>,
         slow_syncs: Counter,
@@ -123,13 +96,17 @@ impl StoreThreadExt for StoreThread {
         Self { dispatcher }
     }
 
-    fn request(&self, request: Request) -> Result<(), Box<Request>> {
+    /// Like [`StoreThread::submit`], for any request.
+    #[doc(hidden)]
+    pub fn request(&self, request: Request) -> Result<(), Box<Request>> {
         let worker = self.dispatcher.queue.submit(request)?;
         worker.into_iter().for_each(|worker| self.dispatcher.call(worker));
         Ok(())
     }
 
-    fn save_commit(&self, point: CommitPoint) {
+    /// Queues a call of [`LogStore::save_commit`]. Never blocks.
+    #[doc(hidden)]
+    pub fn save_commit(&self, point: CommitPoint) {
         self.dispatcher
             .queue
             .submit_commit(point)
@@ -137,11 +114,16 @@ impl StoreThreadExt for StoreThread {
             .for_each(|worker| self.dispatcher.call(worker));
     }
 
-    fn hints(&self) -> Hints {
+    /// Returns the saved commit point and copy detection result of the last [`Report::Loaded`].
+    #[doc(hidden)]
+    pub fn hints(&self) -> Hints {
         *lock(&self.dispatcher.queue.hints)
     }
 
-    fn end(self, ended: impl FnOnce() + Send + 'static) {
+    /// Drops the handle without blocking. `ended` is called when the store is closed or that times
+    /// out.
+    #[doc(hidden)]
+    pub fn end(self, ended: impl FnOnce() + Send + 'static) {
         let Dispatcher { queue, background } = self.dispatcher.clone();
         self.dispatcher.close(Box::new(ended));
         let by = background.now() + limits::STORE_CLOSE;

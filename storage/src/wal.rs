@@ -332,15 +332,11 @@ impl Wal {
     }
 }
 
-/// The methods of a [`Wal`] that only the driver uses.
-pub trait WalExt {
+impl Wal {
     /// Sets the owner of the store's directory. Has no effect on a custom [`Disk`] or an open
     /// store.
-    fn owned_by(self, owner: Box<dyn Owner>) -> Self;
-}
-
-impl WalExt for Wal {
-    fn owned_by(mut self, owner: Box<dyn Owner>) -> Self {
+    #[doc(hidden)]
+    pub fn owned_by(mut self, owner: Box<dyn Owner>) -> Self {
         if let Some(path) = self.path.as_ref().filter(|_| self.open.is_none()) {
             self.disk = Arc::new(Directory::of(path, owner));
             self.owned = true;

@@ -1,7 +1,7 @@
 //! Tests that a requirement which is accepted but has no effect causes a warning.
 
 use mosaik::{
-    collections::{Store, eventual, internal::StoreExt},
+    collections::{Store, eventual},
     declare::{function, stream},
     inspect::Inspection,
     json::{Api, Audience, Client},

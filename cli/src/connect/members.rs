@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::OnceLock};
 
 use clap::Args;
-use mosaik::json::{Audience, Client, internal::ClientExt as _};
+use mosaik::json::{Audience, Client};
 
 use super::Guest;
 use crate::{

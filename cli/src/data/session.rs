@@ -7,7 +7,7 @@ use mosaik::{
     Network, PeerId,
     json::{
         self, Client, Description, ErrorKind, Kind,
-        internal::{ClientExt, Verb, is_delegate_accepted},
+        internal::{Verb, is_delegate_accepted},
     },
 };
 use tokio::runtime::Runtime;

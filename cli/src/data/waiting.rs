@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use mosaik::json::internal::{ClientExt, Verb};
+use mosaik::json::internal::Verb;
 
 use super::{
     print,

@@ -15,8 +15,7 @@ use mosaik::{
     json::{
         Argument, Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation,
         internal::{
-            Audit, AuditEntry, Caller, Class, ClientExt, Forwarder, MAX_BATCH_BYTES, Reservation,
-            Verb,
+            Audit, AuditEntry, Caller, Class, Forwarder, MAX_BATCH_BYTES, Reservation, Verb,
         },
     },
 };

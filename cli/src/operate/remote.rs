@@ -9,7 +9,7 @@ use mosaik::{
         self,
         remote::{Error, FUNCTION, Remote},
     },
-    json::internal::{AudienceExt, members_are_limited},
+    json::internal::members_are_limited,
     proto::streams::Predicate,
 };
 

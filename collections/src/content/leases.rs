@@ -7,10 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_driver::{
-    groups::{Here, Upkeep},
-    internal::HereExt,
-};
+use mosaik_driver::groups::{Here, Upkeep};
 use mosaik_proto::{
     PeerId,
     collections::{

@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_driver::{
     groups::{Here, Upkeep},
-    internal::{HereExt, SessionHold, Stopping},
+    internal::{SessionHold, Stopping},
 };
 use mosaik_proto::{
     collections::queue::{Command, Failure, JobId, Queue, Receipt, WorkerId},

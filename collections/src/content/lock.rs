@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_driver::{
     groups::{Here, Index, Upkeep},
-    internal::{HereExt, LockLease},
+    internal::LockLease,
 };
 use mosaik_proto::{
     PeerId,

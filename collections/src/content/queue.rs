@@ -4,7 +4,7 @@ use std::{any::type_name, marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_driver::{
     groups::{Here, Index, Upkeep},
-    internal::{HereExt, QueueMetrics},
+    internal::QueueMetrics,
 };
 use mosaik_proto::{
     Short,

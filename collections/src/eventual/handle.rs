@@ -8,10 +8,7 @@ use std::{
 use mosaik_driver::{
     Network,
     groups::GroupKey,
-    internal::{
-        NetworkExt,
-        eventual::{Failure, Options, Replica},
-    },
+    internal::eventual::{Failure, Options, Replica},
 };
 use mosaik_proto::{
     collections::Blob,

@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{Either, select},
 };
-use mosaik_driver::internal::{AdminDeletedLocks, AdminExt, AdminSessions, SessionHold};
+use mosaik_driver::internal::{AdminDeletedLocks, AdminSessions, SessionHold};
 use mosaik_proto::collections::{
     Blob, Lease, Session,
     table::v2::{Command, Step},

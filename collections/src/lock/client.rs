@@ -5,7 +5,7 @@
 use std::{fmt, time::Duration, vec::Vec};
 
 use futures_util::future::select;
-use mosaik_driver::internal::{AdminDeletedLocks, AdminExt};
+use mosaik_driver::internal::AdminDeletedLocks;
 use mosaik_proto::{
     PeerId,
     collections::{
@@ -49,15 +49,11 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     }
 }
 
-/// The internal methods of [`Lock`].
-pub trait LockExt {
+impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns the holder's token, if it is a client.
+    #[doc(hidden)]
     #[must_use]
-    fn client_token(&self) -> Option<u64>;
-}
-
-impl<const IS_WRITER: bool> LockExt for Lock<IS_WRITER> {
-    fn client_token(&self) -> Option<u64> {
+    pub fn client_token(&self) -> Option<u64> {
         let first = || {
             let (key, leased) = self.0.read(|content| content.first.clone())?;
             ClientKeys::of_claim(&key).map(|_| leased.since.0)

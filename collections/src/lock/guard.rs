@@ -6,7 +6,6 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
-use mosaik_driver::internal::GroupWhenExt;
 use mosaik_proto::collections::{Blob, table::v2::Condition};
 
 use super::claim::Claim;

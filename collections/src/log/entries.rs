@@ -14,7 +14,7 @@ use futures_util::{
 };
 use mosaik_driver::{
     groups::{self, Blocked, Index},
-    internal::{AdminRestore, GroupWhenExt},
+    internal::AdminRestore,
 };
 use mosaik_proto::collections::{Blob, log::Log};
 

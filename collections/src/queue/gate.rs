@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use futures_util::future::select;
 use mosaik_driver::{
     groups::{Group, GroupFuture},
-    internal::{AdminExt, GroupExt, WriteOptions},
+    internal::WriteOptions,
 };
 use mosaik_proto::{collections::queue::Command, discovery::Abilities};
 

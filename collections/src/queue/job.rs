@@ -3,7 +3,7 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select};
-use mosaik_driver::internal::{AdminExt, AdminSessions, GroupWhenExt, SessionHold, WriteScope};
+use mosaik_driver::internal::{AdminSessions, SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
     groups::Rejection,

@@ -1,7 +1,6 @@
 //! Searches the jobs of a queue in pieces, so that neither writes nor other tasks wait for it.
 
 use futures_util::{Stream, StreamExt, stream};
-use mosaik_driver::internal::GroupWhenExt;
 use mosaik_proto::collections::queue::{self, JobId, JobState, Listed};
 
 use super::{JobInfo, Queue};

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use mosaik_driver::internal::AdminExt;
 use mosaik_proto::internal::schedule;
 
 use super::{NewJob, Queue, call};

@@ -1,7 +1,6 @@
 //! The calls by which operators see and steer the jobs of a queue.
 
 use futures_util::StreamExt;
-use mosaik_driver::internal::AdminExt;
 use mosaik_proto::{
     collections::queue::{Command, JobId, JobState},
     limits,

@@ -13,7 +13,7 @@ use std::{
 use futures_util::{Stream, stream::FusedStream};
 use mosaik_driver::{
     groups::{Admin, GroupFuture},
-    internal::{AdminExt, AdminSessions, Budget, GroupWhenExt, WriteScope},
+    internal::{AdminSessions, Budget, WriteScope},
 };
 use mosaik_proto::{
     collections::{

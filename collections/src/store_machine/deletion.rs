@@ -5,10 +5,7 @@
 
 use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
 
-use mosaik_driver::{
-    groups::{ApplyContext, Index},
-    internal::GroupWhenExt,
-};
+use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
     PeerId,
     collections::{Blob, Table, log, table::v2},

@@ -4,7 +4,7 @@ use std::sync::PoisonError;
 
 use mosaik_proto::{
     inspect::{Collection, Topic},
-    internal::{InspectCollectionExt, sorted::SortedMap},
+    internal::sorted::SortedMap,
 };
 
 use super::StoreMachine;

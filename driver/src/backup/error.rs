@@ -186,17 +186,10 @@ pub enum Error {
     },
 }
 
-/// The causes of an [`Error`](enum@Error) that the operator's commands react to.
-pub trait ErrorExt {
+impl Error {
     /// Returns the group whose files are corrupt or unreadable, if that is the cause.
-    fn damaged_group(&self) -> Option<GroupId>;
-
-    /// Returns true if a volume has no space left.
-    fn is_full(&self) -> bool;
-}
-
-impl ErrorExt for Error {
-    fn damaged_group(&self) -> Option<GroupId> {
+    #[doc(hidden)]
+    pub fn damaged_group(&self) -> Option<GroupId> {
         match self {
             Self::Store { path, error } if Verifier::is_damage(error) => {
                 store_id(path.file_name()?)
@@ -205,7 +198,9 @@ impl ErrorExt for Error {
         }
     }
 
-    fn is_full(&self) -> bool {
+    /// Returns true if a volume has no space left.
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
         match self {
             Self::Io { error, .. } => {
                 matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

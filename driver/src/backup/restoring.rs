@@ -112,35 +112,28 @@ impl RestoreOptions {
     }
 }
 
-/// Reads [`RestoreOptions`] for the operator's commands.
-pub trait RestoreOptionsExt {
+impl RestoreOptions {
     /// See [`RestoreOptions::with_replace`].
-    fn replaces(&self) -> bool;
-
-    /// See [`RestoreOptions::with_reinsert`].
-    fn reinserts(&self) -> bool;
-
-    /// See [`RestoreOptions::with_group`].
-    fn group(&self) -> Option<&str>;
-
-    /// Returns the one group to restore, or `None` for all.
-    fn chosen<'a>(&self, manifest: &'a Manifest) -> Result<Option<&'a GroupInfo>, Error>;
-}
-
-impl RestoreOptionsExt for RestoreOptions {
-    fn replaces(&self) -> bool {
+    #[doc(hidden)]
+    pub fn replaces(&self) -> bool {
         self.replace
     }
 
-    fn reinserts(&self) -> bool {
+    /// See [`RestoreOptions::with_reinsert`].
+    #[doc(hidden)]
+    pub fn reinserts(&self) -> bool {
         self.reinsert
     }
 
-    fn group(&self) -> Option<&str> {
+    /// See [`RestoreOptions::with_group`].
+    #[doc(hidden)]
+    pub fn group(&self) -> Option<&str> {
         self.group.as_deref()
     }
 
-    fn chosen<'a>(&self, manifest: &'a Manifest) -> Result<Option<&'a GroupInfo>, Error> {
+    /// Returns the one group to restore, or `None` for all.
+    #[doc(hidden)]
+    pub fn chosen<'a>(&self, manifest: &'a Manifest) -> Result<Option<&'a GroupInfo>, Error> {
         self.group.as_deref().map(|name| single_group::find(manifest, name)).transpose()
     }
 }

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use mosaik_proto::{groups::Tombstone, ids::GroupId, internal::DeletionClaimExt, time::UnixMillis};
+use mosaik_proto::{groups::Tombstone, ids::GroupId, time::UnixMillis};
 use mosaik_storage::internal::Directory;
 
 use super::{

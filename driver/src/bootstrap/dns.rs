@@ -16,7 +16,7 @@ use mosaik_proto::{
     Core as _, Outbox, PeerId,
     books::dns::{Event, Operation, Peers, SeedFinder},
     discovery::{EndpointAddr, SearchEvent, SignedPeerEntry},
-    internal::{PeerEntryExt, SeedFinderExt, address::Address},
+    internal::address::Address,
 };
 
 use super::seed::Name;

@@ -15,7 +15,7 @@ use futures_util::future::select;
 use mosaik_proto::{
     PeerId,
     discovery::{Candidate, CandidateSource, EndpointAddr, SearchEvent},
-    internal::{NodeCoreExt, address::Address},
+    internal::address::Address,
     limits,
     node::NodeCore,
 };

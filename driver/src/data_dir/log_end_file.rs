@@ -6,12 +6,7 @@
 
 use std::io;
 
-use mosaik_proto::{
-    Digest,
-    groups::DeletionClaim,
-    internal::{DeletionClaimExt, sorted::sort_by_key},
-    limits,
-};
+use mosaik_proto::{Digest, groups::DeletionClaim, internal::sorted::sort_by_key, limits};
 use mosaik_storage::internal::{read_full, write_full};
 
 use crate::storage::disk::{Disk, DiskFile};
@@ -65,7 +60,7 @@ fn slots(file: &dyn DiskFile) -> io::Result<Vec<Option<DeletionClaim>>> {
 }
 
 fn encode(claim: &DeletionClaim) -> Vec<u8> {
-    let mut bytes = claim.encode().to_vec();
+    let mut bytes = claim.encode_with_end().to_vec();
     bytes.resize(SLOT_BYTES - CHECKSUM_BYTES, 0);
     let checksum = Digest::hash(&bytes);
     bytes.extend(&checksum.as_bytes()[..CHECKSUM_BYTES]);
@@ -74,7 +69,8 @@ fn encode(claim: &DeletionClaim) -> Vec<u8> {
 
 fn decode(slot: &[u8]) -> Option<DeletionClaim> {
     let (bytes, checksum) = slot.split_last_chunk::<CHECKSUM_BYTES>()?;
-    DeletionClaim::decode(bytes).filter(|_| Digest::hash(bytes).as_bytes().starts_with(checksum))
+    DeletionClaim::decode_with_end(bytes)
+        .filter(|_| Digest::hash(bytes).as_bytes().starts_with(checksum))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::io;
 use mosaik_proto::{
     Digest,
     groups::{DeletionClaim, Tombstone},
-    internal::{DeletionClaimExt, TombstoneExt, sorted::SortedMap},
+    internal::sorted::SortedMap,
     limits,
     raft::Lineage,
     time::UnixMillis,

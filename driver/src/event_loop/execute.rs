@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use mosaik_proto::{
     PeerId, discovery, groups,
-    internal::{NodeCoreExt, ReachConfigExt, Transports, address::Address},
+    internal::{Transports, address::Address},
     node::{Action, Event, Output},
     reach::Request,
     streams::{Change, Report},

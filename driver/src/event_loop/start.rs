@@ -30,7 +30,7 @@ use crate::{
     eventual, functions,
     groups::{self, registry::Registry as GroupRegistry},
     network::{
-        Network, NetworkExt, access,
+        Network, access,
         config::{BootstrapConfig, Config},
         confinement,
         error::Error,

@@ -11,7 +11,7 @@ use mosaik_proto::{
     eventual::{Change, Collection, Input, Report, State, WriteError, Written},
     groups::{Blocked, StoreFault},
     ids::GroupId,
-    internal::{EventualCollectionExt, EventualStateExt, admission::Account, sorted::SortedMap},
+    internal::{admission::Account, sorted::SortedMap},
     limits,
     node::NodeCore,
     time::Instant,

@@ -16,7 +16,7 @@ use mosaik_proto::{
     internal::{
         BEHIND_FOR_MEMORY,
         admission::{Account, NodeRoom},
-        journal::{ChangeSize, JournalExt},
+        journal::ChangeSize,
     },
     limits,
     tickets::{TicketValidator, Zone},

@@ -18,7 +18,7 @@ use mosaik_proto::{
     limits,
     raft::{HardState, Kind, LogIndex, Origin, Position, Run, Snapshot, Ticket, Write},
 };
-use mosaik_storage::internal::{Background, Request, StoreThreadExt as _};
+use mosaik_storage::internal::{Background, Request};
 
 use crate::{
     data_dir::eventual_log::{LINEAGE, Replay, TERM, WINDOW_BYTES},

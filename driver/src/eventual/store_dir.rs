@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs;
-use mosaik_storage::internal::{Owner, WalExt as _, permissions};
+use mosaik_storage::internal::{Owner, permissions};
 
 use crate::{
     data_dir::{

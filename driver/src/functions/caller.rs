@@ -1,7 +1,5 @@
 //! [`Caller`], the client side of a function (RPC), and its builder.
 
-pub(crate) mod ext;
-
 use std::{
     fmt,
     future::{Future, poll_fn},
@@ -26,7 +24,6 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use self::ext::CallerBuilderExt;
 use super::{
     caller_state::CallerState,
     metrics::CallerMetrics,
@@ -285,6 +282,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         }
     }
 
+    /// Raises the default timeout. One that the application has set stays.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_at_least(mut self, timeout: Duration) -> Self {
+        self.timeout.get_or_insert_with(|| timeout.max(TIMEOUT));
+        self
+    }
+
     /// Encodes the request immediately, so that the returned future does not borrow it.
     fn begin(
         &self,
@@ -536,6 +541,13 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let when = When::new(Arc::clone(&state.status), &registry.shared);
         let open = Arc::new(Registration { id: state.id(), registry });
         Caller { function, state, open, when, timeout, hedge, probe: None, types: PhantomData }
+    }
+
+    /// Sets a ranking that does not panic.
+    #[doc(hidden)]
+    pub fn with_ranking(mut self, ranking: Ranking) -> Self {
+        self.ranking = ranking;
+        self
     }
 }
 

@@ -92,14 +92,10 @@ impl<Req: Datum> Requests<Req> {
     }
 }
 
-/// The internal methods of [`Requests`].
-pub trait RequestsExt {
+impl<Req> Requests<Req> {
     /// Waits for the start of the next item, and returns its encoded size, or zero if none follows.
-    fn next_size(&mut self) -> impl Future<Output = usize> + Send;
-}
-
-impl<Req> RequestsExt for Requests<Req> {
-    fn next_size(&mut self) -> impl Future<Output = usize> + Send {
+    #[doc(hidden)]
+    pub fn next_size(&mut self) -> impl Future<Output = usize> + Send {
         poll_fn(|cx| self.reader.poll_size(cx))
     }
 }

@@ -302,81 +302,45 @@ impl Admin {
     }
 }
 
-/// The internal methods of [`Admin`].
-pub trait AdminExt {
+impl Admin {
     /// Returns true if the node was built `with_autopilot`.
+    #[doc(hidden)]
     #[must_use]
-    fn has_autopilot(&self) -> bool;
-
-    /// Returns the node's monotonic time.
-    #[must_use]
-    fn now(&self) -> mosaik_proto::time::Instant;
-
-    /// Resolves after `time`, which must be short, or once the member has closed.
-    fn pause(&self, time: Duration) -> impl Future<Output = ()>;
-
-    /// Returns a number that this member has not returned before.
-    #[must_use]
-    fn next_serial(&self) -> u64;
-
-    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
-    fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>>;
-
-    /// Checks that all voters and connected members are known to have the abilities. Waits up to
-    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
-    fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>>;
-
-    /// Checks that no member lacked the abilities when this node last saw it.
-    fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>>;
-
-    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
-    #[must_use]
-    fn has_pending_writes(&self) -> bool;
-
-    /// Returns true if a write of the current caller in this scope may have to report a failure.
-    fn may_report(&self, scope: &WriteScope) -> bool;
-
-    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
-    #[must_use]
-    fn job_scope(&self, queue: &WriteScope) -> WriteScope;
-
-    /// Makes this member call the state machine's `upkeep` soon.
-    fn request_upkeep(&self);
-
-    /// Returns this node's wall time, for reports.
-    #[must_use]
-    fn wall_time(&self) -> UnixMillis;
-
-    /// Checks that this member may write, and that no member is known to lack support for deletion.
-    fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>>;
-
-    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
-    fn check_open(&self) -> GroupFuture<Result<(), OperatorError>>;
-}
-
-impl AdminExt for Admin {
-    fn has_autopilot(&self) -> bool {
+    pub fn has_autopilot(&self) -> bool {
         self.member.has_autopilot()
     }
 
-    fn now(&self) -> mosaik_proto::time::Instant {
+    /// Returns the node's monotonic time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn now(&self) -> mosaik_proto::time::Instant {
         self.member.background.now()
     }
 
-    async fn pause(&self, time: Duration) {
+    /// Resolves after `time`, which must be short, or once the member has closed.
+    #[doc(hidden)]
+    pub async fn pause(&self, time: Duration) {
         select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
     }
 
-    fn next_serial(&self) -> u64 {
+    /// Returns a number that this member has not returned before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_serial(&self) -> u64 {
         self.member.serials.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
     }
 
-    fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
+    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
+    #[doc(hidden)]
+    pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
     }
 
-    fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+    /// Checks that all voters and connected members are known to have the abilities. Waits up to
+    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
+    #[doc(hidden)]
+    pub fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
         const ATTEMPTS: u32 = 30;
         let this = self.clone();
         Box::pin(async move {
@@ -394,38 +358,57 @@ impl AdminExt for Admin {
         })
     }
 
-    fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
+    /// Checks that no member lacked the abilities when this node last saw it.
+    #[doc(hidden)]
+    pub fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
         let group = *self.id();
         self.request(move |request| {
             Message::Fact(Fact::CheckLastKnown { group, request, abilities })
         })
     }
 
-    fn has_pending_writes(&self) -> bool {
+    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_pending_writes(&self) -> bool {
         self.member.callers.commands.has_pending_writes()
     }
 
-    fn may_report(&self, scope: &WriteScope) -> bool {
+    /// Returns true if a write of the current caller in this scope may have to report a failure.
+    #[doc(hidden)]
+    pub fn may_report(&self, scope: &WriteScope) -> bool {
         self.member.callers.commands.may_report(scope)
     }
 
-    fn job_scope(&self, queue: &WriteScope) -> WriteScope {
+    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_scope(&self, queue: &WriteScope) -> WriteScope {
         queue.for_job(self.member.callers.commands.next_number())
     }
 
-    fn request_upkeep(&self) {
+    /// Makes this member call the state machine's `upkeep` soon.
+    #[doc(hidden)]
+    pub fn request_upkeep(&self) {
         self.member.request_upkeep();
     }
 
-    fn wall_time(&self) -> UnixMillis {
+    /// Returns this node's wall time, for reports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wall_time(&self) -> UnixMillis {
         self.member.clock.now().wall
     }
 
-    fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
+    /// Checks that this member may write, and that no member is known to lack support for deletion.
+    #[doc(hidden)]
+    pub fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
         self.deletion(DeletionInput::Check)
     }
 
-    fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
+    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
+    #[doc(hidden)]
+    pub fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
         self.deletion(DeletionInput::CheckOpen)
     }
 }

@@ -50,23 +50,18 @@ impl Groups {
     }
 }
 
-/// The internal methods of [`Groups`].
-pub trait GroupsExt {
+impl Groups {
     /// Returns a unique random value, with which state machines distinguish restarts of a member.
+    #[doc(hidden)]
     #[must_use]
-    fn draw(&self) -> Digest;
-
-    /// Returns true if a group has lost its quorum and none is online, as on a node that is cut off.
-    #[must_use]
-    fn is_cut_off(&self) -> bool;
-}
-
-impl GroupsExt for Groups {
-    fn draw(&self) -> Digest {
+    pub fn draw(&self) -> Digest {
         self.registry.draw()
     }
 
-    fn is_cut_off(&self) -> bool {
+    /// Returns true if a group has lost its quorum and none is online, as on a node that is cut off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
         let has_lost_quorum =
             |group: &Admin| matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }));
         let groups = self.admins();

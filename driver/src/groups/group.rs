@@ -514,46 +514,11 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// The internal methods of [`Group`].
-pub trait GroupExt<M: StateMachine> {
+impl<M: StateMachine> Group<M> {
     /// Returns another handle, whose writes belong to this scope.
+    #[doc(hidden)]
     #[must_use]
-    fn with_scope(&self, scope: WriteScope) -> Self;
-
-    /// Returns the scope of this handle's writes.
-    #[must_use]
-    fn scope(&self) -> &WriteScope;
-
-    /// Like [`execute`](Group::execute), for the write of a collection.
-    fn execute_with(
-        &self,
-        scope: &WriteScope,
-        command: M::Command,
-        options: WriteOptions,
-    ) -> ExecuteFuture<M>;
-
-    /// Submits an internal command of a collection. Its failure is not reported to the application.
-    fn execute_in_background(&self, command: &M::Command);
-
-    /// Returns a guard for a write that a collection could not encode as a command.
-    #[must_use]
-    fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite;
-
-    /// Lets the CLI delete the collections of a store by name.
-    fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>);
-
-    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
-    fn on_find_hidden(&self, find: fn(&M) -> Vec<String>);
-
-    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
-    fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>);
-
-    /// Lets the leases on its locks outlive a deletion of the group.
-    fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>);
-}
-
-impl<M: StateMachine> GroupExt<M> for Group<M> {
-    fn with_scope(&self, scope: WriteScope) -> Self {
+    pub fn with_scope(&self, scope: WriteScope) -> Self {
         self.member.join(self.access);
         Self {
             member: Arc::clone(&self.member),
@@ -565,11 +530,16 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
         }
     }
 
-    fn scope(&self) -> &WriteScope {
+    /// Returns the scope of this handle's writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scope(&self) -> &WriteScope {
         &self.scope
     }
 
-    fn execute_with(
+    /// Like [`execute`](Group::execute), for the write of a collection.
+    #[doc(hidden)]
+    pub fn execute_with(
         &self,
         scope: &WriteScope,
         command: M::Command,
@@ -578,7 +548,9 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
         self.send_with(scope, Until::Applied, options, command)
     }
 
-    fn execute_in_background(&self, command: &M::Command) {
+    /// Submits an internal command of a collection. Its failure is not reported to the application.
+    #[doc(hidden)]
+    pub fn execute_in_background(&self, command: &M::Command) {
         let callers = &self.member.callers;
         let encode = encoding::prepare(command, &callers.tracer);
         if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
@@ -586,11 +558,16 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
         }
     }
 
-    fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
+    /// Returns a guard for a write that a collection could not encode as a command.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
         self.member.callers.commands.unsent(scope.origin(false))
     }
 
-    fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>) {
+    /// Lets the CLI delete the collections of a store by name.
+    #[doc(hidden)]
+    pub fn on_delete_collection(&self, delete: fn(Self, &str) -> GroupFuture<Result<(), String>>) {
         let (member, shared) = (Arc::downgrade(&self.member), Arc::downgrade(&self.shared));
         let machine_lock = Arc::clone(&self.machine_lock);
         let _ = self.member.delete_collection.set(Box::new(move |name| {
@@ -601,17 +578,23 @@ impl<M: StateMachine> GroupExt<M> for Group<M> {
         }));
     }
 
-    fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
+    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
+    #[doc(hidden)]
+    pub fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
         let machine_lock = Arc::clone(&self.machine_lock);
         let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
     }
 
-    fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
+    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
+    #[doc(hidden)]
+    pub fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
         let machine_lock = Arc::clone(&self.machine_lock);
         let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
     }
 
-    fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>) {
+    /// Lets the leases on its locks outlive a deletion of the group.
+    #[doc(hidden)]
+    pub fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>) {
         let machine_lock = Arc::clone(&self.machine_lock);
         let _ = self
             .member

@@ -16,7 +16,6 @@ use mosaik_proto::{
     streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
-use mosaik_storage::internal::WalExt as _;
 
 use super::{
     apply::{

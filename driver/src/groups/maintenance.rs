@@ -88,146 +88,108 @@ impl Here<'_> {
     }
 }
 
-/// The internal methods of [`Here`].
-pub trait HereExt {
+impl Here<'_> {
     /// Like [`probe`](Here::probe), and also returns what the writer has announced.
+    #[doc(hidden)]
     #[must_use]
-    fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>);
-
-    /// Returns the context for a part of the state machine, whose commands need this envelope.
-    #[must_use]
-    fn for_part<'a>(&'a self, envelope: Envelope<'a>) -> Here<'a>;
-
-    /// Proposes an encoded command that removes entries of a session (COL-34).
-    fn end_session(&self, session: Session, removal: Bytes);
-
-    /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
-    /// one, and calls `upkeep` when it has the answer.
-    #[must_use]
-    fn is_confirmed_since(&self, at: Instant) -> bool;
-
-    /// Makes a member that is offline call `upkeep` as soon as it is online.
-    fn upkeep_when_online(&self);
-
-    /// Renews the member's session until the result is dropped.
-    #[must_use]
-    fn hold_session(&self) -> SessionHold;
-
-    /// Returns the time by a clock that counts suspends.
-    #[must_use]
-    fn uptime(&self) -> Duration;
-
-    /// Returns the uptime at which the latest renewal of the session began, or zero.
-    #[must_use]
-    fn session_confirmed_at(&self) -> Duration;
-
-    /// Returns the period without a quorum that still protects TTL entries for longest.
-    #[must_use]
-    fn outage(&self) -> Option<Outage>;
-
-    /// Returns true if this member may become the leader.
-    #[must_use]
-    fn can_vote(&self) -> bool;
-
-    /// Returns true while the node keeps the replica without a handle.
-    #[must_use]
-    fn is_unused(&self) -> bool;
-
-    /// Returns the schedule for workers, if the node shuts down or retires.
-    #[must_use]
-    fn stopping(&self) -> Option<Stopping>;
-
-    /// Keeps a [stopping](Self::stopping) member in its group until the next `upkeep`.
-    fn delay_stop(&self);
-
-    /// Declares that only members with these abilities can read this state machine's log or snapshots.
-    fn require(&self, abilities: Abilities);
-
-    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
-    fn require_upgraded(&self);
-
-    /// Declares that only members which support deletion can apply this state machine's log.
-    fn require_deletion(&self);
-
-    /// Declares that the command at `index` has deleted data, which must also leave the disk.
-    fn erase_through(&self, index: Index);
-
-    /// Returns this node's wall time, for reports.
-    #[must_use]
-    fn wall_time(&self) -> UnixMillis;
-
-    /// Returns the name of the group, for logs.
-    #[must_use]
-    fn name(&self) -> &str;
-
-    /// Creates the metrics of a job queue in this group.
-    #[must_use]
-    fn queue_metrics(&self) -> QueueMetrics;
-}
-
-impl HereExt for Here<'_> {
-    fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
+    pub fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
         let Environment { out, published, .. } = self.0;
         let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
         published.probes.probe(peer, self.now(), send)
     }
 
-    fn for_part<'a>(&'a self, envelope: Envelope<'a>) -> Here<'a> {
+    /// Returns the context for a part of the state machine, whose commands need this envelope.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_part<'a>(&'a self, envelope: Envelope<'a>) -> Here<'a> {
         Here(self.0, self.1, envelope)
     }
 
-    fn end_session(&self, session: Session, removal: Bytes) {
+    /// Proposes an encoded command that removes entries of a session (COL-34).
+    #[doc(hidden)]
+    pub fn end_session(&self, session: Session, removal: Bytes) {
         if let Some(removal) = self.2(removal) {
             self.0.out.fact(Fact::EndSession { group: self.0.out.group, session, removal });
         }
     }
 
-    fn is_confirmed_since(&self, at: Instant) -> bool {
+    /// Returns true if a quorum has answered this member at or after `at`. Otherwise the member asks
+    /// one, and calls `upkeep` when it has the answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_confirmed_since(&self, at: Instant) -> bool {
         let jobs = Arc::clone(&self.0.jobs);
         let upkeep = move || jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
         self.0.renewal.is_confirmed_since(at, upkeep)
     }
 
-    fn upkeep_when_online(&self) {
+    /// Makes a member that is offline call `upkeep` as soon as it is online.
+    #[doc(hidden)]
+    pub fn upkeep_when_online(&self) {
         self.0.published.upkeep_when_online.store(true, Ordering::SeqCst);
         if self.is_online() {
             self.0.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
         }
     }
 
-    fn hold_session(&self) -> SessionHold {
+    /// Renews the member's session until the result is dropped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hold_session(&self) -> SessionHold {
         self.0.renewal.hold()
     }
 
-    fn uptime(&self) -> Duration {
+    /// Returns the time by a clock that counts suspends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
         self.0.clock.uptime()
     }
 
-    fn session_confirmed_at(&self) -> Duration {
+    /// Returns the uptime at which the latest renewal of the session began, or zero.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn session_confirmed_at(&self) -> Duration {
         self.0.renewal.confirmed().unwrap_or_default()
     }
 
-    fn outage(&self) -> Option<Outage> {
+    /// Returns the period without a quorum that still protects TTL entries for longest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outage(&self) -> Option<Outage> {
         self.0.published.outages.longest()
     }
 
-    fn can_vote(&self) -> bool {
+    /// Returns true if this member may become the leader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_vote(&self) -> bool {
         self.0.published.view.read(|view| view.status.can_vote)
     }
 
-    fn is_unused(&self) -> bool {
+    /// Returns true while the node keeps the replica without a handle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
         self.0.published.is_unused.load(Ordering::SeqCst)
     }
 
-    fn stopping(&self) -> Option<Stopping> {
+    /// Returns the schedule for workers, if the node shuts down or retires.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stopping(&self) -> Option<Stopping> {
         self.0.drain.stopping()
     }
 
-    fn delay_stop(&self) {
+    /// Keeps a [stopping](Self::stopping) member in its group until the next `upkeep`.
+    #[doc(hidden)]
+    pub fn delay_stop(&self) {
         self.1.delays_stop.store(true, Ordering::Relaxed);
     }
 
-    fn require(&self, abilities: Abilities) {
+    /// Declares that only members with these abilities can read this state machine's log or snapshots.
+    #[doc(hidden)]
+    pub fn require(&self, abilities: Abilities) {
         let required = &mut *lock(&self.1.abilities);
         if !required.has(abilities) {
             *required = required.and(abilities);
@@ -236,29 +198,44 @@ impl HereExt for Here<'_> {
         }
     }
 
-    fn require_upgraded(&self) {
+    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
+    #[doc(hidden)]
+    pub fn require_upgraded(&self) {
         self.require(Abilities::LIFECYCLE);
     }
 
-    fn require_deletion(&self) {
+    /// Declares that only members which support deletion can apply this state machine's log.
+    #[doc(hidden)]
+    pub fn require_deletion(&self) {
         self.require(Abilities::DELETION);
     }
 
-    fn erase_through(&self, index: Index) {
+    /// Declares that the command at `index` has deleted data, which must also leave the disk.
+    #[doc(hidden)]
+    pub fn erase_through(&self, index: Index) {
         if self.0.snapshots.store.on_data_deleted(index) {
             self.0.out.fact(Fact::DataDeleted { group: self.0.out.group });
         }
     }
 
-    fn wall_time(&self) -> UnixMillis {
+    /// Returns this node's wall time, for reports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wall_time(&self) -> UnixMillis {
         self.0.clock.now().wall
     }
 
-    fn name(&self) -> &str {
+    /// Returns the name of the group, for logs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    fn queue_metrics(&self) -> QueueMetrics {
+    /// Creates the metrics of a job queue in this group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn queue_metrics(&self) -> QueueMetrics {
         QueueMetrics::named(Short(&self.0.network).to_string().into(), self.0.name.clone())
     }
 }

@@ -238,40 +238,33 @@ impl When {
     }
 }
 
-/// The internal methods of [`When`].
-pub trait GroupWhenExt {
+impl When {
     /// Returns the budget that the member's conditions, writes and queries share.
+    #[doc(hidden)]
     #[must_use]
-    fn budget(&self) -> &Arc<Budget>;
-
-    /// Resolves when the member has closed, or its types have turned out to be incompatible.
-    #[must_use]
-    fn closed_or_incompatible(&self) -> GroupFuture<()>;
-
-    /// Returns the commit index at which this member was first online with its current replica.
-    #[must_use]
-    fn first_online(&self) -> Option<Index>;
-
-    /// Returns the index at which the state was still empty: the end of a gap before the first
-    /// command. It is zero without such a gap, or if a snapshot hides it.
-    #[must_use]
-    fn start_index(&self) -> Index;
-}
-
-impl GroupWhenExt for When {
-    fn budget(&self) -> &Arc<Budget> {
+    pub fn budget(&self) -> &Arc<Budget> {
         &self.published.budget
     }
 
-    fn closed_or_incompatible(&self) -> GroupFuture<()> {
+    /// Resolves when the member has closed, or its types have turned out to be incompatible.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn closed_or_incompatible(&self) -> GroupFuture<()> {
         self.until(|view| (view.closed || view.has_incompatible_types()).then_some(()))
     }
 
-    fn first_online(&self) -> Option<Index> {
+    /// Returns the commit index at which this member was first online with its current replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_online(&self) -> Option<Index> {
         self.published.view.read(|view| view.first_online)
     }
 
-    fn start_index(&self) -> Index {
+    /// Returns the index at which the state was still empty: the end of a gap before the first
+    /// command. It is zero without such a gap, or if a snapshot hides it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_index(&self) -> Index {
         self.published.start()
     }
 }

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::{LocalNodeExt, Network, NetworkExt};
+use super::Network;
 use crate::{
-    backup::{Error, Manifest, Saved, confirmation::Flushed, error::ErrorExt as _, save},
+    backup::{Error, Manifest, Saved, confirmation::Flushed, save},
     groups::audit::{Eventual as _, Peers},
 };
 

@@ -265,16 +265,12 @@ impl Config {
     }
 }
 
-/// The internal methods of [`Config`].
-pub trait ConfigExt {
+impl Config {
     /// Turns off everything that would reach the real host of a simulated node: environment
     /// variables, mDNS, port mapping, the DHT and the metrics endpoint.
+    #[doc(hidden)]
     #[must_use]
-    fn without_real_host(self) -> Self;
-}
-
-impl ConfigExt for Config {
-    fn without_real_host(mut self) -> Self {
+    pub fn without_real_host(mut self) -> Self {
         self.identity.inspection.get_or_insert_with(Inspection::nobody);
         let sources = &mut self.peer_sources;
         sources.mdns = false;

@@ -12,7 +12,7 @@ use mosaik_proto::{
     why::{Question, What, Why},
 };
 
-use super::{Network, NetworkExt};
+use super::Network;
 
 impl Network {
     /// Explains why the stream, function or group with this name is or is not connected to each

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::{Network, NetworkExt};
+use super::Network;
 use crate::{
     functions::suspension::Suspension,
     groups::{Admin, DataAtRisk, RetireNodeError, audit::Audit},

@@ -12,7 +12,7 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::links::{SecretError, Secrets};
 
-use super::{LocalNode, LocalNodeExt, error::Error};
+use super::{LocalNode, error::Error};
 use crate::shared::Shared;
 
 /// The environment variable that holds the secrets.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::FutureExt;
-use mosaik_driver::{LocalNode, internal::LocalNodeExt};
+use mosaik_driver::LocalNode;
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,

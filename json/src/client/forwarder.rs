@@ -149,7 +149,7 @@ impl Pieces {
         self.outgoing.expect(FLOW_WINDOW);
     }
 
-    /// See [`LinesExt::version`](super::lines::LinesExt::version).
+    /// See [`Lines::version`](super::lines::Lines::version).
     #[must_use]
     pub fn version(&self) -> Option<u64> {
         self.version.as_ref()?.version()

@@ -2,8 +2,6 @@
 
 use std::{num::NonZeroU32, sync::Arc};
 
-use mosaik_driver::internal::GroupsExt;
-
 use super::{Client, write::Write};
 use crate::{
     error::Result,

@@ -1,7 +1,5 @@
 //! [`Import`], a series of writes that continues on another node (JSON-37).
 
-use mosaik_driver::internal::GroupsExt;
-
 use super::{Client, new_request, write::Write};
 use crate::{
     error::{Error, Result},

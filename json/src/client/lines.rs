@@ -114,16 +114,12 @@ impl Lines {
     }
 }
 
-/// The internal methods of [`Lines`].
-pub trait LinesExt {
+impl Lines {
     /// Returns the `since` with which a new watch continues after the lines that were read. It is `None`
     /// during a reset, for an eventual collection, and for other operations.
+    #[doc(hidden)]
     #[must_use]
-    fn version(&self) -> Option<u64>;
-}
-
-impl LinesExt for Lines {
-    fn version(&self) -> Option<u64> {
+    pub fn version(&self) -> Option<u64> {
         self.version.as_ref()?.version()
     }
 }

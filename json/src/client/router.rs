@@ -18,7 +18,6 @@ use futures::{
 use mosaik_driver::{
     Datum, LocalNode,
     functions::{CallError, Caller, caller::Builder},
-    internal::CallerBuilderExt,
 };
 use mosaik_proto::{Digest, PeerId, functions::Ranking, tickets::Refusal, wire::CloseCode};
 

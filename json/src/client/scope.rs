@@ -14,7 +14,7 @@ use mosaik_proto::{
 
 use super::Client;
 use crate::{
-    audience::{Audience, AudienceExt},
+    audience::Audience,
     error::{Error, ErrorKind},
     wait::before,
     wire::{CHECKS_RIGHTS, EXISTS, Function},

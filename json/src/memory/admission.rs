@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::lock::Mutex;
-use mosaik_driver::internal::{LocalNodeExt, memory::Charge};
+use mosaik_driver::internal::memory::Charge;
 use mosaik_proto::limits::FLOW_WINDOW;
 
 use super::Buffers;

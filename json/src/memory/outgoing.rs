@@ -11,7 +11,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use mosaik_driver::internal::{LocalNodeExt, memory::StateMark};
+use mosaik_driver::internal::memory::StateMark;
 
 use super::{
     Buffers, LineKind, Text,

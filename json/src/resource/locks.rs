@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt, stream};
 use mosaik_collections::{
     Exchange, Lock,
-    internal::{ClientClaim, ClientClaims, LockExt, Reopenable},
+    internal::{ClientClaim, ClientClaims, Reopenable},
 };
 use mosaik_proto::PeerId;
 

@@ -3,7 +3,7 @@
 use std::convert::identity;
 
 use futures::{FutureExt, StreamExt, stream};
-use mosaik_collections::{Log, LogError, Value, internal::LogExt};
+use mosaik_collections::{Log, LogError, Value};
 
 use super::{
     Line, Replica, Request, Resource, Response, Write, collection, rust_type, versioned, write,

@@ -5,7 +5,7 @@ use std::{convert::identity, time::Duration};
 use futures::{FutureExt, stream};
 use mosaik_collections::{
     Condition, Exchange, Key, Map, Set, Step, Transaction, Value, Version, VersionError, Versioned,
-    internal::{MapExt, MapVersions, SetExt, TransactionExt},
+    internal::MapVersions,
 };
 use mosaik_proto::{collections::Lease, groups::Index};
 
@@ -20,7 +20,6 @@ use super::{
 };
 use crate::{
     arguments::{Arguments, Json},
-    audience::AudienceExt,
     convert::Object,
     error::{Error, ErrorKind, Result},
     operations::{

@@ -18,10 +18,7 @@ use mosaik_driver::{
     Datum, LocalNode,
     functions::{CallError, Caller},
     groups::Groups,
-    internal::{
-        CallerExt, GroupsExt, LocalNodeExt,
-        memory::{Charge, Evict, Purpose},
-    },
+    internal::memory::{Charge, Evict, Purpose},
     streams::{
         consumer::Consumer,
         producer::{self, Producer},

@@ -3,7 +3,7 @@
 use std::convert::identity;
 
 use futures::FutureExt;
-use mosaik_collections::{Cell, Counter, Once, Value, internal::CellExt};
+use mosaik_collections::{Cell, Counter, Once, Value};
 
 use super::{
     NO_VALUE, Replica, Request, Resource, Response, Write, collection, comparison, matched,

@@ -3,7 +3,7 @@
 use mosaik::{
     UniqueId,
     discovery::PeerEntry,
-    json::{Audience, internal::AudienceExt},
+    json::Audience,
     proto::time::UnixMillis,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
 };

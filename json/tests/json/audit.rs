@@ -7,7 +7,7 @@ use mosaik::{
     collections::{Counter, Map, Store},
     json::{
         Administration, Audience, Error, ErrorKind,
-        internal::{AUDIT_TARGET, Audit, Caller, ClientExt, Verb},
+        internal::{AUDIT_TARGET, Audit, Caller, Verb},
     },
     tickets::{Hs256, Jwt, JwtTicketBuilder},
 };

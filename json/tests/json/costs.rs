@@ -3,10 +3,7 @@
 use std::{cell::Cell, time::Duration};
 
 use futures::{FutureExt, StreamExt};
-use mosaik::{
-    collections::{JobState, Store, eventual},
-    json::internal::LinesExt,
-};
+use mosaik::collections::{JobState, Store, eventual};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::support::{SECOND, next, parse, script, simulate};

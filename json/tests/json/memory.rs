@@ -3,11 +3,10 @@
 
 use futures::{StreamExt, future::join_all};
 use mosaik::{
-    __private::driver::NetworkExt,
     collections::{Map, Store, eventual},
     json::{
         ErrorKind,
-        internal::{ClientExt, Forwarder, Pieces, Reply, Verb},
+        internal::{Forwarder, Pieces, Reply, Verb},
     },
 };
 use mosaik_sim::{

@@ -10,7 +10,7 @@ use mosaik::{
     CollectionConfig,
     collections::{Lock, Store},
     driver::Error,
-    json::{Client, ErrorKind, internal::ClientExt},
+    json::{Client, ErrorKind},
 };
 use mosaik_sim::{
     Cluster, Fault, HostId,

@@ -4,7 +4,7 @@ use mosaik::{
     collections::Store,
     json::{
         Audience, Document, ErrorKind,
-        internal::{ClientExt, Forwarder, Reply, Verb},
+        internal::{Forwarder, Reply, Verb},
     },
 };
 

@@ -7,7 +7,7 @@ use mosaik::{
     CollectionConfig,
     collections::{Map, Store},
     driver::Error,
-    json::{Audience, Client, ErrorKind, Kind, internal::ClientExt},
+    json::{Audience, Client, ErrorKind, Kind},
 };
 use mosaik_sim::{
     Cluster, Fault, HostId, Role,

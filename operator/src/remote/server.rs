@@ -21,7 +21,7 @@ use mosaik_driver::{
     backup::{self, Manifest, Progress},
     functions::handler::{BuilderError, Handler},
     groups::control::Responder,
-    internal::{GroupsExt, backup::Saving, control::responder},
+    internal::{backup::Saving, control::responder},
 };
 use mosaik_proto::{PeerId, discovery::PeerEntry};
 

@@ -3,7 +3,6 @@
 //! This core runs separately from the [`NodeCore`](crate::node::NodeCore). It decides when the name is
 //! resolved and when its addresses are probed; the driver does both.
 
-pub(crate) mod ext;
 mod sampler;
 #[cfg(test)]
 mod tests;
@@ -13,7 +12,6 @@ use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use self::{
-    ext::SeedFinderExt,
     sampler::{Doubt, HAIRPIN_WAIT, Probes, Sampler},
     throttle::Throttle,
 };
@@ -179,6 +177,22 @@ impl SeedFinder {
             lookups: None,
             next_check: Instant::ZERO,
         }
+    }
+
+    /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
+    /// execute [`Operation::IdentifyInNewFlow`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_new_flows(mut self) -> Self {
+        self.has_new_flows = true;
+        self
+    }
+
+    /// Returns an address of the seed with its transport.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn address(&self, addr: SocketAddr) -> Address {
+        if self.seed.name.contains(TCP_PREFIX) { Address::Tcp(addr) } else { Address::Udp(addr) }
     }
 
     /// Starts an attempt if one is due. Returns when to check again.

@@ -4,7 +4,7 @@ pub(crate) mod ext;
 
 use alloc::collections::VecDeque;
 
-use self::ext::{ChangeSize, JournalExt};
+use self::ext::ChangeSize;
 use crate::{groups::Index, limits, support::sorted::SortedMap};
 
 /// A limit in bytes also allows one change per so many bytes, which covers a change's own size.

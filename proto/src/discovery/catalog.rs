@@ -13,7 +13,6 @@ pub(super) use self::digest::bucket;
 use self::digest::{weigh_local, weight};
 use super::{
     PeerEntry, PeerEntryVersion, SignedPeerEntry, Tombstone,
-    entry::PeerEntryExt,
     frames::{Item, ItemHash, Listed},
     rejection::Refused,
     zone_only::Hidden,

@@ -16,7 +16,7 @@ use self::{
 };
 use super::{
     Candidate, CandidateSource, Probe, connect_reasons::ConnectReason, context::Cx,
-    entry::PeerEntryExt, peer_search::Search, timer::Timer,
+    peer_search::Search, timer::Timer,
 };
 use crate::{
     ids::PeerId,

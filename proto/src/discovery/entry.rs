@@ -379,48 +379,40 @@ impl PeerEntry {
     }
 }
 
-/// The internal methods of [`PeerEntry`].
-pub trait PeerEntryExt {
+impl PeerEntry {
     /// Returns the addresses at which the peer may be dialled, those for UDP first.
-    fn addresses(&self) -> impl Iterator<Item = Address>;
-
-    /// Counts the groups that [`groups`](PeerEntry::groups) cannot list, except the `known` ones.
-    #[must_use]
-    fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize;
-
-    /// Returns the fingerprint of a group's key. A legacy or family id has none, nor has any group
-    /// of a full record.
-    #[must_use]
-    fn group_key(&self, group: &GroupId) -> Option<[u8; 11]>;
-
-    /// Returns true if the peer's list of stores has this item.
-    #[must_use]
-    fn lists_store(&self, item: super::StoredGroup) -> bool;
-
-    /// Counts the items in the peer's list of stores, except the `known` ones.
-    #[must_use]
-    fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize;
-}
-
-impl PeerEntryExt for PeerEntry {
-    fn addresses(&self) -> impl Iterator<Item = Address> {
+    #[doc(hidden)]
+    pub fn addresses(&self) -> impl Iterator<Item = Address> {
         let udp = self.address().addrs.iter().copied().map(Address::Udp);
         udp.chain(self.access().tcp.into_iter().map(Address::Tcp))
     }
 
-    fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize {
+    /// Counts the groups that [`groups`](PeerEntry::groups) cannot list, except the `known` ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn further_groups_besides(&self, known: impl IntoIterator<Item = GroupId>) -> usize {
         self.0.functions.further_groups.count_besides(known.into_iter())
     }
 
-    fn group_key(&self, group: &GroupId) -> Option<[u8; 11]> {
+    /// Returns the fingerprint of a group's key. A legacy or family id has none, nor has any group
+    /// of a full record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn group_key(&self, group: &GroupId) -> Option<[u8; 11]> {
         self.0.functions.group_key(group)
     }
 
-    fn lists_store(&self, item: super::StoredGroup) -> bool {
+    /// Returns true if the peer's list of stores has this item.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lists_store(&self, item: super::StoredGroup) -> bool {
         self.stores(&item.id())
     }
 
-    fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize {
+    /// Counts the items in the peer's list of stores, except the `known` ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stores_besides(&self, known: impl IntoIterator<Item = super::StoredGroup>) -> usize {
         self.0.functions.stored_groups.count_besides(known.into_iter().map(super::StoredGroup::id))
     }
 }

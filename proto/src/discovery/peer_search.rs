@@ -8,7 +8,6 @@ use core::{net::SocketAddr, time::Duration};
 use super::{
     Candidate, CandidateSource, Catalog, Config, Output, Probe, SearchObstacles,
     context::Cx,
-    entry::PeerEntryExt,
     liveness::Liveness,
     obstacles::Obstacles,
     seeds::{Contact, MissingSeeds, NamedSeed, Seeds},

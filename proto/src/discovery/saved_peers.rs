@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Abilities, Catalog, SignedPeerEntry, context::Cx, entry::PeerEntryExt};
+use super::{Abilities, Catalog, SignedPeerEntry, context::Cx};
 use crate::{
     ids::PeerId,
     limits,

@@ -6,7 +6,7 @@
 
 use alloc::collections::BTreeSet;
 
-use super::{DeletionClaim, tombstone::DeletionClaimExt};
+use super::DeletionClaim;
 use crate::{
     discovery::known_data::{StoreTag, padded},
     ids::PeerId,

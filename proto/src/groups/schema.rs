@@ -129,15 +129,11 @@ impl Mismatch<'_> {
     }
 }
 
-/// The internal methods of [`Mismatch`].
-pub trait MismatchExt {
+impl Mismatch<'_> {
     /// Returns true if the text of a failure comes from [`explain`](Mismatch::explain).
+    #[doc(hidden)]
     #[must_use]
-    fn is_explanation(text: &str) -> bool;
-}
-
-impl MismatchExt for Mismatch<'_> {
-    fn is_explanation(text: &str) -> bool {
+    pub fn is_explanation(text: &str) -> bool {
         text.starts_with(INCOMPATIBLE)
     }
 }

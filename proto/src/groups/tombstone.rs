@@ -54,15 +54,11 @@ impl Tombstone {
     }
 }
 
-/// The internal methods of [`Tombstone`].
-pub trait TombstoneExt {
+impl Tombstone {
     /// Adopts the end of the log from a claim about the same deletion.
+    #[doc(hidden)]
     #[must_use]
-    fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self;
-}
-
-impl TombstoneExt for Tombstone {
-    fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self {
+    pub fn with_end_of(self, claim: &DeletionClaim, was_voter: Option<bool>) -> Self {
         let own = |end: LogEnd| LogEnd { was_voter: was_voter.unwrap_or(end.was_voter), ..end };
         Self { end: claim.end.map(own), ..self }
     }
@@ -118,50 +114,42 @@ impl DeletionClaim {
     }
 }
 
-/// The internal methods of [`DeletionClaim`].
-pub trait DeletionClaimExt: Sized {
+impl DeletionClaim {
     /// Returns the highest index that the deleted group may have used. Without the end of its log,
     /// that follows from the time, as indexes never pass the clock in microseconds (STORE-27).
+    #[doc(hidden)]
     #[must_use]
-    fn floor(&self) -> u64;
-
-    /// Returns what identifies the claim in storage: its tag and its token.
-    #[must_use]
-    fn id(&self) -> ([u8; 8], [u8; 16]);
-
-    /// Returns the time of the deletion.
-    #[must_use]
-    fn time(&self) -> UnixMillis;
-
-    /// Encodes the claim with the end of its log, in at most 56 bytes.
-    #[must_use]
-    fn encode(&self) -> Bytes;
-
-    /// Decodes the result of [`encode`](Self::encode), which padding may follow.
-    #[must_use]
-    fn decode(bytes: &[u8]) -> Option<Self>;
-}
-
-impl DeletionClaimExt for DeletionClaim {
-    fn floor(&self) -> u64 {
+    pub fn floor(&self) -> u64 {
         let by_time = self.at.0.saturating_add(1).saturating_mul(1_000);
         let floor = self.end.map_or(by_time, |end| end.last);
         floor.min(limits::RESTORE_INDEX)
     }
 
-    fn id(&self) -> ([u8; 8], [u8; 16]) {
+    /// Returns what identifies the claim in storage: its tag and its token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn id(&self) -> ([u8; 8], [u8; 16]) {
         (self.tag, self.token)
     }
 
-    fn time(&self) -> UnixMillis {
+    /// Returns the time of the deletion.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time(&self) -> UnixMillis {
         self.at
     }
 
-    fn encode(&self) -> Bytes {
+    /// Encodes the claim with the end of its log, in at most 56 bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encode_with_end(&self) -> Bytes {
         wire::encode(&(*self, self.end))
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    /// Decodes the result of [`encode_with_end`](Self::encode_with_end), which padding may follow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decode_with_end(bytes: &[u8]) -> Option<Self> {
         let ((claim, end), _) = wire::decode_first::<FullClaim>(bytes).ok()?;
         Some(Self { end, ..claim })
     }

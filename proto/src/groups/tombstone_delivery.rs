@@ -10,7 +10,6 @@ use super::{
     CoreOutput, DeletionClaim, Env, GroupsCore, Report, Tombstone,
     bonds::frames,
     context::{Cx, Timer},
-    tombstone::DeletionClaimExt,
     tombstones::{Delivery, names},
 };
 use crate::{

@@ -185,15 +185,11 @@ impl Topic {
     }
 }
 
-/// The internal methods of [`Collection`].
-pub trait InspectCollectionExt {
+impl Collection {
     /// Describes the collection with this id. `path` is its type.
+    #[doc(hidden)]
     #[must_use]
-    fn new(id: Digest, name: Option<String>, path: &str) -> Self;
-}
-
-impl InspectCollectionExt for Collection {
-    fn new(id: Digest, name: Option<String>, path: &str) -> Self {
+    pub fn new(id: Digest, name: Option<String>, path: &str) -> Self {
         Self { key: GroupKey::from_secret(id).trace(), name, type_name: TypeMark::name_of(path) }
     }
 }

@@ -77,24 +77,19 @@ impl Config {
     }
 }
 
-/// The internal methods of [`Config`].
-pub trait ReachConfigExt {
+impl Config {
     /// Returns true if the node advertises no UDP address, but is to be found over UDP on its own
     /// host (TCP-26).
+    #[doc(hidden)]
     #[must_use]
-    fn is_host_only_on_udp(&self) -> bool;
-
-    /// Returns the status of a node that has not started yet.
-    #[must_use]
-    fn first_status(&self, interfaces: &BTreeSet<SocketAddr>) -> Reachability;
-}
-
-impl ReachConfigExt for Config {
-    fn is_host_only_on_udp(&self) -> bool {
+    pub fn is_host_only_on_udp(&self) -> bool {
         self.tcp_only && self.mode != RelayMode::Only
     }
 
-    fn first_status(&self, interfaces: &BTreeSet<SocketAddr>) -> Reachability {
+    /// Returns the status of a node that has not started yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_status(&self, interfaces: &BTreeSet<SocketAddr>) -> Reachability {
         Reachability { mode: self.mode, ..Addresses::new(self, interfaces).status(self.tcp_only) }
     }
 }

@@ -3,10 +3,7 @@
 use core::net::IpAddr;
 
 use super::{ReachCore, context::Cx, frames::Party};
-use crate::{
-    discovery::entry::PeerEntryExt,
-    ids::{ChannelId, PeerId},
-};
+use crate::ids::{ChannelId, PeerId};
 
 impl ReachCore {
     /// Returns true if the node is confined, and the peer's entry places it on another host.

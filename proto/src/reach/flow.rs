@@ -5,8 +5,6 @@
 //! receives would send none before its next keep-alive, so it sends a ping when steady traffic
 //! stops.
 
-pub(crate) mod ext;
-
 use core::time::Duration;
 
 use crate::time::Instant;
@@ -43,6 +41,14 @@ impl Flow {
         let stops = self.last + self.silence();
         self.watched = stops > now;
         self.watched.then_some(stops)
+    }
+
+    /// Tracks a link over TCP, whose connection may be dropped silently (TCP-22). It waits longer,
+    /// so that the probes which an idle leader receives count as traffic that has not stopped.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn over_tcp() -> Self {
+        Self { is_over_tcp: true, ..Self::default() }
     }
 
     const fn silence(&self) -> Duration {

@@ -6,7 +6,7 @@
 use alloc::{string::String, sync::Arc, vec::Vec};
 
 use crate::{
-    discovery::{Abilities, PeerEntry, StoredGroup, entry::PeerEntryExt},
+    discovery::{Abilities, PeerEntry, StoredGroup},
     ids::{GroupId, PeerId},
     limits,
 };

@@ -12,10 +12,7 @@ use std::{
 };
 
 use mosaik_driver::{
-    Config, Error, Launch, Network as Running,
-    internal::{ConfigExt, start_simulated},
-    runtime::Timer,
-    start,
+    Config, Error, Launch, Network as Running, internal::start_simulated, runtime::Timer, start,
 };
 use mosaik_proto::{
     NetworkId, PeerId,

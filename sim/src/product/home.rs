@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_collections::{Error, OpenError, Store};
-use mosaik_driver::{groups::SyncError, internal::GroupWhenExt};
+use mosaik_driver::groups::SyncError;
 use mosaik_proto::{
     groups::{Blocked, Rejection},
     rng::Rng,

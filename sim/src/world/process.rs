@@ -7,7 +7,6 @@ use mosaik_proto::{
     discovery::{Abilities, SearchEvent},
     groups::Fact,
     ids::{ConsumerId, ProducerId},
-    internal::NodeCoreExt,
     node::{self, Event, NodeCore},
 };
 

@@ -12,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     discovery::{PeerEntry, StoredGroup},
     ids::GroupId,
-    internal::{PeerEntryExt, abilities, sorted::SortedSet},
+    internal::{abilities, sorted::SortedSet},
 };
 use serde::{Deserialize, Serialize};
 

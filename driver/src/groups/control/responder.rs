@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
-use mosaik_proto::{PeerId, ids::GroupId, internal::PeerEntryExt, limits, time::Now};
+use mosaik_proto::{PeerId, ids::GroupId, limits, time::Now};
 use mosaik_storage::internal::Background;
 
 use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};

@@ -8,7 +8,7 @@ use mosaik_proto::{discovery::Abilities, groups::Index};
 use super::Group;
 use crate::{
     groups::{
-        admin::{Admin, AdminExt},
+        admin::Admin,
         client::{command_queue::Until, encoding},
         state_machine::StateMachine,
         wait_conditions::GroupFuture,

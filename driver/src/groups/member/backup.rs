@@ -8,7 +8,7 @@ use mosaik_proto::{
     groups::{Blocked, Index, Notice, Output, Status},
     ids::GroupId,
     inspect::{Membership, Role, Topic},
-    internal::{PeerEntryExt as _, admission::Account},
+    internal::admission::Account,
     limits,
 };
 

@@ -12,7 +12,6 @@ use std::{
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
-    internal::MismatchExt,
     limits,
     raft::{Role, Term},
     time::Instant,

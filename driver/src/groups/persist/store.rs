@@ -12,9 +12,7 @@ use mosaik_proto::{
     limits,
     raft::{Lineage, LogIndex, Position, Run, Seat, Ticket, Write},
 };
-use mosaik_storage::internal::{
-    Background, Hints, LogReaderExt as _, Request, Space, StoreThreadExt as _, Work, last_command,
-};
+use mosaik_storage::internal::{Background, Hints, Request, Space, Work, last_command};
 
 use crate::{
     repair::{self, Registration, Rewritten},

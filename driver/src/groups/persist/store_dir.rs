@@ -24,7 +24,7 @@ use std::{
 
 use mosaik_host::internal::{Fsync, fs};
 use mosaik_proto::{Short, ids::GroupId};
-use mosaik_storage::internal::{Owner, WalExt as _, permissions};
+use mosaik_storage::internal::{Owner, permissions};
 
 use super::legacy_id::LegacyId;
 use crate::{

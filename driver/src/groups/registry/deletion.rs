@@ -14,7 +14,7 @@ use mosaik_proto::{
         DeletedLease, DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone,
     },
     ids::{GroupId, UniqueId},
-    internal::{DeletionClaimExt, TombstoneExt, WriteHistory, sorted::SortedMap},
+    internal::{WriteHistory, sorted::SortedMap},
     limits,
 };
 use mosaik_storage::internal::{Directory, Scan};

@@ -15,7 +15,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    groups::{Admin, GroupFuture, admin::AdminExt},
+    groups::{Admin, GroupFuture},
     sync::{broadcast::Events, oneshot},
 };
 

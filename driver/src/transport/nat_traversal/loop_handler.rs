@@ -9,7 +9,6 @@ use std::{
 };
 
 use mosaik_proto::{
-    internal::ReachConfigExt,
     limits,
     node::Event,
     reach::{Advert, Config, Reachability, Report, Request},

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
-use mosaik_collections::{DeleteError, When, internal::StoreExt};
+use mosaik_collections::{DeleteError, When};
 use mosaik_driver::streams::producer::BuilderError;
 
 use super::{Entry, Names, note};

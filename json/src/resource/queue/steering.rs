@@ -3,10 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use futures::{FutureExt, StreamExt};
-use mosaik_collections::{
-    JobInfo, JobState, Queue, Value,
-    internal::{QueueExt, QueueScan},
-};
+use mosaik_collections::{JobInfo, JobState, Queue, Value, internal::QueueScan};
 use mosaik_proto::{collections::queue::Command, limits};
 
 use super::{

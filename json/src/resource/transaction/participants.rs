@@ -4,10 +4,7 @@ use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{
     self as collections, Cell, Condition, Counter, Key, Log, Map, OrderedKey, PriorityQueue, Queue,
     Set, Step, StoreTransaction, Transactional, Value, Version,
-    internal::{
-        Batch, ClientClaim, ClientClaims, InStore, MapExt, SetExt, StoreTransactionExt,
-        TransactionReceipts,
-    },
+    internal::{Batch, ClientClaim, ClientClaims, InStore, TransactionReceipts},
 };
 use mosaik_proto::{groups::Index, ids::GroupId};
 

@@ -1,6 +1,6 @@
 use alloc::{collections::VecDeque, vec};
 
-use super::{ext::SeedFinderExt, *};
+use super::*;
 
 const SEED: PeerId = PeerId::from_bytes([1; 32]);
 

@@ -8,35 +8,6 @@ use crate::{admission::Purpose, collections::Blob, groups::Index};
 /// The bytes of changes that a watcher takes at once. Those can no longer be evicted.
 const PAGE_BYTES: usize = 64 * 1024;
 
-/// The internal methods of [`Journal`].
-pub trait JournalExt<C> {
-    /// Appends a change made by the command at index `at`.
-    fn push_sized(&mut self, at: Index, size: ChangeSize, change: C);
-
-    /// Returns the bytes that dropping all changes would free.
-    fn memory(&self) -> u64;
-
-    /// Returns the least limit that the changes do not [exceed](Journal::exceeds).
-    fn backlog(&self) -> usize;
-
-    /// Returns what the oldest change is kept for.
-    fn purpose(&mut self) -> Purpose;
-
-    /// Evicts the oldest changes until `keep` bytes are left. For a history, it stops at a claim.
-    fn shrink(&mut self, purpose: Purpose, keep: u64);
-
-    /// Returns the next changes that `selects` accepts, or `None` if some have been evicted.
-    /// With `may_split`, a page can end within a command that fills one alone.
-    fn page(
-        &self,
-        from: Bookmark,
-        may_split: bool,
-        selects: &dyn Fn(&C) -> bool,
-    ) -> Option<Page<C>>
-    where
-        C: Clone;
-}
-
 /// The size of a change.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangeSize {
@@ -64,27 +35,35 @@ pub struct Page<C> {
     pub rest: Option<Bookmark>,
 }
 
-impl<C> JournalExt<C> for Journal<C> {
+impl<C> Journal<C> {
+    /// Appends a change made by the command at index `at`.
+    #[doc(hidden)]
     #[inline]
-    fn push_sized(&mut self, at: Index, size: ChangeSize, change: C) {
+    pub fn push_sized(&mut self, at: Index, size: ChangeSize, change: C) {
         self.changes.push_back((at, size, change));
         self.bytes += size.bytes as usize;
         self.owned += size.owned as usize;
         self.evict();
     }
 
+    /// Returns the bytes that dropping all changes would free.
+    #[doc(hidden)]
     #[inline]
-    fn memory(&self) -> u64 {
+    pub fn memory(&self) -> u64 {
         // The queue grows by doubling.
         let slot = size_of::<(Index, ChangeSize, C)>() * 3 / 2;
         (self.owned + self.changes.len() * slot) as u64
     }
 
-    fn backlog(&self) -> usize {
+    /// Returns the least limit that the changes do not [exceed](Journal::exceeds).
+    #[doc(hidden)]
+    pub fn backlog(&self) -> usize {
         self.bytes.max(self.changes.len() * CHANGE_BYTES)
     }
 
-    fn purpose(&mut self) -> Purpose {
+    /// Returns what the oldest change is kept for.
+    #[doc(hidden)]
+    pub fn purpose(&mut self) -> Purpose {
         let oldest = self.changes.front().map(|(at, ..)| *at);
         if oldest.is_some_and(|at| self.is_claimed(at)) {
             Purpose::Reader
@@ -93,7 +72,9 @@ impl<C> JournalExt<C> for Journal<C> {
         }
     }
 
-    fn shrink(&mut self, purpose: Purpose, keep: u64) {
+    /// Evicts the oldest changes until `keep` bytes are left. For a history, it stops at a claim.
+    #[doc(hidden)]
+    pub fn shrink(&mut self, purpose: Purpose, keep: u64) {
         while self.memory() > keep && (purpose == Purpose::Reader || self.purpose() == purpose) {
             self.pop_oldest();
         }
@@ -105,7 +86,15 @@ impl<C> JournalExt<C> for Journal<C> {
         self.changes.shrink_to(self.changes.len() * 3 / 2);
     }
 
-    fn page(&self, from: Bookmark, may_split: bool, selects: &dyn Fn(&C) -> bool) -> Option<Page<C>>
+    /// Returns the next changes that `selects` accepts, or `None` if some have been evicted.
+    /// With `may_split`, a page can end within a command that fills one alone.
+    #[doc(hidden)]
+    pub fn page(
+        &self,
+        from: Bookmark,
+        may_split: bool,
+        selects: &dyn Fn(&C) -> bool,
+    ) -> Option<Page<C>>
     where
         C: Clone,
     {

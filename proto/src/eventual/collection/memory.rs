@@ -188,45 +188,32 @@ fn is_full(member: MemberRoom, content: u64) -> bool {
     left < FULL_BYTES && left <= member.capacity / 2
 }
 
-/// The internal methods of [`Collection`].
-pub trait EventualCollectionExt {
+impl Collection {
     /// MEM-28: returns the bytes of the tail that can be evicted.
+    #[doc(hidden)]
     #[must_use]
-    fn evictable_tail(&self) -> u64;
+    pub fn evictable_tail(&self) -> u64 {
+        self.replica.tail.memory().saturating_sub(kept_tail_bytes(self.content().bytes()))
+    }
 
     /// MEM-04: returns the least memory that a neighbour has left, if any has a limit.
+    #[doc(hidden)]
     #[must_use]
-    fn neighbours_memory(&self) -> Option<MemberRoom> {
+    pub fn neighbours_memory(&self) -> Option<MemberRoom> {
         self.fullest_neighbour().map(|(_, room)| room)
     }
 
     /// Like [`neighbours_memory`](Self::neighbours_memory), with the member that has the least.
+    #[doc(hidden)]
     #[must_use]
-    fn fullest_neighbour(&self) -> Option<(PeerId, MemberRoom)>;
-
-    /// MEM-14: returns what the content and the unfinished deltas hold.
-    #[must_use]
-    fn footprint(&self) -> Footprint;
-
-    /// MEM-02: returns how much of the reserved copy of the tree an unfinished delta has allocated.
-    #[must_use]
-    fn copied_bytes(&self) -> u64;
-
-    /// MEM-14: returns true while this replica lacks writes that did not fit in its memory.
-    #[must_use]
-    fn is_behind(&self) -> bool;
-}
-
-impl EventualCollectionExt for Collection {
-    fn evictable_tail(&self) -> u64 {
-        self.replica.tail.memory().saturating_sub(kept_tail_bytes(self.content().bytes()))
-    }
-
-    fn fullest_neighbour(&self) -> Option<(PeerId, MemberRoom)> {
+    pub fn fullest_neighbour(&self) -> Option<(PeerId, MemberRoom)> {
         MemberRoom::least_of(self.neighbour_memory.rooms(&self.channels))
     }
 
-    fn footprint(&self) -> Footprint {
+    /// MEM-14: returns what the content and the unfinished deltas hold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn footprint(&self) -> Footprint {
         let unfinished = self.memory.map(|_| self.unfinished_size()).unwrap_or_default();
         Footprint {
             bytes: self.content().encoded_bytes() + unfinished.bytes,
@@ -235,7 +222,10 @@ impl EventualCollectionExt for Collection {
         }
     }
 
-    fn copied_bytes(&self) -> u64 {
+    /// MEM-02: returns how much of the reserved copy of the tree an unfinished delta has allocated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copied_bytes(&self) -> u64 {
         if self.memory.is_none() {
             return 0;
         }
@@ -243,7 +233,10 @@ impl EventualCollectionExt for Collection {
         copies.max().unwrap_or(0).min(self.content().len() as u64 * limits::EVENTUAL_ENTRY_COST)
     }
 
-    fn is_behind(&self) -> bool {
+    /// MEM-14: returns true while this replica lacks writes that did not fit in its memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
         self.behind.is_behind()
     }
 }

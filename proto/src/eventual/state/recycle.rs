@@ -38,15 +38,11 @@ impl State {
     }
 }
 
-/// The internal methods of [`State`].
-pub trait EventualStateExt {
+impl State {
     /// Estimates the memory that is kept for the next copies.
+    #[doc(hidden)]
     #[must_use]
-    fn spare_bytes(&self) -> u64;
-}
-
-impl EventualStateExt for State {
-    fn spare_bytes(&self) -> u64 {
+    pub fn spare_bytes(&self) -> u64 {
         self.spare.bytes() + self.content.spare.bytes()
     }
 }

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     authorization::Stage,
     discovery::PeerEntry,
-    groups::{DeletionClaim, Report, Tombstone, context::Cx, tombstone::DeletionClaimExt},
+    groups::{DeletionClaim, Report, Tombstone, context::Cx},
     ids::{PeerId, UniqueId},
     limits,
     raft::Lineage,

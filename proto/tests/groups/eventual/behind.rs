@@ -6,7 +6,7 @@ use mosaik_proto::{
     discovery::Abilities,
     eventual::{Input, Write},
     internal::{
-        EventualCollectionExt, abilities,
+        abilities,
         admission::{MemberRoom, MemoryRoom},
     },
     wire::CloseCode,

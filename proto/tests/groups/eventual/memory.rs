@@ -4,7 +4,7 @@ use mosaik_proto::{
     collections::Blob,
     eventual::{Input, Loader, ReplicaId, State, Write},
     internal::{
-        EventualCollectionExt, EventualStateExt, MovingSnapshot,
+        MovingSnapshot,
         admission::{MemberRoom, MemoryRoom},
     },
     rng::Rng,

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use mosaik_driver::{Error, Network, internal::NetworkExt as _};
+use mosaik_driver::{Error, Network};
 use mosaik_proto::host::fs::File;
 use mosaik_sim::{Cluster, HostId, Role, level2::World};
 

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use mosaik_proto::{
     ids::{ChannelId, LinkId, Side},
-    internal::FlowExt,
     links::{DownReason, KeepAlive},
     node::Event,
     reach::{Request, Route, flow::Flow},
