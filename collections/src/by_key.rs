@@ -56,6 +56,7 @@ impl<K: Hash + Eq, R> ByKey<K, R> {
                 self.table_of(&key).insert(key, value);
             }
         }
+        debug_assert!(self.shards.is_empty() || self.small.is_empty(), "a split moves all entries");
         self.table_of(&key).insert(key, value);
     }
 

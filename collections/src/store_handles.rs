@@ -113,6 +113,7 @@ impl StoreHandles {
 
     pub(crate) fn remove_reader(&self, part: Part) {
         let readers = &mut *lock(&self.readers);
+        debug_assert!(readers.contains_key(&part), "each reader is removed once");
         let others = readers.remove(&part).map(|count| count - 1).filter(|count| *count > 0);
         readers.extend(others.map(|count| (part, count)));
     }

@@ -165,6 +165,7 @@ impl<T> Table<T> {
     fn remove(&mut self, selection: &KeySelection, id: u64) {
         let topic = self.topic(selection, Index::ZERO);
         topic.waiting.remove(&id);
+        debug_assert!(topic.waiting.len() < topic.subscribers, "the topic counts this subscriber");
         topic.subscribers -= 1;
         if topic.subscribers > 0 {
             return;
@@ -219,6 +220,7 @@ impl<T> Subscriber<T> {
         let topic = table.topic(&self.selection, at);
         topic.subscribers += usize::from(is_new);
         topic.waiting.insert(self.id, Arc::clone(&self.signal));
+        debug_assert!(topic.waiting.len() <= topic.subscribers, "only subscribers wait");
     }
 
     /// Returns the selected changes after index `seen`, or `None` if some are not kept here.

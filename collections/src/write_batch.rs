@@ -140,6 +140,7 @@ impl WriteBatch {
             return Poll::Pending;
         }
         if !self.failures.is_empty() {
+            debug_assert!(self.pending.is_empty(), "the error lists all failures");
             let mut failures = std::mem::take(&mut self.failures);
             sorted::sort_by_key(&mut failures, |(position, _)| *position);
             self.error = Some(BatchError { started: self.started, failures: failures.into() });
@@ -164,9 +165,12 @@ impl WriteBatch {
             self.pending_bytes -= write.bytes;
             self.pending.pop_front();
         }
+        debug_assert!(!self.pending.is_empty() || self.pending_bytes == 0);
     }
 
     fn push(&mut self, result: BoxFuture<'static, Result<(), Error<()>>>, load: WriteLoad) {
+        debug_assert!(self.failures.is_empty() && self.error.is_none(), "a failure ends the batch");
+        debug_assert!(self.pending.len() < PENDING_WRITES && self.pending_bytes < PENDING_BYTES);
         let WriteLoad { bytes, is_tight, dropped, .. } = load;
         let position = self.started;
         self.started += 1;

@@ -103,6 +103,7 @@ impl LocalWorkers {
             Some(pending) => pending.command.clone_from(join),
             None => state.pending.push(Pending { command: join.clone(), is_late: false }),
         }
+        debug_assert!(state.pending.iter().filter(|it| it.joins(worker)).count() <= 1);
     }
 
     pub(crate) fn on_joined(&self, worker: WorkerId) {
@@ -123,6 +124,7 @@ impl LocalWorkers {
         if refusals.len() >= REFUSED_JOBS && !refusals.contains_key(&id) {
             return u32::MAX;
         }
+        debug_assert!(refusals.len() <= REFUSED_JOBS);
         let count = refusals.entry(id).or_default();
         *count = count.saturating_add(1);
         *count

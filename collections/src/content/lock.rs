@@ -190,6 +190,10 @@ impl Content for LockContent {
     fn check_invariants(&self, check: &Check) {
         self.table.check_invariants(check);
         self.leases.expiry.check_invariants(&self.table, check);
+        match &self.first {
+            Some((key, _)) => assert!(self.table.get(key).is_some(), "the holder has a claim"),
+            None => assert!(!self.table.has_leases(), "a lock with claims has a holder"),
+        }
     }
 
     fn digest(&self) -> u64 {
@@ -258,6 +262,7 @@ pub(crate) struct ClientKeys {
 
 impl ClientKeys {
     pub(crate) fn new(id: &[u8]) -> Self {
+        debug_assert_eq!(id.len(), ID_BYTES, "the suffix is read at this offset");
         Self { claim: [id, &[CLAIM]].concat().into(), timer: [id, &[TIMER]].concat().into() }
     }
 

@@ -194,6 +194,7 @@ impl<T: Value> Reader<T> {
     /// to catch up to tell whether it is behind or the offset was discarded.
     fn fetch(&mut self, caught_up: bool) -> bool {
         let Self { log, seen, generation, page, subscriber } = self;
+        debug_assert!(page.is_empty(), "a reader keeps at most one page");
         let admin = log.admin();
         let binding = log.store().map(|(_, binding)| binding).filter(|_| generation.is_none());
         let deletions = binding.map(|binding| (binding.last_deletion(), binding.was_deleted()));

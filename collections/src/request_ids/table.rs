@@ -126,6 +126,7 @@ fn record_key(id: &[u8]) -> Blob {
 }
 
 fn order_key(retention: Retention, time_ms: u64, id: &[u8]) -> Blob {
+    debug_assert!(retention as u8 > RECORD, "the records are the first entries");
     [&[retention as u8][..], &time_ms.to_be_bytes(), id].concat().into()
 }
 

@@ -21,12 +21,14 @@ pub(crate) struct Responses {
 
 impl Responses {
     pub(super) fn push(&mut self, at: Index, response: &[u8]) {
+        debug_assert!(self.entries.back().is_none_or(|(last, _)| *last <= at), "sorted by index");
         self.bytes += response.len() + OVERHEAD;
         while self.bytes > RESPONSES_BYTES
             && let Some((_, oldest)) = self.entries.pop_front()
         {
             self.bytes -= oldest.len() + OVERHEAD;
         }
+        debug_assert!(!self.entries.is_empty() || self.bytes == response.len() + OVERHEAD);
         self.entries.push_back((at, response.into()));
     }
 
