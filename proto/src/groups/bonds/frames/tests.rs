@@ -190,11 +190,29 @@ proptest! {
         prop_assert_eq!(round_trip(&frame, 0), Decoded::Frame(frame));
     }
 
-    /// Decoding arbitrary bytes never panics.
+    /// Some random bytes are a valid frame. Decoding those never panics.
     #[test]
-    fn grp_08_random_bytes_are_rejected(kind in any::<u8>(), noise in body(400)) {
-        let _ = read(kind, &noise);
-        let _ = read_open(&noise);
+    fn grp_08_random_bytes_of_an_unknown_kind_or_class_are_rejected(noise in body(400)) {
+        for kind in 0..=u8::MAX {
+            let is_known = matches!(kind, 4..=7 | 9..=12 | 16..=22 | 32..=36);
+            prop_assert!(read(kind, &noise).is_err() || is_known, "kind {}", kind);
+        }
+        // The class is a varint after the group id.
+        let has_class = noise.get(32).is_some_and(|class| class & 0x7f <= 2);
+        prop_assert!(read_open(&noise).is_err() || has_class);
+    }
+
+    #[test]
+    fn grp_08_missing_or_further_bytes_are_rejected(frame in plain(), further in any::<u8>()) {
+        // These take any body. The size limit of the last one is zero.
+        if matches!(frame, Frame::Commands { .. } | Frame::Chunk { .. } | Frame::FetchManifest) {
+            return Ok(());
+        }
+        let Cut { kind, payload } = cut(&frame, 0);
+        for length in 0..payload.len() {
+            prop_assert_eq!(read(kind, &payload.slice(..length)), Err(DecodeError));
+        }
+        prop_assert_eq!(read(kind, &[&payload[..], &[further]].concat().into()), Err(DecodeError));
     }
 
     /// Decoding a frame with one corrupt byte never panics.
