@@ -8,6 +8,9 @@ use mosaik_sim::{ClusterReport, Failure, Plan, Product};
 
 use crate::seeds::{Results, Seeds, each};
 
+/// About one seed in six has a map in a store, so this many must complete a race with its deletion.
+const SEEDS_WITH_RACE: usize = 100;
+
 /// Simulate the whole product: workloads, operator actions and environments, against one ledger.
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "these are independent flags")]
@@ -62,6 +65,13 @@ impl Sweep {
                 let names: Vec<_> = pairs.iter().map(|(_, name)| name.as_str()).collect();
                 println!("    {:?} with {}", pairs[0].0, names.join(", "));
             }
+        }
+        let races = results.sum(|report| report.deletion_races);
+        println!("{races} races of writes with a deletion were checked");
+        if races == 0 && self.keep.is_none() && results.passed.len() >= SEEDS_WITH_RACE {
+            let failure = Failure::Liveness("every race with a deletion ended in an error".into());
+            println!("{failure}");
+            results.failed.push(failure);
         }
         results.exit_code()
     }

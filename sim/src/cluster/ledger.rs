@@ -44,6 +44,8 @@ pub(crate) struct Ledger {
     /// Violations that the cluster has yet to look at.
     pub(super) violations: Vec<Violation>,
     pub(super) excused: BTreeMap<Excuse, u64>,
+    /// The races of writes with a deletion whose result was checked.
+    pub(super) deletion_races: u64,
     pub(super) restores: Vec<Restore>,
     /// The server and the name of a store that its next start may find corrupt.
     pub(super) corrupt_store: Option<(HostId, String)>,

@@ -209,6 +209,11 @@ impl Node {
         self.shared.lock().holders.insert(self.workload, holder);
     }
 
+    /// Counts a race of writes with a deletion whose result was checked.
+    pub(crate) fn note_deletion_race(&self) {
+        self.shared.lock().ledger.deletion_races += 1;
+    }
+
     /// Records the outcome of an operation as progress, if it is any.
     pub fn note_outcome(&self, outcome: impl Into<Outcome>) {
         let is_cramped = self.shared.lock().is_cramped;

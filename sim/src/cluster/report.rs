@@ -26,6 +26,9 @@ pub struct ClusterReport {
     pub excused: BTreeMap<Excuse, u64>,
     /// The actions, each with the kinds of workloads and the factors that were in effect meanwhile.
     pub pairs: BTreeSet<(Action, String)>,
+    /// The races of writes with a deletion whose result was checked.
+    #[doc(hidden)]
+    pub deletion_races: u64,
     /// The hash of everything that has happened. The same seed gives the same hash.
     pub trace: Digest,
 }
@@ -38,6 +41,7 @@ impl ClusterReport {
             acknowledged: ledger.histories.iter().map(History::acknowledged).sum(),
             excused: ledger.excused.clone(),
             pairs: deployment.journal.pairs.clone(),
+            deletion_races: ledger.deletion_races,
             trace: deployment.world.trace_hash(),
         }
     }

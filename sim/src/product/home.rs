@@ -18,7 +18,7 @@ pub(super) const PART: &str = "data";
 #[derive(Debug)]
 pub(super) struct Home {
     pub(super) name: String,
-    in_store: bool,
+    pub(super) in_store: bool,
 }
 
 impl Home {

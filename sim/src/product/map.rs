@@ -178,3 +178,19 @@ fn is_usable<V: Text>(map: &Items<V>) -> bool {
 fn readable<V: Text>(map: &Items<V>) -> impl Iterator<Item = u64> {
     map.iter().map(|(id, _)| id)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Cluster;
+
+    #[test]
+    fn col_14_each_healthy_server_completes_the_deletion_race() {
+        let home = Home { name: "map".into(), in_store: true };
+        let users =
+            MapUsers { home, pause: Duration::from_secs(2), value_bytes: 10, evolves: false };
+        let mut cluster = Cluster::builder(1).with_workload(users).start_nodes().unwrap();
+        cluster.verify().unwrap();
+        assert_eq!(cluster.report().deletion_races, cluster.servers().len() as u64);
+    }
+}

@@ -15,7 +15,7 @@ const WRITES: u64 = 40;
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Deletes a map of this host's own while it writes to it, and checks that nothing is left. It needs a
-/// healthy cluster, and checks nothing if the store has no room.
+/// healthy cluster, and checks nothing if the store has no room. So a sweep requires that some complete.
 pub(super) async fn check(node: &Node, store: &Store) {
     let name = format!("race-{}", node.network().local().id());
     let map = store.map::<u64, u64>(name.as_str());
@@ -37,7 +37,11 @@ pub(super) async fn check(node: &Node, store: &Store) {
     };
     join_all(writes).await;
     let reopened = store.map::<u64, u64>(name.as_str());
-    if result.is_ok() && reopened.sync().await.is_ok() && !reopened.is_empty() {
+    if result.is_err() || reopened.sync().await.is_err() {
+        return;
+    }
+    node.note_deletion_race();
+    if !reopened.is_empty() {
         node.fail(Rule::Durability, "a write that was in flight has revived a deleted map");
     }
 }
