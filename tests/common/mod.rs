@@ -6,6 +6,7 @@ pub(crate) mod counter;
 pub(crate) mod log;
 pub(crate) mod simulated_nodes;
 pub(crate) mod streams;
+pub(crate) mod terminal;
 
 use std::{
     fmt,

@@ -1,25 +1,22 @@
 //! Simulated servers with the runbook's settings, and the CLI on each.
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex, mpsc},
-    time::Duration,
-};
+use std::{path::Path, sync::mpsc, time::Duration};
 
-use futures::future::BoxFuture;
 use mosaik::{
-    backup::{Progress, RestoreOptions},
+    backup::RestoreOptions,
     collections::Map,
     driver::{
         Network,
         groups::control::GroupState,
         operator::{self, Console, Failure, Goal, Target},
     },
-    proto::{Digest, time::Instant},
 };
-use mosaik_sim::{Cluster, HostId, Role, level2::Host};
+use mosaik_sim::{Cluster, HostId, Role};
 
-use crate::common::simulated_nodes::{Nodes, modelled};
+use crate::common::{
+    simulated_nodes::{Nodes, modelled},
+    terminal::Terminal,
+};
 
 pub(super) type Numbers = Map<u32, u32>;
 
@@ -56,12 +53,6 @@ pub(super) struct Output {
     pub(super) code: u8,
     pub(super) text: String,
     pub(super) elapsed: Duration,
-}
-
-struct Terminal {
-    host: Host,
-    entropy: Mutex<Digest>,
-    text: Arc<Mutex<String>>,
 }
 
 impl Site {
@@ -155,12 +146,8 @@ impl Site {
 
     fn run(&mut self, host: usize, command: Command) -> Output {
         self.commands += 1;
-        let text = Arc::<Mutex<String>>::default();
-        let terminal = Terminal {
-            host: self.cluster.world().host(HostId(host)),
-            entropy: Mutex::new(Digest::hash(&self.commands.to_le_bytes())),
-            text: Arc::clone(&text),
-        };
+        let seed = self.commands.to_le_bytes();
+        let terminal = Terminal::with_seed(self.cluster.world().host(HostId(host)), &seed);
         let (done, results) = mpsc::channel();
         self.cluster.world().spawn_on(HostId(host), async move {
             let begun = terminal.now();
@@ -173,27 +160,21 @@ impl Site {
                 Err(Failure::Problems(_) | Failure::TimedOut { .. }) => 1,
                 Err(Failure::Aborted(_)) => 2,
             };
-            done.send((code, terminal.now().saturating_sub(begun))).expect("the test waits");
+            let elapsed = terminal.now().saturating_sub(begun);
+            done.send(Output { code, text: terminal.text(), elapsed }).expect("the test waits");
         });
         let mut result = None;
         self.cluster.wait_until(|| {
-            result = result.or_else(|| results.try_recv().ok());
+            result = result.take().or_else(|| results.try_recv().ok());
             result.is_some()
         });
-        let (code, elapsed) = result.expect("the command has ended");
-        let text = text.lock().expect("not poisoned").clone();
-        Output { code, text, elapsed }
+        result.expect("the command has ended")
     }
 }
 
 /// Returns what `mosaik groups` lists on a server.
 pub(crate) fn listed_groups(cluster: &mut Cluster, host: HostId) -> Vec<GroupState> {
-    let now = cluster.world().host(host).world_now().since(Instant::ZERO);
-    let terminal = Terminal {
-        host: cluster.world().host(host),
-        entropy: Mutex::new(Digest::hash(&now.as_nanos().to_le_bytes())),
-        text: Arc::default(),
-    };
+    let terminal = Terminal::new(cluster.world().host(host));
     let listed = cluster.world().run_on(host, async move {
         let target = Target { dir: "/data".into(), group: None, timeout: TIMEOUT };
         operator::groups(&terminal, &target, None).await.map_err(|failure| failure.to_string())
@@ -252,41 +233,5 @@ impl Command {
             }
             Self::Recover => operator::recover(console, &target).await,
         }
-    }
-}
-
-impl Console for Terminal {
-    fn now(&self) -> Duration {
-        self.host.world_now().since(Instant::ZERO)
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(self.host.sleep(duration))
-    }
-
-    fn entropy(&self) -> [u8; 32] {
-        let entropy = &mut *self.entropy.lock().expect("not poisoned");
-        *entropy = entropy.derive("next");
-        *entropy.as_bytes()
-    }
-
-    fn out(&self, line: &str) {
-        self.text.lock().expect("not poisoned").extend([line, "\n"]);
-    }
-
-    fn err(&self, line: &str) {
-        self.out(line);
-    }
-
-    fn confirm(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { Ok(()) })
-    }
-
-    fn waiting(&self, _: &str) -> Box<dyn Send + '_> {
-        Box::new(())
-    }
-
-    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
-        Box::new(drop)
     }
 }

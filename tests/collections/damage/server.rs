@@ -2,26 +2,24 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use futures::future::BoxFuture;
 use mosaik::{
     collections::Map,
     driver::{
         Network,
-        backup::Progress,
-        operator::{self, Console, Target},
+        operator::{self, Target},
     },
-    proto::{host::fs, time::Instant},
+    proto::host::fs,
 };
-use mosaik_sim::{Cluster, HostId, Role, level2::Host};
+use mosaik_sim::{Cluster, HostId, Role};
 
-use crate::common::simulated_nodes::modelled;
+use crate::common::{simulated_nodes::modelled, terminal::Terminal};
 
 pub(super) const DATA: &str = "/data";
 pub(super) const BACKUP: &str = "/backup/night.backup";
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The offset of a segment's first record.
 pub(super) const RECORDS: usize = 3 * 4_096;
 
@@ -119,86 +117,26 @@ impl Server {
 
     /// Runs `mosaik backup`. Returns what it has printed, which is the error if it has failed.
     pub(super) fn backup_command(&mut self) -> Result<String, String> {
-        let terminal = self.terminal();
+        let terminal = Terminal::new(self.cluster.world().host(self.host));
         self.run(async move {
             let saved = operator::backup(&terminal, DATA.as_ref(), BACKUP.as_ref(), false, TIMEOUT);
             let result = saved.await.map(drop);
-            terminal.outcome(result)
+            outcome(&terminal, result)
         })
     }
 
     /// Runs `mosaik recover`, and returns the same as [`backup_command`](Self::backup_command).
     pub(super) fn recover_command(&mut self) -> Result<String, String> {
-        let terminal = self.terminal();
+        let terminal = Terminal::new(self.cluster.world().host(self.host));
         self.run(async move {
             let target = Target { dir: DATA.into(), group: None, timeout: TIMEOUT };
             let result = operator::recover(&terminal, &target).await;
-            terminal.outcome(result)
+            outcome(&terminal, result)
         })
     }
-
-    fn terminal(&mut self) -> Terminal {
-        let host = self.cluster.world().host(self.host);
-        Terminal {
-            host,
-            start: self.cluster.now(),
-            requests: Mutex::new(0),
-            output: Arc::default(),
-        }
-    }
 }
 
-const TIMEOUT: Duration = Duration::from_secs(15);
-
-/// A terminal whose user confirms every plan.
-struct Terminal {
-    host: Host,
-    start: Instant,
-    requests: Mutex<u8>,
-    output: Arc<Mutex<String>>,
-}
-
-impl Terminal {
-    fn outcome(&self, result: Result<(), operator::Failure>) -> Result<String, String> {
-        let output = self.output.lock().expect("not poisoned").clone();
-        result.map(|()| output.clone()).map_err(|failure| format!("{output}{failure}"))
-    }
-}
-
-impl Console for Terminal {
-    fn now(&self) -> Duration {
-        self.host.now().mono.since(Instant::ZERO)
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(self.host.sleep(duration))
-    }
-
-    fn entropy(&self) -> [u8; 32] {
-        let requests = &mut *self.requests.lock().expect("not poisoned");
-        *requests = requests.wrapping_add(1);
-        self.host.rng(&format!("request {requests} after {:?}", self.start)).bytes()
-    }
-
-    fn out(&self, line: &str) {
-        let output = &mut *self.output.lock().expect("not poisoned");
-        output.push_str(line);
-        output.push('\n');
-    }
-
-    fn err(&self, line: &str) {
-        self.out(line);
-    }
-
-    fn confirm(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { Ok(()) })
-    }
-
-    fn waiting(&self, _: &str) -> Box<dyn Send + '_> {
-        Box::new(())
-    }
-
-    fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
-        Box::new(drop)
-    }
+/// Returns what a command has printed, which is the error if it has failed.
+fn outcome(terminal: &Terminal, result: Result<(), operator::Failure>) -> Result<String, String> {
+    result.map(|()| terminal.text()).map_err(|failure| format!("{}{failure}", terminal.text()))
 }
