@@ -4,13 +4,16 @@ use std::{
     collections::HashMap,
     hash::Hash,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
     vec::Vec,
 };
 
-use mosaik_driver::groups::{self, Index};
+use mosaik_driver::{
+    groups::{self, Index},
+    internal::lock,
+};
 use mosaik_proto::{collections::Blob, inspect::Collection, internal::sorted::SortedMap};
 
 use crate::{Version, part_id::Part};
@@ -152,8 +155,4 @@ pub(crate) fn prune<K: Eq + Hash, V>(cache: &mut HashMap<K, V>, is_used: impl Fn
         cache.shrink_to(cache.len() + room);
         cache.reserve(room);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

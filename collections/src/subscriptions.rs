@@ -8,7 +8,7 @@ use std::{
     future::poll_fn,
     mem::take,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::Poll,
@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::BoxStream, task::AtomicWaker};
-use mosaik_driver::groups::Index;
+use mosaik_driver::{groups::Index, internal::lock};
 use mosaik_proto::{
     collections::{Blob, journal::Journal},
     limits::{JOURNAL_BYTES, JOURNAL_CHANGES},
@@ -272,8 +272,4 @@ impl Signal {
         self.is_set.store(true, Ordering::Release);
         self.waker.wake();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

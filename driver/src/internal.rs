@@ -29,7 +29,7 @@ pub use crate::{
     network::readiness::NetworkDraining,
     panic_scope::PanicScope,
     quic::start::start_simulated,
-    sync::budget::Budget,
+    sync::{budget::Budget, watch::lock},
     telemetry::{id_names::declare, job_queues::QueueMetrics},
     transport::quic::{
         direct::{LinkHook, SimulatedHost, Sockets},

@@ -1,13 +1,9 @@
 //! Helpers for waiting: deadlines, polling intervals, yields and mutexes.
 
-use std::{
-    future::poll_fn,
-    sync::{Mutex, MutexGuard, PoisonError},
-    task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, task::Poll, time::Duration};
 
 use futures::future::{Either, select};
+pub(crate) use mosaik_driver::internal::lock;
 
 /// The pause between two attempts or checks.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -32,8 +28,4 @@ pub(crate) async fn yield_now() {
         Poll::Pending
     })
     .await;
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

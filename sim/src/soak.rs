@@ -44,10 +44,7 @@ use std::{
     fmt,
     path::PathBuf,
     process::Command,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -56,7 +53,7 @@ use mosaik_proto::rng::Rng;
 
 pub use self::{availability::Stalls, final_checks::Judged, store::Store};
 use self::{clients::Record, processes::Fleet};
-use crate::{failure::Failure, linearize::Effort, netns::Hosts};
+use crate::{cluster::lock, failure::Failure, linearize::Effort, netns::Hosts};
 
 /// How long a client waits for an answer before the outcome counts as unknown.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -199,10 +196,6 @@ impl fmt::Display for Summary {
             Some(failure) => write!(f, "FAILED, {failure}"),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Nanoseconds since the run began.

@@ -26,9 +26,9 @@ use std::{
 };
 
 use async_executor::Executor;
-use mosaik_driver::quic::udp::Readiness;
+use mosaik_driver::{internal::lock, quic::udp::Readiness};
 
-use crate::reactor::{Reactor, lock};
+use crate::reactor::Reactor;
 
 /// The environment variable that sets the number of threads. It is read once.
 const ENV_VAR: &str = "MOSAIK_SMOL_THREADS";

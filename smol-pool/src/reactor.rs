@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     task::{Context, Poll, Wake},
@@ -16,7 +16,10 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 use mio::{Events, Interest, Token, net::UdpSocket};
-use mosaik_driver::quic::udp::{Readiness, Received, SockRef};
+use mosaik_driver::{
+    internal::lock,
+    quic::udp::{Readiness, Received, SockRef},
+};
 
 /// Polls sockets for readiness. As a waker, it interrupts the leader's [`wait`](Self::wait).
 #[derive(Debug)]
@@ -142,8 +145,4 @@ impl Drop for Socket {
         let _ = self.reactor.registry.deregister(&mut self.io);
         lock(&self.reactor.sockets).remove(&self.token);
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

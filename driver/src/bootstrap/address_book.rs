@@ -38,7 +38,7 @@ use std::{
     net::SocketAddr,
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock, Mutex},
 };
 
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, internal::sorted::SortedMap};
@@ -56,6 +56,7 @@ pub use self::{host::HostBook, mdns::LanBook, process::ProcessBook};
 #[cfg(feature = "dht")]
 pub use crate::bootstrap::dht::Dht;
 pub use crate::bootstrap::seed::{Name, ParseSeedError, Seed, Seeds};
+use crate::sync::watch::lock;
 
 /// A node's entry in an address book.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -309,11 +310,6 @@ impl Published for CombinedPublication {
     fn update(&self, record: Record) {
         self.0.iter().for_each(|publication| publication.update(record.clone()));
     }
-}
-
-/// Locks a mutex and ignores poisoning, because books never leave their state half updated.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Calls `found` unless `peers` is empty. A panic in the callback is caught and logged.

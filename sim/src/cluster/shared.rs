@@ -2,10 +2,11 @@
 
 use std::{
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
 use mosaik_collections::LockGuard;
+pub(crate) use mosaik_driver::internal::lock;
 use mosaik_proto::{
     internal::sorted::{SortedMap, SortedSet},
     time::Instant,
@@ -71,9 +72,4 @@ impl Shared {
     pub(super) fn lock(&self) -> MutexGuard<'_, SharedState> {
         lock(&self.0)
     }
-}
-
-/// Locks a mutex. A panic ends the run, so poisoning would only hide it behind a second one.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

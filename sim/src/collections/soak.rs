@@ -22,7 +22,7 @@ use std::{
     io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -30,7 +30,7 @@ use std::{
 use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, wire};
 
 use super::{Checked, Event, History, Kind};
-use crate::{failure::Failure, scenario::generator, swarm::millis};
+use crate::{cluster::lock, failure::Failure, scenario::generator, swarm::millis};
 
 /// The interval at which members are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -324,10 +324,6 @@ fn listen(output: ChildStdout, heard: &Mutex<Heard>, histories: &Histories) {
             _ => lock(heard).online |= line == "online",
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Display for Soaked {
