@@ -19,6 +19,7 @@ use crate::{
 on_both_runtimes!(
     grp_83_a_variant_is_appended_to_durable_data,
     grp_83_an_incompatible_type_does_not_open_durable_data,
+    store_26_types_are_checked_after_a_restore_or_recovery,
     grp_81_a_rolling_deployment_shares_one_collection,
     grp_82_an_incompatible_member_does_not_serve,
     grp_82_incompatible_clusters_keep_their_data,
@@ -96,6 +97,34 @@ async fn grp_83_an_incompatible_type_does_not_open_durable_data(site: Deployment
     let node = site.durable(&[]).await;
     let accounts = when_online!(Map::<u32, v1::Account>::new(&node, "accounts"));
     assert_eq!(accounts.get(&1), Some(v1::Account { cents: 5 }));
+    Ok(())
+}
+
+async fn store_26_types_are_checked_after_a_restore_or_recovery(site: Deployment) -> Result<()> {
+    let node = site.durable(&[]).await;
+    let accounts = when_online!(Map::<u32, v1::Account>::new(&node, "accounts"));
+    accounts.insert(1, v1::Account { cents: 5 }).await?;
+    soon(node.shutdown()).await;
+    let file = site.dir().with_file_name("backup");
+    backup::save(site.dir(), &file, |_| {})?;
+
+    for is_restored in [true, false] {
+        if is_restored {
+            let options = backup::RestoreOptions::default().with_replace(true);
+            backup::restore(&file, site.dir(), &options, |_| {})?;
+        } else {
+            backup::force_new_cluster(site.dir(), None, |_| {})?;
+        }
+        // Only the stored schema can name the difference.
+        let node = site.durable(&[]).await;
+        is_refused(&Map::<u32, v2::Account>::new(&node, "accounts")).await;
+        soon(node.shutdown()).await;
+
+        let node = site.durable(&[]).await;
+        let accounts = when_online!(Map::<u32, v1::Account>::new(&node, "accounts"));
+        assert_eq!(accounts.get(&1), Some(v1::Account { cents: 5 }));
+        soon(node.shutdown()).await;
+    }
     Ok(())
 }
 

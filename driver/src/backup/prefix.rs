@@ -102,8 +102,7 @@ impl Salvaged {
         }
         let damage = contents.damage.as_ref().map_or_else(|| INTACT.into(), ToString::to_string);
         let prefix = Prefix { group, damage, lost_entries: contents.lost_entries };
-        let types = Record::read(path).filter(|_| header.is_eventual());
-        Some(Self { prefix, header, types, contents })
+        Some(Self { prefix, header, types: Record::read(path), contents })
     }
 
     /// Returns the items that a backup of the prefix would have.

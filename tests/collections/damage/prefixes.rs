@@ -40,6 +40,16 @@ fn store_85_a_stopped_node_keeps_what_precedes_the_damage() {
 }
 
 #[test]
+fn store_26_the_prefix_of_a_corrupt_store_keeps_its_schema() {
+    let mut server = damaged(".wal", Harm::FlipLast);
+    let path = server.files("/schema").pop().expect("a schema");
+    let schema = server.read(&path);
+    server.recover_command().expect("recovered");
+    assert_eq!(server.files("/schema").len(), 2, "the old files are kept");
+    assert_eq!(server.read(&path), schema);
+}
+
+#[test]
 fn store_86_a_running_node_waits_until_it_is_told_to_recover() {
     let mut server = damaged(".wal", Harm::FlipLast);
     server.network = server.cluster.start(server.host);
