@@ -3,6 +3,7 @@
 mod cgroup;
 mod charge;
 mod limit;
+mod machine;
 mod probe;
 mod requests;
 mod state_mark;

@@ -177,6 +177,23 @@ async fn size_gauges_follow_the_content_the_files_and_the_memory() {
     eventually(|| ["groups_disk", "eventual_disk"].map(gauge) == [None; 2]).await;
 }
 
+/// MEM-01: without a setting or a cgroup, that is the machine's memory.
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
+async fn every_node_on_linux_has_a_memory_limit() {
+    if !in_own_process(module_path!(), "every_node_on_linux_has_a_memory_limit") {
+        return;
+    }
+    let addr = reserved_addr();
+    let _node = builder("app", addr).build().await.expect("starts");
+    let limit = || {
+        let page = scrape(addr, "/metrics");
+        let line = page.lines().find(|line| line.starts_with("mosaik_memory_limit_bytes{"))?;
+        line.rsplit(' ').next()?.parse::<u64>().ok()
+    };
+    eventually(|| limit() > Some(0)).await;
+}
+
 /// MEM-01: the rest of the program counts towards the limit.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg(target_os = "linux")]

@@ -11,7 +11,7 @@ use super::limit::{Limit, Source};
 const UNLIMITED: u64 = 1 << 60;
 
 /// Returns the content of a file.
-type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(super) type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The hierarchy that has the memory controller.
 #[derive(Debug, PartialEq, Eq)]

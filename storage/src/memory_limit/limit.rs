@@ -17,6 +17,7 @@ pub(super) enum Source {
     CgroupV1(String),
     /// The file that has the limit.
     CgroupV2(String),
+    Machine,
 }
 
 impl fmt::Display for Source {
@@ -25,6 +26,7 @@ impl fmt::Display for Source {
             Self::Setting => f.write_str("the node's setting"),
             Self::CgroupV1(dir) => write!(f, "the cgroup {dir} or an ancestor"),
             Self::CgroupV2(file) => write!(f, "the cgroup's {file}"),
+            Self::Machine => f.write_str("the machine's total memory"),
         }
     }
 }

@@ -4,8 +4,9 @@ use mosaik_host::internal::{fs, simulation};
 use mosaik_proto::internal::admission::Usage;
 
 use super::{
-    cgroup::{Cgroup, field},
+    cgroup::{Cgroup, Read, field},
     limit::{Limit, Source},
+    machine,
 };
 
 /// The sources of a node's memory limits. The default has none.
@@ -29,29 +30,34 @@ impl Probe {
         let is_real = !is_simulated && cfg!(target_os = "linux");
         let cgroup = is_real.then(|| Cgroup::find(&read)).flatten();
         let probe = Self { setting, is_real, cgroup };
-        if let Some(Limit { usage, source }) = probe.closest() {
+        if let Some(Limit { usage, source }) = probe.closest(&read) {
             let mebibytes = usage.limit >> 20;
             tracing::info!(
                 bytes = usage.limit,
                 "the memory limit is {mebibytes} MiB, from {source}"
             );
         } else if !is_simulated {
-            tracing::info!("no memory limit is set, and no visible cgroup has one");
+            tracing::info!("no memory limit is set, and the machine's memory is unknown");
         }
         probe
     }
 
     pub(super) fn read(&self) -> Option<Usage> {
-        self.closest().map(|limit| limit.usage)
+        self.closest(&read).map(|limit| limit.usage)
     }
 
-    fn closest(&self) -> Option<Limit> {
+    fn closest(&self, read: Read<'_>) -> Option<Limit> {
         let usage = |limit| Usage { limit, used: self.is_real.then(resident).flatten() };
         let own = self.setting.map(|limit| Limit { usage: usage(limit), source: Source::Setting });
-        let cgroups = self.cgroup.iter().flat_map(|cgroup| cgroup.limits(&read));
+        let cgroups = self.cgroup.iter().flat_map(|cgroup| cgroup.limits(read));
+        let limits = Vec::from_iter(cgroups.chain(own));
+        // Whoever has set a lower limit has divided the machine among its processes.
+        let is_lowest =
+            |machine: &Limit| limits.iter().all(|it| it.usage.limit > machine.usage.limit);
+        let machine = self.is_real.then(|| machine::limit(read)).flatten().filter(is_lowest);
         let free =
             |Limit { usage, .. }: &Limit| usage.limit.saturating_sub(usage.used.unwrap_or(0));
-        cgroups.chain(own).min_by_key(free)
+        limits.into_iter().chain(machine).min_by_key(free)
     }
 }
 
@@ -64,4 +70,39 @@ fn resident() -> Option<u64> {
 /// The names of programs and mount points need not be UTF-8.
 fn read(path: &str) -> Option<String> {
     fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MACHINE: u64 = 1 << 30;
+
+    /// Returns the limit on a machine of 1 GiB, in a cgroup with this `memory.max`.
+    fn limit(setting: Option<u64>, max: &str) -> Option<u64> {
+        let files = [
+            ("/proc/meminfo", "MemTotal: 1048576 kB\n"),
+            ("/proc/self/mountinfo", "30 25 0:26 / /cg rw - cgroup2 cgroup2 rw"),
+            ("/proc/self/cgroup", "0::/\n"),
+            ("/cg/memory.max", max),
+            ("/cg/memory.stat", "inactive_anon 0\nactive_anon 0\nunevictable 0\n"),
+        ];
+        let read = |path: &str| Some(files.iter().find(|file| file.0 == path)?.1.to_owned());
+        let probe = Probe { setting, is_real: true, cgroup: Cgroup::find(&read) };
+        probe.closest(&read).map(|limit| limit.usage.limit)
+    }
+
+    #[test]
+    fn mem_01_the_machine_is_the_limit_unless_another_is_lower() {
+        assert_eq!(limit(None, "max"), Some(MACHINE));
+        assert_eq!(limit(Some(1 << 50), "2000000000"), Some(MACHINE));
+        assert_eq!(limit(None, "4000"), Some(4_000));
+        assert_eq!(limit(Some(4_000), "max"), Some(4_000));
+    }
+
+    #[test]
+    fn mem_01_the_machine_is_no_limit_in_a_simulation_or_if_limits_are_off() {
+        assert_eq!(Probe::new(None, true).read(), None);
+        assert_eq!(Probe::new(Some(u64::MAX), false).read(), None);
+    }
 }
