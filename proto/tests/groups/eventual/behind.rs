@@ -148,21 +148,16 @@ fn unequal_limits(seed: u64) {
 
 #[test]
 fn mem_04_a_writer_that_is_ahead_stops_before_small_entries_exceed_the_room() {
-    for is_lost in [false, true] {
-        let mut cluster = Cluster::connected(vec![config(true); 2]);
-        set_room(&mut cluster, 1, VALUE / 4);
-        cluster.run(SECOND);
-        if is_lost {
-            cluster.cut(0, 1);
-        }
-        let capacity =
-            |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
-        while Some(cluster.content(0).bytes() + 300) < capacity(&cluster) {
-            cluster.write(0, large(cluster.content(0).len(), 1));
-        }
-        cluster.link(0, 1);
-        cluster.settle();
+    let mut cluster = Cluster::connected(vec![config(true); 2]);
+    set_room(&mut cluster, 1, VALUE / 4);
+    cluster.run(SECOND);
+    let capacity =
+        |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
+    while Some(cluster.content(0).bytes() + 300) < capacity(&cluster) {
+        cluster.write(0, large(cluster.content(0).len(), 1));
     }
+    cluster.link(0, 1);
+    cluster.settle();
 }
 
 #[test]

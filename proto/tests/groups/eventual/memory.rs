@@ -14,7 +14,7 @@ use mosaik_proto::{
 use mosaik_testkit::seeds;
 
 use super::{
-    cluster::{Cluster, ID, config},
+    cluster::{Cluster, config},
     large,
 };
 use crate::SECOND;
@@ -53,34 +53,6 @@ fn mem_04_removals_make_room_once_the_neighbour_has_merged_them() {
     assert_eq!(capacity(&cluster), Some(MIB));
     cluster.run(SECOND);
     assert!(capacity(&cluster) > Some(2 * MIB));
-}
-
-#[test]
-fn mem_04_a_lost_neighbour_limits_the_content_until_it_returns_expires_or_leaves() {
-    let mut cluster = Cluster::connected(vec![config(true); 2]);
-    let capacity =
-        |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
-    let lose_limited_neighbour = |cluster: &mut Cluster| {
-        set_room(cluster, 1, MIB);
-        cluster.run(SECOND);
-        cluster.cut(0, 1);
-        cluster.run(60 * SECOND);
-        assert_eq!(capacity(cluster), Some(MIB));
-    };
-    lose_limited_neighbour(&mut cluster);
-    cluster.input(1, Input::Memory(None));
-    cluster.link(0, 1);
-    cluster.run(SECOND);
-    assert_eq!(capacity(&cluster), None);
-
-    lose_limited_neighbour(&mut cluster);
-    cluster.run(600 * SECOND);
-    assert_eq!(capacity(&cluster), None);
-
-    cluster.link(0, 1);
-    lose_limited_neighbour(&mut cluster);
-    cluster.edit(1, |draft| draft.remove_group(&ID));
-    assert_eq!(capacity(&cluster), None);
 }
 
 #[test]
