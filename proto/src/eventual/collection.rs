@@ -278,7 +278,7 @@ impl Collection {
         self.send(cx);
         self.pull(cx);
         let content = self.replica.state.content();
-        self.neighbour_memory.update(content, &self.channels, &self.members, cx.now());
+        self.neighbour_memory.update(content, &self.channels);
         self.channels.values_mut().for_each(|it| it.sender.count_into(&mut self.counters));
         let closed = self.retention.release == Release::None && self.is_handover_over(cx);
         if self.phase == Phase::Running {
@@ -299,9 +299,8 @@ impl Collection {
         let closing = earliest([self.close_by, self.search_ends]);
         let store = self.replica.store.as_ref().filter(|_| self.phase == Phase::Running);
         let own = earliest([self.review_at, store.and_then(|store| store.garbage.deadline())]);
-        let neighbours = earliest([sending, self.neighbour_memory.deadline()]);
         let memory = earliest([self.behind.deadline(), self.paused_catch_up_expiry()]);
-        earliest([own, memory, closing, neighbours, self.pull_deadline(), self.join.deadline()])
+        earliest([own, memory, closing, sending, self.pull_deadline(), self.join.deadline()])
     }
 
     fn advance_join(&mut self, cx: &Cx<'_>) {

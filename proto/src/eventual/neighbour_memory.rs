@@ -4,14 +4,12 @@ use super::{
     Content,
     channel::{Channel, Channels},
     frames::Flags,
-    members::Members,
     vector::Vector,
 };
 use crate::{
     admission::{MemberRoom, MemoryRoom},
     ids::PeerId,
     limits,
-    time::Instant,
 };
 
 /// The room of a neighbour that will have to take the content, but not each write.
@@ -29,27 +27,11 @@ pub(super) struct NeighbourMemory {
     tree: u64,
     /// The smallest size that a neighbour has yet to reach, and the writes that led to it.
     low: Option<(u64, Vector)>,
-    /// The neighbour with storage that had the least capacity when one with a limit was last connected.
-    fullest: Option<Fullest>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Fullest {
-    peer: PeerId,
-    room: MemberRoom,
-    /// When it is forgotten, once it is not connected.
-    expiry: Option<Instant>,
 }
 
 impl NeighbourMemory {
     /// Follows the content and the neighbours, at the end of a step.
-    pub(super) fn update(
-        &mut self,
-        content: &Content,
-        channels: &Channels,
-        members: &Members,
-        now: Instant,
-    ) {
+    pub(super) fn update(&mut self, content: &Content, channels: &Channels) {
         let limited = || channels.values().filter(|channel| channel.memory.is_some());
         self.low.take_if(|(_, writes)| limited().all(|channel| channel.has.covers(writes)));
         let before = core::mem::replace(&mut self.content, content.bytes());
@@ -58,28 +40,12 @@ impl NeighbourMemory {
         if self.content < lowest && limited().next().is_some() {
             self.low = Some((self.content, content.seen().clone()));
         }
-        self.fullest.take_if(|Fullest { peer, expiry, .. }| {
-            let is_connected = channels.get(peer).is_some_and(|channel| channel.is_ready());
-            is_connected
-                || !members.knows(peer)
-                || *expiry.get_or_insert(now + limits::EVENTUAL_REDIAL) <= now
-        });
-        let durable = limited().filter(|channel| channel.says(Flags::DURABLE));
-        let rooms = durable.filter_map(|it| Some((it.peer, it.memory?)));
-        if let Some((peer, room)) = rooms.min_by_key(|(_, room)| room.capacity) {
-            self.fullest = Some(Fullest { peer, room, expiry: None });
-        }
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.fullest?.expiry
-    }
-
-    /// Returns the room of each member that limits this replica's writes.
+    /// Returns the room of each member that limits this replica's writes. A lost member limits none,
+    /// because it refuses what does not fit when it returns (MEM-14).
     pub(super) fn rooms(&self, channels: &Channels) -> impl Iterator<Item = (PeerId, MemberRoom)> {
-        let lost = self.fullest.filter(|_| channels.values().all(|it| it.memory.is_none()));
-        let lost = lost.map(|it| (it.peer, self.capacity_only(it.room)));
-        channels.values().filter_map(|it| Some((it.peer, self.room_of(it)?))).chain(lost)
+        channels.values().filter_map(|it| Some((it.peer, self.room_of(it)?)))
     }
 
     fn room_of(&self, channel: &Channel) -> Option<MemberRoom> {
@@ -91,16 +57,12 @@ impl NeighbourMemory {
         let may_catch_up = least <= theirs.room.rewrites / 4
             && self.content.saturating_sub(least) <= theirs.room.rewrites;
         if channel.says(Flags::BEHIND) && !may_catch_up {
-            return Some(self.capacity_only(theirs));
+            return Some(MemberRoom { room: ANY_WRITE, capacity: self.capacity(theirs) });
         }
         if let Some(bytes) = low {
             theirs.capacity = theirs.capacity.min(bytes.saturating_add(theirs.room.growth));
         }
         Some(MemberRoom { capacity: self.capacity(theirs), ..theirs })
-    }
-
-    fn capacity_only(&self, theirs: MemberRoom) -> MemberRoom {
-        MemberRoom { room: ANY_WRITE, capacity: self.capacity(theirs) }
     }
 
     /// The entries that a member has yet to get also enlarge its reserved copy, or it would refuse them.

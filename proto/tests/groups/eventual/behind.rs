@@ -161,6 +161,30 @@ fn mem_04_a_writer_that_is_ahead_stops_before_small_entries_exceed_the_room() {
 }
 
 #[test]
+fn mem_04_a_lost_neighbour_limits_no_writes_and_returns_within_its_room() {
+    let mut cluster = Cluster::connected(vec![config(true); 2]);
+    let capacity =
+        |cluster: &Cluster| cluster.replica(0)?.neighbours_memory().map(|it| it.capacity);
+    set_room(&mut cluster, 1, 12 * VALUE);
+    cluster.run(SECOND);
+    assert_eq!(capacity(&cluster), Some(12 * VALUE));
+    cluster.cut(0, 1);
+    cluster.run(SECOND);
+    assert_eq!(capacity(&cluster), None);
+
+    fill(&mut cluster, 0, 0..30);
+    cluster.link(0, 1);
+    cluster.run(10 * SECOND);
+    assert!(is_behind(&cluster, 1));
+    assert!(cluster.content(1).bytes() <= 12 * VALUE);
+    assert_eq!(cluster.status(0).full_members, [cluster.peer(1)]);
+
+    remove(&mut cluster, 0, 0..25);
+    cluster.run(30 * SECOND);
+    cluster.settle();
+}
+
+#[test]
 fn mem_14_a_full_replica_takes_overwrites_and_removals_but_no_growth() {
     let mut cluster = Cluster::connected(vec![config(true); 2]);
     cluster.input(0, Input::TrackPersisted(1));

@@ -26,6 +26,8 @@ pub(super) struct Fleet {
     removed: BTreeSet<u64>,
     /// The keys of acknowledged writes that are on a disk.
     stored: BTreeSet<u64>,
+    /// The member that is cut off from all others.
+    isolated: Option<usize>,
 }
 
 struct Member {
@@ -60,8 +62,14 @@ impl Fleet {
         for server in members[..SERVERS].iter().filter(|_| has_seeds) {
             seeds.borrow_mut().push(cluster.world().host(server.host).addr().to_string());
         }
-        let mut fleet =
-            Self { cluster, kind, members, removed: BTreeSet::new(), stored: BTreeSet::new() };
+        let mut fleet = Self {
+            cluster,
+            kind,
+            members,
+            removed: BTreeSet::new(),
+            stored: BTreeSet::new(),
+            isolated: None,
+        };
         for server in 0..SERVERS {
             fleet.start_member(server);
         }
@@ -102,6 +110,7 @@ impl Fleet {
     pub(super) fn isolate(&mut self, member: usize) -> Flow<Fault> {
         let heal = self.cluster.isolate(self.members[member].host);
         self.run_for(15 * SECOND)?;
+        self.isolated = Some(member);
         Ok(heal)
     }
 
@@ -109,6 +118,7 @@ impl Fleet {
     pub(super) fn reconnect_slowly(&mut self, member: usize, heal: Fault) -> Flow {
         self.limit_links(member, 1_000_000);
         self.cluster.world().inject(heal);
+        self.isolated = None;
         self.run_for(15 * SECOND)?;
         self.limit_links(member, 1_000_000_000);
         Ok(())
@@ -221,12 +231,14 @@ impl Fleet {
     }
 
     /// MEM-34: a refusal must name the writer or a member that stores the data, and that has a limit.
+    /// MEM-04: in an eventual map, the writer must also be able to reach that member.
     fn check_refusal(&self, writer: usize) -> Flow {
         let may_refuse = |at: usize| {
             let Profile { is_durable, writes, limit } = self.members[at].profile;
+            let is_reachable = self.isolated.is_none_or(|it| it != at && it != writer);
             let stores = match self.kind {
                 Kind::Raft => is_durable && writes,
-                Kind::Eventual => is_durable || writes,
+                Kind::Eventual => (is_durable || writes) && is_reachable,
             };
             limit.is_some() && (stores || at == writer)
         };
