@@ -26,6 +26,7 @@ pub(super) struct Streak {
     hold: Duration,
     /// The time before which the next commit counts as quick.
     quick_until: Instant,
+    is_quiet: bool,
 }
 
 impl Streak {
@@ -36,6 +37,7 @@ impl Streak {
             busy_pace: limits::COMMIT_WORD * factor,
             hold: limits::SPARE_HOLD * factor,
             quick_until: now + limits::COMMIT_WORD,
+            is_quiet: false,
         }
     }
 
@@ -45,6 +47,11 @@ impl Streak {
         if now < self.quick_until {
             self.quick_until = last_commit + self.busy_pace;
         }
+    }
+
+    /// Returns `true` if the last commit gave no reason to expect another one soon.
+    pub(super) const fn is_quiet(&self) -> bool {
+        self.is_quiet
     }
 
     /// Returns the interval between the batches of a spare voter, or `None` if a commit is overdue.
@@ -70,9 +77,10 @@ impl Streak {
             _ => 0,
         };
         self.quick_until = now + limits::COMMIT_WORD;
+        let is_long = self.count >= limits::SPARE_AFTER;
+        self.is_quiet = !is_long && !pause.is_zero();
         for member in members {
-            member.spare =
-                self.count >= limits::SPARE_AFTER && member.voter && member.durable < commit;
+            member.spare = is_long && member.voter && member.durable < commit;
         }
     }
 }
@@ -92,7 +100,8 @@ impl Progress {
 impl RaftCore {
     /// RAFT-22: enables thrifty replication. A busy leader then sends fewer and larger messages to
     /// the voters outside the fastest quorum, which lag by about [`limits::SPARE_HOLD`], or three times
-    /// that if the leader is durable. Groups enable this.
+    /// that if the leader is durable. A leader that is not busy announces each commit to all members at
+    /// once. Groups enable this.
     #[must_use]
     pub const fn thrifty(mut self) -> Self {
         self.thrifty = true;

@@ -283,7 +283,9 @@ impl RaftCore {
     /// Sends every member its missing entries, or the commit index if it is missing none.
     fn replicate(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
-        let due = leader.commit_notice_is_due(now);
+        // RAFT-08: outside a streak of quick commits, no next entry is expected to carry the index.
+        let is_quiet = leader.streak.is_quiet() && self.commit == self.log.last().index;
+        let due = leader.commit_notice_is_due(now) || is_quiet;
         let mut members = core::mem::take(&mut leader.members);
         let (round, urgent) = (leader.round, leader.urgent);
         let mut hold = None;
