@@ -15,7 +15,7 @@ use super::{
     catch_up::CatchUpFactory,
     connection_ids::RandomIds,
     crypto,
-    mtu::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, POLLED_MTU_MAX, PathKind, PathKindCache, host_mtu},
+    mtu::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, OVERLAY_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
     tls,
 };
 
@@ -42,11 +42,11 @@ const REORDERED_PACKETS: u32 = 64;
 /// The round trips after which a packet that was overtaken is lost, as in TCP's RACK (RFC 8985).
 const REORDERED_ROUND_TRIPS: f32 = 1.25;
 
-/// Whether links run MTU discovery when the local interface's MTU is below Ethernet's.
+/// Whether links run MTU discovery when the MTU of their route is below 1,400 bytes.
 ///
 /// It is off because a search costs 12 kB per link, and most links carry only a few small frames.
-/// On Ethernet, a link probes only Ethernet's size. It runs a full search only on interfaces with a
-/// larger MTU.
+/// On Ethernet and its overlays, a link probes only one size. It runs a full search only on routes
+/// with a larger MTU.
 pub const MTU_DISCOVERY: bool = false;
 
 /// The MTU of a [`QuicTransport`](super::QuicTransport) between addresses of the same host, used
@@ -184,10 +184,10 @@ pub(crate) struct PerPath<C> {
     host: C,
     jumbo: C,
     ethernet: C,
+    overlay: C,
     pub(super) other: C,
     pub(super) tunnel: C,
     pub(super) tcp: C,
-    path_kinds: Arc<PathKindCache>,
 }
 
 impl<C> PerPath<C> {
@@ -198,16 +198,16 @@ impl<C> PerPath<C> {
             host,
             jumbo,
             ethernet: of(PathKind::Ethernet),
+            overlay: of(PathKind::Overlay),
             other,
             tunnel: make(tunnel(profile)),
             tcp: make(tcp(profile)),
-            path_kinds: Arc::default(),
         }
     }
 
     /// Returns the configuration for the path to a remote address.
     pub(super) fn of(&self, remote: IpAddr) -> &C {
-        self.on(self.path_kinds.to(remote))
+        self.on(PathKind::to(remote))
     }
 
     /// Returns the configuration for a kind of path.
@@ -216,6 +216,7 @@ impl<C> PerPath<C> {
             PathKind::Host => &self.host,
             PathKind::Jumbo => &self.jumbo,
             PathKind::Ethernet => &self.ethernet,
+            PathKind::Overlay => &self.overlay,
             PathKind::Other => &self.other,
         }
     }
@@ -296,6 +297,7 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
             search.upper_bound(mtu)
         }
         PathKind::Jumbo => search.upper_bound(JUMBO_MTU.min(mtu_max)),
+        PathKind::Overlay => search.upper_bound(OVERLAY_MTU).minimum_change(OVERLAY_MTU - MTU_MIN),
         PathKind::Ethernet | PathKind::Other => {
             search.upper_bound(ETHERNET_MTU).minimum_change(ETHERNET_MTU - MTU_MIN)
         }

@@ -17,7 +17,7 @@ use quinn_proto::{Event, StreamEvent};
 use super::{connect, sim_network::Net};
 use crate::transport::quic::{
     direct::engine::{WorkerPool, stream_io},
-    mtu::{ETHERNET_MTU, JUMBO_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
+    mtu::{ETHERNET_MTU, JUMBO_MTU, OVERLAY_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -67,9 +67,12 @@ fn mtu(net: &mut Net, link: LinkId) -> u16 {
 #[test]
 fn the_mtu_shrinks_and_grows_with_the_path() {
     let host = host_mtu().min(POLLED_MTU_MAX);
-    for (path_kind, most) in
-        [(PathKind::Host, host), (PathKind::Jumbo, JUMBO_MTU), (PathKind::Ethernet, ETHERNET_MTU)]
-    {
+    for (path_kind, most) in [
+        (PathKind::Host, host),
+        (PathKind::Jumbo, JUMBO_MTU),
+        (PathKind::Ethernet, ETHERNET_MTU),
+        (PathKind::Overlay, OVERLAY_MTU),
+    ] {
         let mut net = Net::new(7);
         (net.path_kind, net.jitter) = (path_kind, false);
         let [link, _] = connect(&mut net);
