@@ -21,14 +21,15 @@ pub(crate) async fn run(options: &Options, role: &str, args: &[String]) -> Resul
     let link = link.parse()?;
     let workload =
         Workload::all().find(|it| it.to_string() == *workload).context("bad workload")?;
+    let system = System::from_str(system, false).map_err(Error::msg)?;
     let end = End {
         role: role.parse()?,
         link,
-        system: System::from_str(system, false).map_err(Error::msg)?,
+        system,
         server: server.clone(),
         memory_budget: u64::from(options.memory_budget) << 20,
         congestion_control: options.congestion_control(),
-        bulk_over_tcp: !options.udp_only,
+        bulk_over_tcp: !options.udp_only && system != System::MosaikUdp,
         warm_up: options.warm_up(link, workload),
         megabytes: options.megabytes,
         time: options.time(link, workload),

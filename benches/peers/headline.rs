@@ -33,7 +33,7 @@ impl Headline {
 
     /// Replaces the stored rows of one case at once, so that an interrupted run keeps them.
     pub(crate) fn store(&self, options: &Options, case: Case, all: &[Runs]) -> Result<()> {
-        let Case { link, workload, udp_only } = case;
+        let Case { link, workload } = case;
         let run = Run {
             commit: self.commit.clone(),
             date: self.date.clone(),
@@ -50,7 +50,7 @@ impl Headline {
         };
         let mut records = load()?;
         for runs in all {
-            let system = format!("{}{}", runs.system, if udp_only { "-udp" } else { "" });
+            let system = runs.system.to_string();
             for row in workload.rows().iter().filter(|row| options.selects(row)) {
                 let mut figures = figures_of(row, workload, runs);
                 // Only a steady phase reports its length, which differs between rounds.
@@ -90,14 +90,17 @@ fn figures_of(row: &str, workload: Workload, runs: &Runs) -> BTreeMap<String, Ve
 
 /// Returns the version of another system's program, or else of its crate.
 fn version(system: System) -> Result<String> {
-    if system == System::Mosaik {
+    if system.is_mosaik() {
         return Ok(String::new());
     }
     let text = match system.program() {
         Some(program) => output(program, &["--version"])?,
         None => {
-            let package = include_str!("Cargo.lock").split_once(&format!("name = \"{system}\"\n"));
-            package.with_context(|| format!("`{system}` is not in Cargo.lock"))?.1.to_owned()
+            // A suffix, as in `zenoh-tls`, names a transport of the same crate.
+            let system = system.to_string();
+            let name = system.split_once('-').map_or(&*system, |(name, _)| name);
+            let package = include_str!("Cargo.lock").split_once(&format!("name = \"{name}\"\n"));
+            package.with_context(|| format!("`{name}` is not in Cargo.lock"))?.1.to_owned()
         }
     };
     let mut words = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');

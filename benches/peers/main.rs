@@ -1,4 +1,4 @@
-//! Benchmarks between hosts: mosaik compared with zenoh, NATS, iroh, tonic, etcd and openraft.
+//! Benchmarks between hosts: mosaik compared with zenoh, NATS, quinn, iroh, tonic, etcd and openraft.
 //!
 //! ```text
 //! cargo bench --manifest-path benches/peers/Cargo.toml
@@ -69,12 +69,10 @@ fn main() -> Result<()> {
         report.begin(link, &hosts.tcp_congestion_control()?, &options);
         drop(hosts);
         for case in cases {
-            let systems = systems.iter().copied().filter(|system| {
-                case.workload.supports(*system) && (!case.udp_only || *system == System::Mosaik)
-            });
+            let systems = systems.iter().copied().filter(|system| options.measures(case, *system));
             let runs = compare(&options, case, systems.collect());
-            failures += runs.iter().filter(|it| it.system == System::Mosaik && it.failed).count();
-            report.add(case, &runs);
+            failures += runs.iter().filter(|it| it.system.is_mosaik() && it.failed).count();
+            report.add(case.workload, &runs);
             if let Some(headline) = &headline {
                 headline.store(&options, case, &runs)?;
             }
@@ -108,7 +106,7 @@ fn installed(options: &Options) -> Vec<System> {
 /// Runs a workload on each system, in an order that rotates with every round. In an open loop,
 /// mosaik is always first, because its snapshots determine how long the others run.
 fn compare(options: &Options, case: Case, systems: Vec<System>) -> Vec<Runs> {
-    let Case { link, workload, .. } = case;
+    let Case { link, workload } = case;
     let mut all: Vec<_> = systems.into_iter().map(Runs::new).collect();
     let count = all.len();
     for round in 0..options.rounds(link, workload) {

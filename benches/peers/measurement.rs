@@ -66,12 +66,10 @@ impl Round<'_> {
 
     /// Starts the agent of `role` on its host. `address` is the one that the server has printed.
     fn start(&self, role: Role, address: &str) -> Result<Agent> {
-        let Case { link, workload, udp_only } = self.case;
+        let Case { link, workload } = self.case;
         let role_name = role.to_string();
         let mut command = self.hosts.command(role, std::env::current_exe()?);
-        // `--headline` concerns only this process, and excludes `--udp-only`.
-        command.args(std::env::args().skip(1).filter(|arg| arg != "--headline"));
-        command.args(udp_only.then_some("--udp-only"));
+        command.args(std::env::args().skip(1));
         command.arg("--agent").arg(&role_name);
         command.args([&link.to_string(), &workload.to_string(), &self.system.to_string(), address]);
         command.current_dir(&self.scratch.0);

@@ -32,9 +32,9 @@ const HEADLINE: [(&str, &[&str]); 3] = [
     ("80/0/1000", &["1KiB/1:1"]),
     ("80/1/1000", &["1KiB/1:1"]),
 ];
-/// The workloads that `--headline` repeats with the bulk data of mosaik on UDP.
-const HEADLINE_UDP_ONLY: [&str; 2] = ["pubsub/64KiB/1:1", "echo/256KiB"];
 const HEADLINE_SYSTEMS: [&str; 4] = ["mosaik", "zenoh", "nats", "etcd"];
+/// The systems that `--headline` adds on the LAN, where encryption and transport limit the rate.
+const HEADLINE_BULK_SYSTEMS: [&str; 4] = ["mosaik-udp", "zenoh-tls", "zenoh-quic", "quinn"];
 
 /// Benchmarks of mosaik and other systems between hosts.
 #[derive(Clone, Parser)]
@@ -58,9 +58,9 @@ pub(crate) struct Options {
     /// delay; 5 with --headline]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: Option<u16>,
-    /// Length of each measurement [default: 0.5, or 2 on links with delay; 10 for fairness, cubic
-    /// and stalled; 30 for leader; 3 for durable; 40 for tail, and 80 for tail/8KiB]. The steady
-    /// phase of tail goes on until it spans a snapshot
+    /// Length of each measurement [default: 0.5, or 1 with --headline; 2 on links with delay; 10
+    /// for fairness, cubic and stalled; 30 for leader; 3 for durable; 40 for tail, and 80 for
+    /// tail/8KiB]. The steady phase of tail goes on until it spans a snapshot
     #[arg(long, value_parser = seconds)]
     seconds: Option<Duration>,
     /// Seconds of load before each measurement [default: 0.2, or 25 round trips and at least 1 on
@@ -73,7 +73,8 @@ pub(crate) struct Options {
     /// Congestion controller of mosaik: adaptive, cubic or bbr [default: the library's default]
     #[arg(long, value_parser = congestion_control)]
     congestion: Option<CongestionControl>,
-    /// Keep the bulk data of mosaik on UDP
+    /// Keep the bulk data of mosaik on UDP in all workloads. The system `mosaik-udp` does so in
+    /// those of messaging
     #[arg(long)]
     pub(crate) udp_only: bool,
     /// Memory budget of each mosaik node, in MiB
@@ -113,10 +114,7 @@ impl Options {
             let name = workload.to_string();
             let is_planned = is_explicit || planned.iter().any(|word| name.contains(word));
             if is_planned && workload.rows().iter().any(|row| self.selects(row)) {
-                cases.push(Case { link, workload, udp_only: false });
-                if self.headline && HEADLINE_UDP_ONLY.contains(&&*name) {
-                    cases.push(Case { link, workload, udp_only: true });
-                }
+                cases.push(Case { link, workload });
             }
         }
         cases
@@ -137,9 +135,17 @@ impl Options {
     /// Returns the selected systems, with mosaik first.
     pub(crate) fn systems(&self) -> Vec<System> {
         let selected = |system: &System| self.system.is_empty() || self.system.contains(system);
-        let shown =
-            |system: &System| !self.headline || HEADLINE_SYSTEMS.contains(&&*system.to_string());
-        System::value_variants().iter().copied().filter(selected).filter(shown).collect()
+        System::value_variants().iter().copied().filter(selected).collect()
+    }
+
+    /// True if a case runs on a selected system.
+    pub(crate) fn measures(&self, case: Case, system: System) -> bool {
+        let name = system.to_string();
+        let is_bulk =
+            case.link == Link::Lan && !matches!(case.workload, Workload::PubSub { size: 32, .. });
+        let is_shown = HEADLINE_SYSTEMS.contains(&&*name)
+            || is_bulk && HEADLINE_BULK_SYSTEMS.contains(&&*name);
+        case.workload.supports(system) && (is_shown || !self.headline)
     }
 
     /// Returns the congestion controller that mosaik uses.
@@ -169,6 +175,7 @@ impl Options {
             Workload::Leader => 30_000,
             Workload::Fairness | Workload::Cubic | Workload::Stalled { .. } => 10_000,
             _ if link.shape().is_some() => 2_000,
+            _ if self.headline => 1_000,
             _ => 500,
         }))
     }
@@ -198,8 +205,6 @@ impl Options {
 pub(crate) struct Case {
     pub(crate) link: Link,
     pub(crate) workload: Workload,
-    /// True for a repetition in which only mosaik runs, with its bulk data on UDP.
-    pub(crate) udp_only: bool,
 }
 
 fn congestion_control(name: &str) -> anyhow::Result<CongestionControl> {

@@ -2,13 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use crate::{
-    figure::Figure,
-    link::Link,
-    options::{Case, Options},
-    system::System,
-    workloads::Workload,
-};
+use crate::{figure::Figure, link::Link, options::Options, system::System, workloads::Workload};
 
 /// The figures of one system in all rounds of one workload.
 pub(crate) struct Runs {
@@ -55,8 +49,7 @@ impl Report {
     }
 
     /// Prints the `RESULT` lines of a workload, and adds its rows to the current table.
-    pub(crate) fn add(&mut self, case: Case, all: &[Runs]) {
-        let workload = format!("{}{}", case.workload, if case.udp_only { "/udp-only" } else { "" });
+    pub(crate) fn add(&mut self, workload: Workload, all: &[Runs]) {
         let table = self.0.last_mut().expect("`begin` was called");
         let mut seen = Vec::new();
         for figure in all.iter().flat_map(|runs| &runs.figures) {
@@ -79,9 +72,9 @@ impl Report {
 impl Table {
     fn congestion_control(&self, system: System) -> &str {
         match system {
-            System::Mosaik => &self.ours,
+            System::Mosaik | System::MosaikUdp => &self.ours,
             #[cfg(feature = "peers")]
-            System::Iroh => "cubic",
+            System::ZenohQuic | System::Quinn | System::Iroh => "cubic",
             #[allow(unreachable_patterns, reason = "only mosaik exists without the feature")]
             _ => &self.tcp,
         }

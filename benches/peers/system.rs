@@ -4,14 +4,20 @@ use std::fmt;
 
 use clap::ValueEnum;
 
-/// A system under test, together with its choice of encryption.
+/// A system under test, together with its transport and encryption.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum System {
     Mosaik,
+    // mosaik with its bulk data on QUIC too, as if only its UDP port were open.
+    MosaikUdp,
     #[cfg(feature = "peers")]
     Zenoh,
     #[cfg(feature = "peers")]
     ZenohTls,
+    #[cfg(feature = "peers")]
+    ZenohQuic,
+    #[cfg(feature = "peers")]
+    Quinn,
     #[cfg(feature = "peers")]
     Nats,
     #[cfg(feature = "peers")]
@@ -29,12 +35,16 @@ pub(crate) enum System {
 }
 
 impl System {
+    pub(crate) fn is_mosaik(self) -> bool {
+        matches!(self, Self::Mosaik | Self::MosaikUdp)
+    }
+
     /// Returns `quic` for QUIC with its built-in TLS, `tls` for TLS over TCP, or `none`.
     pub(crate) fn encryption(self) -> &'static str {
         match self {
-            Self::Mosaik => "quic",
+            Self::Mosaik | Self::MosaikUdp => "quic",
             #[cfg(feature = "peers")]
-            Self::Iroh => "quic",
+            Self::ZenohQuic | Self::Quinn | Self::Iroh => "quic",
             #[cfg(feature = "peers")]
             _ if self.uses_tls() => "tls",
             #[cfg(feature = "peers")]

@@ -8,6 +8,8 @@ pub(crate) mod mosaik;
 #[cfg(feature = "peers")]
 pub(crate) mod nats;
 #[cfg(feature = "peers")]
+pub(crate) mod quinn;
+#[cfg(feature = "peers")]
 mod setup;
 #[cfg(feature = "peers")]
 pub(crate) mod tonic;

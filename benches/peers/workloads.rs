@@ -16,6 +16,7 @@ use crate::systems::{
     etcd::{Etcd, member::EtcdMember},
     iroh::Iroh,
     nats::{Nats, jetstream::JetStream},
+    quinn::Quinn,
     tonic::Tonic,
     zenoh::Zenoh,
 };
@@ -107,8 +108,8 @@ impl Workload {
         }
     }
 
-    #[cfg(feature = "peers")]
     pub(crate) fn supports(self, system: System) -> bool {
+        #[cfg(feature = "peers")]
         if let Self::Cluster(load) = self {
             let peer = if load.uses_queue() { System::Nats } else { System::Etcd };
             return system == System::Mosaik || system == peer;
@@ -117,18 +118,24 @@ impl Workload {
             matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls | Self::LargeCalls);
         match system {
             System::Mosaik => true,
+            System::MosaikUdp => messages,
             // In `cubic`, zenoh shows how the kernel's default TCP shares the link.
+            #[cfg(feature = "peers")]
             System::Zenoh => messages || self == Self::Cubic,
-            System::ZenohTls | System::Nats | System::NatsTls | System::Iroh => messages,
+            // With TLS, the round trips of zenoh 1.10 never finish, and its calls often fail.
+            #[cfg(feature = "peers")]
+            System::ZenohTls => matches!(self, Self::PubSub { .. }),
+            #[cfg(feature = "peers")]
+            System::ZenohQuic | System::Nats | System::NatsTls | System::Quinn | System::Iroh => {
+                messages
+            }
+            #[cfg(feature = "peers")]
             System::Tonic => matches!(self, Self::Calls | Self::LargeCalls),
+            #[cfg(feature = "peers")]
             System::Etcd | System::EtcdTls => matches!(self, Self::Commits | Self::CatchUp),
+            #[cfg(feature = "peers")]
             System::Openraft => matches!(self, Self::Groups { .. }),
         }
-    }
-
-    #[cfg(not(feature = "peers"))]
-    pub(crate) fn supports(self, _: System) -> bool {
-        true
     }
 
     /// Runs one end of the workload. Returns only if it fails.
@@ -144,11 +151,14 @@ impl Workload {
             #[cfg(feature = "peers")]
             (Self::Cluster(load), _) => member::run::<EtcdMember>(end, load).await,
             (Self::Commits | Self::CatchUp, System::Mosaik) => self.store::<MosaikMap>(end).await,
-            (_, System::Mosaik) => self.message::<Mosaik>(end).await,
+            (_, System::Mosaik | System::MosaikUdp) => self.message::<Mosaik>(end).await,
             #[cfg(feature = "peers")]
             (_, system) => match system {
-                System::Zenoh | System::ZenohTls => self.message::<Zenoh>(end).await,
+                System::Zenoh | System::ZenohTls | System::ZenohQuic => {
+                    self.message::<Zenoh>(end).await
+                }
                 System::Nats | System::NatsTls => self.message::<Nats>(end).await,
+                System::Quinn => self.message::<Quinn>(end).await,
                 System::Iroh => self.message::<Iroh>(end).await,
                 System::Tonic => self.message::<Tonic>(end).await,
                 _ => self.store::<Etcd>(end).await,

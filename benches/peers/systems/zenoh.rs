@@ -1,5 +1,5 @@
-//! zenoh in peer mode over TCP or TLS, without scouting. Publishers block when the link is full,
-//! subscribers use callbacks, and round trips and queries bypass batching.
+//! zenoh in peer mode over TCP, TLS or QUIC, without scouting. Publishers block when the link is
+//! full, subscribers use callbacks, and round trips and queries bypass batching.
 
 use std::{
     future::pending,
@@ -21,7 +21,7 @@ use super::{
     Messaging,
     setup::{CERTIFICATE, KEY, free_addresses, write_certificate},
 };
-use crate::{end::End, meter::Latencies};
+use crate::{end::End, meter::Latencies, system::System};
 
 /// The interval between checks for a matching subscriber or queryable.
 const POLL: Duration = Duration::from_millis(5);
@@ -62,7 +62,11 @@ impl Messaging for Zenoh {
     async fn listen(end: &End) -> Result<(Self, String)> {
         write_certificate(end)?;
         let [address] = free_addresses(end)?;
-        let address = format!("{}/{address}", if end.system.uses_tls() { "tls" } else { "tcp" });
+        let address = match end.system {
+            System::ZenohTls => format!("tls/{address}"),
+            System::ZenohQuic => format!("quic/{address}"),
+            _ => format!("tcp/{address}"),
+        };
         Ok((Self::open(&[&address], &[]).await?, address))
     }
 
