@@ -1,24 +1,26 @@
-//! The chart: pairs of bars for the main figures, and for the one in which mosaik is furthest behind.
+//! The chart: mosaik's lead over the best other system, in every line of the [`SECTIONS`].
+//!
+//! No line is left out, so the chart has the wins and losses of those tables.
 
 use crate::{
-    comparison::{Comparison, Side},
-    layout::{DURABLE, MESSAGING, TAIL},
-    records::{Records, Run},
-    statistics::{Summary, number},
+    comparison::Comparison,
+    layout::{SECTIONS, Section},
+    records::Records,
+    statistics::number,
 };
 
 const WIDTH: usize = 800;
 const MARGIN: usize = 20;
-const COLUMNS: usize = 2;
-const PANEL_WIDTH: usize = 390;
-const PANEL_HEIGHT: usize = 100;
-/// The offset of the bars in a panel, and the length of their scale.
-const BARS_LEFT: f64 = 160.0;
-const BARS_WIDTH: f64 = 150.0;
-/// The scale ends at this multiple of the larger median at most, so that one slow round does not
-/// flatten both bars.
-const SCALE_PER_MEDIAN: f64 = 1.5;
-const LINE_HEIGHT: usize = 18;
+const LINE_HEIGHT: usize = 20;
+/// The space above the heading of a section, and above the notes.
+const GAP: usize = 10;
+/// The right edges of the two columns of figures, and the left edge of the other system's name.
+const OURS_RIGHT: usize = 320;
+const THEIRS_RIGHT: usize = 390;
+const NAME_LEFT: usize = 398;
+/// The space of the bars, without their labels.
+const BARS_LEFT: f64 = 530.0;
+const BARS_WIDTH: f64 = 205.0;
 
 /// The opaque background keeps the text legible if the page ignores the colour scheme.
 const STYLE: &str = "  <style>
@@ -26,129 +28,143 @@ const STYLE: &str = "  <style>
     .name { font-weight: bold }
     .note { font-size: 12px; fill: #57606a }
     .right { text-anchor: end }
-    rect { fill: #eaeef2; stroke: #6e7781 }
-    path { fill: none; stroke: #1f2328; stroke-width: 1.5 }
+    path { stroke: #6e7781 }
     .page { fill: #ffffff; stroke: #d0d7de }
-    .ours { fill: #b6e3ff; stroke: #0969da }
+    .ahead { fill: #54aeff }
+    .behind { fill: #fb8f44 }
     @media (prefers-color-scheme: dark) {
       text { fill: #e6edf3 }
       .note { fill: #9da7b3 }
-      rect { fill: #30363d; stroke: #8b949e }
-      path { stroke: #e6edf3 }
+      path { stroke: #8b949e }
       .page { fill: #0d1117; stroke: #30363d }
-      .ours { fill: #1158c7; stroke: #58a6ff }
+      .ahead { fill: #388bfd }
+      .behind { fill: #db6d28 }
     }
   </style>
 ";
 
 /// Returns the SVG file, or `None` if there is nothing to compare.
 pub(crate) fn draw(records: &Records) -> Option<String> {
-    let shown = select(records);
-    if shown.is_empty() {
+    let sections = SECTIONS.map(|section| {
+        let compare = |line: &_| Comparison::with_best(records, section, *line);
+        (section, Vec::from_iter(section.lines.iter().filter_map(compare)))
+    });
+    let all = Vec::from_iter(sections.iter().flat_map(|(_, comparisons)| comparisons));
+    if all.is_empty() {
         return None;
     }
-    let notes = notes(&shown);
-    let notes_top = MARGIN + shown.len().div_ceil(COLUMNS) * PANEL_HEIGHT + 8;
-    let height = notes_top + notes.len() * LINE_HEIGHT;
-    let mut svg = format!(
+    let scale = Scale::new(&all);
+    let mut lines = Lines { svg: String::new(), top: MARGIN - GAP };
+    for (section, comparisons) in sections.iter().filter(|(_, found)| !found.is_empty()) {
+        lines.top += GAP;
+        lines.add(&heading(*section, scale));
+        for comparison in comparisons {
+            lines.add(&row(comparison, scale));
+        }
+    }
+    lines.top += GAP;
+    for note in notes(&all) {
+        lines.add(&text(MARGIN, "note", &note));
+    }
+    let height = lines.top + GAP;
+    Some(format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
          viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n  \
          <title>mosaik beside the best other system in each benchmark</title>\n{STYLE}  \
-         <rect x=\"0.5\" y=\"0.5\" width=\"{}\" height=\"{}\" rx=\"8\" class=\"page\"/>\n",
+         <rect x=\"0.5\" y=\"0.5\" width=\"{}\" height=\"{}\" rx=\"8\" class=\"page\"/>\n{}</svg>\n",
         WIDTH - 1,
         height - 1,
-    );
-    for (index, comparison) in shown.iter().enumerate() {
-        let left = MARGIN + index % COLUMNS * PANEL_WIDTH;
-        let top = MARGIN + index / COLUMNS * PANEL_HEIGHT;
-        svg += &format!("  <g transform=\"translate({left} {top})\">\n");
-        svg += &panel(comparison);
-        svg += "  </g>\n";
-    }
-    for (index, note) in notes.iter().enumerate() {
-        let y = notes_top + index * LINE_HEIGHT;
-        svg +=
-            &format!("  <text x=\"{MARGIN}\" y=\"{y}\" class=\"note\">{}</text>\n", escape(note));
-    }
-    Some(svg + "</svg>\n")
+        lines.svg,
+    ))
 }
 
-fn select(records: &Records) -> Vec<Comparison<'_>> {
-    let lines = MESSAGING.into_iter().chain(DURABLE).chain(TAIL);
-    let all = lines.filter_map(|line| Comparison::new(records, line));
-    let (mut shown, others): (Vec<_>, Vec<_>) = all.partition(|found| found.line.charted);
-    let lost = others.into_iter().filter(|other| other.lead() < 1.0);
-    shown.extend(lost.min_by(|a, b| a.lead().total_cmp(&b.lead())));
-    shown
+fn heading(section: Section, scale: Scale) -> String {
+    text(MARGIN, "name", section.title)
+        + &text(OURS_RIGHT, "note right", "mosaik")
+        + &text(NAME_LEFT - 42, "note", "best other system")
+        + &text(scale.x(1.0) as usize - 11, "note", "lead")
 }
 
-fn panel(comparison: &Comparison<'_>) -> String {
+/// Draws both medians, and a bar from a lead of 1 to mosaik's lead.
+fn row(comparison: &Comparison<'_>, scale: Scale) -> String {
     let Comparison { line, ours, theirs } = comparison;
-    let better = if line.more_is_better { "more" } else { "less" };
-    let verdict = if comparison.lead() < 1.0 { "; mosaik is behind" } else { "" };
-    let Run { commit, rounds, .. } = &ours.record.run;
-    let plural = if *rounds == 1 { "" } else { "s" };
-    let note = format!("{better} is better{verdict}; {rounds} round{plural} at {commit}");
-    let highest_round = ours.summary.max.max(theirs.summary.max);
-    let larger_median = ours.summary.median.max(theirs.summary.median);
-    let scale_end = highest_round.min(larger_median * SCALE_PER_MEDIAN);
-    let mut svg = format!("    <text y=\"12\" class=\"name\">{}</text>\n", escape(line.label));
-    svg += &format!("    <text y=\"28\" class=\"note\">{}</text>\n", escape(&note));
-    svg + &bar(ours, "ours", 36, scale_end) + &bar(theirs, "theirs", 60, scale_end)
+    let lead = comparison.lead();
+    let level = scale.x(1.0);
+    let end = scale.x(lead);
+    let (class, label_x, label_class) =
+        if lead < 1.0 { ("behind", end - 5.0, "note right") } else { ("ahead", end + 5.0, "note") };
+    text(MARGIN, "label", line.label)
+        + &text(OURS_RIGHT, "right", &number(ours.summary.median))
+        + &text(THEIRS_RIGHT, "right", &number(theirs.summary.median))
+        + &text(NAME_LEFT, "note", theirs.name)
+        + &format!(
+            "    <rect x=\"{:.1}\" y=\"3\" width=\"{:.1}\" height=\"14\" class=\"{class}\"/>\n    \
+             <path d=\"M{level:.1} 0 v{LINE_HEIGHT}\"/>\n",
+            level.min(end),
+            (end - level).abs(),
+        )
+        + &text(label_x as usize, label_class, &format!("{lead:.2}×"))
 }
 
-/// Draws a system's name, its median as a number and a bar, and its range.
-fn bar(side: &Side<'_>, class: &str, top: usize, scale_end: f64) -> String {
-    let name = escape(format!("{} {}", side.name, side.record.version).trim_end());
-    let median = number(side.summary.median);
-    let width = side.summary.median / scale_end * BARS_WIDTH;
-    let baseline = top + 15;
-    format!(
-        "    <text y=\"{baseline}\">{name}</text>\n    \
-         <text x=\"{}\" y=\"{baseline}\" class=\"right\">{median}</text>\n    \
-         <rect x=\"{BARS_LEFT}\" y=\"{top}\" width=\"{width:.1}\" height=\"20\" class=\"{class}\"/>\n{}",
-        BARS_LEFT - 8.0,
-        range(side.summary, top, scale_end),
-    )
-}
-
-/// Draws a line from the lowest round to the highest, and the value of the highest. The line ends
-/// in an arrow if that value is beyond the scale.
-fn range(summary: Summary, top: usize, scale_end: f64) -> String {
-    if summary.min >= summary.max {
-        return String::new();
+/// Returns the legend, and each commit, version and machine once.
+fn notes(all: &[&Comparison<'_>]) -> Vec<String> {
+    let mut legend = "Figures are medians. Bars show the factor by which mosaik is better, on a logarithmic scale.".to_owned();
+    if all.iter().any(|comparison| comparison.lead() < 1.0) {
+        legend += " Orange: mosaik is behind.";
     }
-    let from = BARS_LEFT + summary.min / scale_end * BARS_WIDTH;
-    let to = BARS_LEFT + summary.max.min(scale_end) / scale_end * BARS_WIDTH;
-    let end = if summary.max > scale_end { "m-6 -5 l6 5 l-6 5" } else { "m0 -5 v10" };
-    format!(
-        "    <path d=\"M{from:.1} {} v10 m0 -5 H{to:.1} {end}\"/>\n    \
-         <text x=\"{:.1}\" y=\"{}\" class=\"note\">to {}</text>\n",
-        top + 5,
-        to + 5.0,
-        top + 14,
-        number(summary.max),
-    )
+    let commits = all.iter().map(|it| format!("mosaik {}", it.ours.record.run.commit));
+    let products = all.iter().map(|it| it.theirs.record.product(it.theirs.name));
+    let sides = all.iter().flat_map(|it| [&it.ours, &it.theirs]);
+    let machines = distinct(sides.map(|side| format!("{}.", side.record.run.machine)));
+    let versions = distinct(commits.chain(products)).join(", ") + ".";
+    [legend, versions].into_iter().chain(machines).collect()
 }
 
-/// Returns the legend, and the machines from which the figures are.
-fn notes(shown: &[Comparison<'_>]) -> Vec<String> {
-    let legend = "Bars are medians, and lines span all rounds; an arrow leaves the scale. \
-                  Each pair has its own scale, from zero.";
-    let load =
-        "Steady writes are 1,000 a second, and span a snapshot. Each panel names its commit.";
-    let mut notes = vec![legend.to_owned(), load.to_owned()];
-    let sides = shown.iter().flat_map(|comparison| [&comparison.ours, &comparison.theirs]);
-    for note in sides.map(|side| format!("{}.", side.record.run.machine)) {
-        if !notes.contains(&note) {
-            notes.push(note);
+fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
+    let mut found = Vec::new();
+    for text in texts {
+        if !found.contains(&text) {
+            found.push(text);
         }
     }
-    notes
+    found
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;")
+fn text(x: usize, class: &str, content: &str) -> String {
+    let content = content.replace('&', "&amp;").replace('<', "&lt;");
+    format!("    <text x=\"{x}\" y=\"14\" class=\"{class}\">{content}</text>\n")
+}
+
+/// The lines of the chart so far, and the position of the next one.
+struct Lines {
+    svg: String,
+    top: usize,
+}
+
+impl Lines {
+    fn add(&mut self, elements: &str) {
+        self.svg += &format!("  <g transform=\"translate(0 {})\">\n{elements}  </g>\n", self.top);
+        self.top += LINE_HEIGHT;
+    }
+}
+
+/// A logarithmic scale of leads, on which half and twice the rate have bars of equal length.
+#[derive(Clone, Copy)]
+struct Scale {
+    lowest: f64,
+    highest: f64,
+}
+
+impl Scale {
+    /// Spans all leads, and at least those from 1 to 2.
+    fn new(all: &[&Comparison<'_>]) -> Self {
+        let leads = all.iter().map(|comparison| comparison.lead());
+        Self { lowest: leads.clone().fold(1.0, f64::min), highest: leads.fold(2.0, f64::max) }
+    }
+
+    fn x(self, lead: f64) -> f64 {
+        BARS_LEFT + (lead / self.lowest).log(self.highest / self.lowest) * BARS_WIDTH
+    }
 }
 
 #[cfg(test)]
@@ -156,41 +172,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_loss_is_added_to_the_main_figures() {
+    fn every_line_has_a_bar_against_the_best_system_of_its_table() {
         let records = Records::sample(&[
-            "lan/pubsub/1KiB/1:1 mosaik c =3",
-            "lan/pubsub/1KiB/1:1 zenoh c =2",
-            "lan/pubsub/32B/1:1 mosaik c =9",
-            "lan/pubsub/32B/1:1 zenoh c =10",
-            "lan/tail/jobs/steady mosaik c p99=4 p99.9=5",
-            "lan/tail/jobs/steady nats c p99=2 p99.9=50",
+            "lan/pubsub/1KiB/1:1 mosaik abc =40",
+            "lan/pubsub/1KiB/1:1 nats abc =10",
+            "lan/pubsub/1KiB/1:1 zenoh abc =20",
+            "lan/pubsub/1KiB/1:1 mosaik-udp abc =4",
+            "lan/pubsub/1KiB/1:1 quinn abc =8",
+            "lan/roundtrip mosaik abc p50=50",
+            "lan/roundtrip zenoh-tls abc p50=100",
         ]);
-        let labels = Vec::from_iter(select(&records).iter().map(|found| found.line.label));
-        assert_eq!(labels, ["items of 1 KiB per second", "p99 of 1,000 jobs a second, ms"]);
+        let svg = draw(&records).expect("has comparisons");
+        for (part, count) in [
+            ("x=\"632.5\" y=\"3\" width=\"102.5\" height=\"14\" class=\"ahead\"", 2),
+            ("x=\"530.0\" y=\"3\" width=\"102.5\" height=\"14\" class=\"behind\"", 1),
+            ("Orange", 1),
+            (">mosaik abc, zenoh 1.0, quinn 1.0.<", 1),
+            ("abc", 1),
+        ] {
+            assert_eq!(svg.matches(part).count(), count, "{part} in {svg}");
+        }
+    }
+
+    #[test]
+    fn absent_marks_and_sections_are_not_mentioned() {
+        let records =
+            Records::sample(&["lan/durable/jobs/1 mosaik c =3", "lan/durable/jobs/1 nats c =2"]);
+        let svg = draw(&records).expect("has a comparison");
+        assert!(!svg.contains("Orange") && !svg.contains("Messaging"), "{svg}");
         assert!(draw(&Records::default()).is_none());
-    }
-
-    #[test]
-    fn bars_and_ranges_share_a_scale_that_ends_at_the_highest_round() {
-        let records = Records::sample(&[
-            "lan/pubsub/1KiB/1:1 mosaik c =50,100,150",
-            "lan/pubsub/1KiB/1:1 zenoh c =10,20,30",
-        ]);
-        let svg = draw(&records).expect("has a comparison");
-        for part in ["width=\"100.0\"", "M210.0 41 v10 m0 -5 H310.0 m0", "width=\"20.0\""] {
-            assert!(svg.contains(part), "{part} is not in {svg}");
-        }
-    }
-
-    #[test]
-    fn an_outlier_is_labelled_and_does_not_shorten_the_bars() {
-        let records = Records::sample(&[
-            "lan/tail/8KiB/steady mosaik abc p99=10,20,900",
-            "lan/tail/8KiB/steady etcd abc p99=90,100,110",
-        ]);
-        let svg = draw(&records).expect("has a comparison");
-        for part in ["width=\"100.0\"", "H310.0 m-6", ">to 900<", "3 rounds at abc<"] {
-            assert!(svg.contains(part), "{part} is not in {svg}");
-        }
     }
 }

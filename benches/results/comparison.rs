@@ -1,7 +1,7 @@
-//! A figure of mosaik beside the best figure of the other systems.
+//! A figure of mosaik beside that of another system.
 
 use crate::{
-    layout::{Line, PEERS},
+    layout::{Line, Peer, Section},
     records::{Record, Records},
     statistics::Summary,
 };
@@ -20,16 +20,20 @@ pub(crate) struct Side<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    /// Returns `None` unless mosaik and at least one other system have the figure.
-    pub(crate) fn new(records: &'a Records, line: Line) -> Option<Self> {
+    /// Returns `None` unless both systems have the figure.
+    pub(crate) fn new(records: &'a Records, line: Line, ours: &str, peer: Peer) -> Option<Self> {
         let side = |system, name| {
             let record = records.get(line.row, system)?;
             Some(Side { name, record, summary: record.summary(line.figure)? })
         };
-        let against = |(system, name)| {
-            Some(Self { line, ours: side(line.ours, "mosaik")?, theirs: side(system, name)? })
-        };
-        PEERS.into_iter().filter_map(against).min_by(|a, b| a.lead().total_cmp(&b.lead()))
+        Some(Self { line, ours: side(ours, "mosaik")?, theirs: side(peer.0, peer.1)? })
+    }
+
+    /// Compares mosaik with the best other system of a section.
+    pub(crate) fn with_best(records: &'a Records, section: Section, line: Line) -> Option<Self> {
+        let all =
+            section.peers.iter().filter_map(|peer| Self::new(records, line, section.ours, *peer));
+        all.min_by(|a, b| a.lead().total_cmp(&b.lead()))
     }
 
     /// Returns the factor by which mosaik's median is better. It is below 1 if mosaik is behind.

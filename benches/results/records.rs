@@ -59,6 +59,11 @@ impl Record {
         Summary::of(self.figures.get(figure)?)
     }
 
+    /// Returns the product and its version, given the system's name for readers.
+    pub(crate) fn product(&self, name: &str) -> String {
+        format!("{} {}", name.split_once(' ').map_or(name, |(product, _)| product), self.version)
+    }
+
     pub(crate) fn failed_rounds(&self) -> usize {
         let succeeded = self.figures.values().map(Vec::len).max().unwrap_or(0);
         self.run.rounds.saturating_sub(succeeded)

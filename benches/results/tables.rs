@@ -1,8 +1,8 @@
-//! The Markdown tables. A cell has a median and a range, and each line names its run.
+//! The Markdown tables. A cell has a median and a range, and each table names its runs.
 
 use crate::{
     comparison::Comparison,
-    layout::{DURABLE, Line, MESSAGING, MOSAIK, OPEN_LOOPS, PEERS, PHASES},
+    layout::{MOSAIK, OPEN_LOOPS, PEERS, PHASES, SECTIONS, Section, UDP_ONLY},
     records::{Record, Records, Run},
     statistics::{Summary, number},
 };
@@ -10,47 +10,45 @@ use crate::{
 const PERCENTILES: [&str; 4] = ["p50", "p99", "p99.9", "max"];
 
 /// Returns each table with the name of its markers.
-pub(crate) fn all(records: &Records) -> [(&'static str, String); 4] {
-    [
-        ("messaging", comparisons(records, &MESSAGING)),
-        ("durable", comparisons(records, &DURABLE)),
-        ("tail", latencies(records)),
-        ("behind", losses(records)),
-    ]
+pub(crate) fn all(records: &Records) -> Vec<(&'static str, String)> {
+    let sections = SECTIONS.map(|section| (section.anchor, comparisons(records, section)));
+    sections
+        .into_iter()
+        .chain([("tail", latencies(records)), ("behind", losses(records))])
+        .collect()
 }
 
-/// Returns a table with a column for each system.
-fn comparisons(records: &Records, lines: &[Line]) -> String {
-    let is_measured = |system| lines.iter().any(|line| records.get(line.row, system).is_some());
-    let peers = Vec::from_iter(PEERS.into_iter().filter(|(system, _)| is_measured(system)));
-    let names = peers.iter().map(|(_, name)| *name);
-    let mut table = Table::new(["", "mosaik"].into_iter().chain(names).chain(["lead"]));
-    for line in lines {
-        let Some(ours) = records.get(line.row, line.ours) else { continue };
+/// Returns a table with a column for each system. The cell of another system ends with mosaik's
+/// lead over it.
+fn comparisons(records: &Records, section: Section) -> String {
+    let is_measured =
+        |system| section.lines.iter().any(|line| records.get(line.row, system).is_some());
+    let peers = Vec::from_iter(section.peers.iter().filter(|(system, _)| is_measured(system)));
+    let mut table =
+        Table::new(["", "mosaik"].into_iter().chain(peers.iter().map(|(_, name)| *name)));
+    for line in section.lines {
+        let Some(ours) = records.get(line.row, section.ours) else { continue };
         let mut cells = vec![line.label.to_owned(), cell(ours, line.figure)];
         let mut sources = vec![("mosaik", ours)];
-        for (system, name) in &peers {
+        for &&(system, name) in &peers {
             let theirs = records.get(line.row, system);
-            cells.push(theirs.map(|record| cell(record, line.figure)).unwrap_or_default());
-            sources.extend(theirs.map(|record| (*name, record)));
+            let figure = theirs.map(|record| cell(record, line.figure)).unwrap_or_default();
+            let comparison = Comparison::new(records, *line, section.ours, (system, name));
+            cells.push(match comparison.map(|found| found.lead()) {
+                Some(lead) if lead < 1.0 => format!("{figure}<br>**{lead:.2}×**"),
+                Some(lead) => format!("{figure}<br>{lead:.2}×"),
+                None => figure,
+            });
+            sources.extend(theirs.map(|record| (name, record)));
         }
-        cells.push(match Comparison::new(records, *line).map(|found| found.lead()) {
-            Some(lead) if lead < 1.0 => format!("**{lead:.2}**"),
-            Some(lead) => format!("{lead:.2}"),
-            None => String::new(),
-        });
         table.add(&cells, &sources);
     }
-    table.finish(
-        "*Lead* is the factor by which mosaik is better than the best other system; bold where it \
-         is behind.",
-    )
+    table.finish()
 }
 
 /// Returns the table of the open loops, with a line for each phase and system.
 fn latencies(records: &Records) -> String {
-    let header = ["ms", "system"].into_iter().chain(PERCENTILES);
-    let mut table = Table::new(header.chain(["failed", "event, s", "snapshots"]));
+    let mut table = Table::new(["ms", "system"].into_iter().chain(PERCENTILES).chain(["event, s"]));
     for (row, mut label) in open_loop_rows(records) {
         let systems = [(MOSAIK, "mosaik")].into_iter().chain(PEERS);
         let measured =
@@ -60,32 +58,40 @@ fn latencies(records: &Records) -> String {
                 let is_behind = name == "mosaik" && is_slower(records, &row, figure, median);
                 if is_behind { format!("**{text}**") } else { text }
             };
-            let mut cells = vec![std::mem::take(&mut label), name.to_owned()];
+            let failed: f64 = record.figures.get("failed").into_iter().flatten().sum();
+            let system = if failed > 0.0 {
+                format!("{name}, {} retries", number(failed))
+            } else {
+                name.to_owned()
+            };
+            let mut cells = vec![std::mem::take(&mut label), system];
             cells.extend(PERCENTILES.map(|figure| mark(figure, cell(record, figure))));
-            let failed = record.figures.get("failed").map(|rounds| number(rounds.iter().sum()));
-            cells.push(failed.unwrap_or_default());
-            for figure in ["duration", "snapshots"] {
-                let summary = record.summary(figure);
-                cells.push(summary.map(|it| mark(figure, it.to_string())).unwrap_or_default());
-            }
+            let duration = record.summary("duration").map(|it| mark("duration", it.to_string()));
+            cells.push(duration.unwrap_or_default());
             table.add(&cells, &[(name, record)]);
         }
     }
-    table.finish(
-        "Bold figures are those in which mosaik is behind. *Failed* counts the operations of all \
-         rounds that had to be retried.",
-    )
+    table.finish()
 }
 
 /// Returns the list of all rows in which mosaik is behind. Their figures stand in the other tables.
 fn losses(records: &Records) -> String {
     let mut list = String::new();
-    for (anchor, lines) in [("messaging", &MESSAGING[..]), ("durable-writes", &DURABLE)] {
-        let all = lines.iter().filter_map(|line| Comparison::new(records, *line));
-        for lost in all.filter(|comparison| comparison.lead() < 1.0) {
-            list += &format!("- [{}](#{anchor})\n", lost.line.label);
+    for section in SECTIONS {
+        // A user who cannot open a TCP port also loses to the systems that use one.
+        let over_tcp = if section.ours == UDP_ONLY { &PEERS[..] } else { &[] };
+        let mut rows = String::new();
+        for line in section.lines {
+            let peers = section.peers.iter().chain(over_tcp);
+            let all = peers.filter_map(|peer| Comparison::new(records, *line, section.ours, *peer));
+            let ahead = Vec::from_iter(all.filter(|it| it.lead() < 1.0).map(|it| it.theirs.name));
+            if !ahead.is_empty() {
+                rows += &format!("  - {}: {}\n", line.label, ahead.join(", "));
+            }
         }
+        list += &with_heading(section.title, section.anchor, &rows);
     }
+    let mut rows = String::new();
     for (row, label) in open_loop_rows(records) {
         let is_lost = |figure: &&str| is_slower(records, &row, figure, median);
         let mut lost = Vec::from_iter(PERCENTILES.into_iter().filter(is_lost));
@@ -97,10 +103,16 @@ fn losses(records: &Records) -> String {
             lost.push("the slowest operation of all rounds");
         }
         if !lost.is_empty() {
-            list += &format!("- [{label}](#tail-latency): {}\n", lost.join(", "));
+            rows += &format!("  - {label}: {}\n", lost.join(", "));
         }
     }
+    list += &with_heading("Tail latency", "tail-latency", &rows);
     if list.is_empty() { "None.\n".to_owned() } else { list }
+}
+
+/// Puts the lost rows of a table, if there are any, under a link to it.
+fn with_heading(title: &str, anchor: &str, rows: &str) -> String {
+    if rows.is_empty() { String::new() } else { format!("- [{title}](#{anchor})\n{rows}") }
 }
 
 /// True if a `statistic` of a figure is higher for mosaik than for another system.
@@ -149,21 +161,18 @@ fn cell(record: &Record, figure: &str) -> String {
     }
 }
 
-/// A table whose last column refers to a numbered list of runs below it.
+/// A table with its runs below it. If there are several, a last column refers to them by number.
 struct Table<'a> {
-    text: String,
+    columns: Vec<&'a str>,
+    /// The cells of each line, and the numbers of its runs.
+    lines: Vec<(String, String)>,
     /// Each run, with the names and versions of the other systems in it.
     runs: Vec<(&'a Run, Vec<String>)>,
 }
 
 impl<'a> Table<'a> {
     fn new(columns: impl Iterator<Item = &'a str>) -> Self {
-        let columns = Vec::from_iter(columns);
-        let alignment = "--:|".repeat(columns.len());
-        Self {
-            text: format!("| {} | run |\n|---|{alignment}\n", columns.join(" | ")),
-            runs: vec![],
-        }
+        Self { columns: columns.collect(), lines: vec![], runs: vec![] }
     }
 
     /// Adds a line. `sources` has the records that it shows, with the names of their systems.
@@ -176,26 +185,39 @@ impl<'a> Table<'a> {
                 self.runs.len() - 1
             });
             let versions = &mut self.runs[index].1;
-            let version = format!("{name} {}", record.version);
+            let version = record.product(name);
             if !record.version.is_empty() && !versions.contains(&version) {
                 versions.push(version);
             }
             numbers.push((index + 1).to_string());
         }
         numbers.dedup();
-        self.text += &format!("| {} | {} |\n", cells.join(" | "), numbers.join(", "));
+        self.lines.push((cells.join(" | "), numbers.join(", ")));
     }
 
-    fn finish(self, legend: &str) -> String {
+    fn finish(mut self) -> String {
         if self.runs.is_empty() {
             return "Not measured.\n".to_owned();
         }
-        let mut text =
-            format!("{}\nFigures are medians, with their ranges. {legend}\n\n", self.text);
+        let is_numbered = self.runs.len() > 1;
+        self.columns.extend(is_numbered.then_some("run"));
+        let alignment = "--:|".repeat(self.columns.len() - 1);
+        let mut text = format!("| {} |\n|---|{alignment}\n", self.columns.join(" | "));
+        for (cells, numbers) in &self.lines {
+            text += &if is_numbered {
+                format!("| {cells} | {numbers} |\n")
+            } else {
+                format!("| {cells} |\n")
+            };
+        }
+        text += "\n";
         for ((run, versions), number) in self.runs.iter().zip(1..) {
             let Run { commit, date, machine, rounds } = run;
+            if is_numbered {
+                text += &format!("{number}. ");
+            }
             let plural = if *rounds == 1 { "" } else { "s" };
-            text += &format!("{number}. Commit {commit}, {date}, {rounds} round{plural}");
+            text += &format!("Commit {commit}, {date}, {rounds} round{plural}");
             for version in versions {
                 text += &format!(", {version}");
             }
@@ -208,6 +230,7 @@ impl<'a> Table<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::{DURABLE, MESSAGING, MESSAGING_UDP};
 
     fn assert_has_lines(table: &str, expected: &[&str]) {
         let found = Vec::from_iter(table.lines().filter(|line| expected.contains(line)));
@@ -215,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_compared_with_the_best_peer_and_names_its_runs() {
+    fn a_line_is_compared_with_each_peer_and_names_its_runs() {
         let records = Records::sample(&[
             "lan/pubsub/32B/1:1 mosaik new =9000,8000,7000",
             "lan/pubsub/32B/1:1 zenoh old =2000,2000",
@@ -225,15 +248,34 @@ mod tests {
             "lan/roundtrip nats old",
         ]);
         let expected = [
-            "|  | mosaik | zenoh | NATS | lead | run |",
-            "|---|--:|--:|--:|--:|--:|",
-            "| items of 32 B per second | 8,000 (7,000–9,000) | 2,000; 1 of 3 failed | 4,000 | 2.00 | 1, 2 |",
-            "| round trip, µs | 80 | 60 | failed | **0.75** | 2 |",
+            "|  | mosaik | zenoh | NATS | run |",
+            "|---|--:|--:|--:|--:|",
+            "| items/s of 32 B | 8,000 (7,000–9,000) | 2,000; 1 of 3 failed<br>4.00× | 4,000<br>2.00× | 1, 2 |",
+            "| round trip, µs | 80 | 60<br>**0.75×** | failed | 2 |",
             "1. Commit new, 2026-01-02, 3 rounds; a machine.",
             "2. Commit old, 2026-01-02, 3 rounds, zenoh 1.0, NATS 1.0; a machine.",
         ];
-        assert_has_lines(&comparisons(&records, &MESSAGING), &expected);
-        assert_eq!(comparisons(&records, &DURABLE), "Not measured.\n");
+        assert_has_lines(&comparisons(&records, MESSAGING), &expected);
+        assert_eq!(comparisons(&records, DURABLE), "Not measured.\n");
+    }
+
+    #[test]
+    fn udp_is_compared_with_quic_but_also_loses_to_tcp() {
+        let records = Records::sample(&[
+            "lan/pubsub/64KiB/1:1 mosaik c =9,9,9",
+            "lan/pubsub/64KiB/1:1 mosaik-udp c =4,4,4",
+            "lan/pubsub/64KiB/1:1 quinn c =5,5,5",
+            "lan/pubsub/64KiB/1:1 zenoh c =8,8,8",
+            "lan/pubsub/64KiB/1:1 zenoh-quic c =2,2,2",
+        ]);
+        let expected = [
+            "|  | mosaik | zenoh QUIC | quinn |",
+            "| items/s of 64 KiB | 4 | 2<br>2.00× | 5<br>**0.80×** |",
+            "Commit c, 2026-01-02, 3 rounds, zenoh 1.0, quinn 1.0; a machine.",
+        ];
+        assert_has_lines(&comparisons(&records, MESSAGING_UDP), &expected);
+        let expected = "- [UDP only](#udp-only)\n  - items/s of 64 KiB: quinn, zenoh\n";
+        assert_eq!(losses(&records), expected);
     }
 
     #[test]
@@ -244,9 +286,9 @@ mod tests {
             "lan/tail/8KiB/steady etcd c p50=2 p99=8 p99.9=9 max=10 failed=0,0,0",
         ]);
         let expected = [
-            "| 8 KiB in 200 MB, steady for 2 s | mosaik | 1 | **9** | 9 | 9 | 5 |  | 3 | 1 |",
-            "|  | etcd | 2 | 8 | 9 | 10 | 0 |  |  | 1 |",
-            "| 8 KiB in 2,000 MB, join | mosaik | 1 | 2 | 3 | 4 | 0 | 7 |  | 1 |",
+            "| 8 KiB in 200 MB, steady for 2 s | mosaik, 5 retries | 1 | **9** | 9 | 9 |  |",
+            "|  | etcd | 2 | 8 | 9 | 10 |  |",
+            "| 8 KiB in 2,000 MB, join | mosaik | 1 | 2 | 3 | 4 | 7 |",
         ];
         assert_has_lines(&latencies(&records), &expected);
     }
@@ -264,9 +306,11 @@ mod tests {
             "lan/tail/jobs/backup nats c p50=1 p99=8 duration=1",
         ]);
         let expected = [
-            "- [jobs per second, 1 caller](#durable-writes)",
-            "- [8 KiB in 200 MB, steady for 2 s](#tail-latency): the slowest operation of all rounds",
-            "- [jobs, backup](#tail-latency): p99, the length of the event",
+            "- [Durable writes](#durable-writes)",
+            "  - jobs/s, 1 caller: NATS",
+            "- [Tail latency](#tail-latency)",
+            "  - 8 KiB in 200 MB, steady for 2 s: the slowest operation of all rounds",
+            "  - jobs, backup: p99, the length of the event",
         ];
         assert_eq!(Vec::from_iter(losses(&records).lines()), expected);
         assert_eq!(losses(&Records::default()), "None.\n");
