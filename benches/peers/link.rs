@@ -21,9 +21,7 @@ use anyhow::{Context as _, Error, Result, ensure};
 use self::{bottleneck::Shape, delay_line::DelayLine};
 use crate::role::Role;
 
-/// The only device of each host. A namespace still sees the real machine's devices in `/sys`, where
-/// mosaik reads the MTU, so this must not be the name of one of those.
-const DEVICE: &str = "bench0";
+const DEVICE: &str = "eth0";
 
 /// The network path between the server and the client.
 #[derive(Clone, Copy, PartialEq)]
