@@ -7,6 +7,10 @@ use crate::time::Instant;
 
 /// Delay that counts as part of the path, not as a queue: hosts send and receive in batches.
 const HOST_DELAY: Duration = Duration::from_micros(250);
+/// The same on a path whose round trip is below [`LAN_RTT`]. There the hosts are usually the
+/// bottleneck, and they work in parallel only if each has several batches waiting.
+const LAN_HOST_DELAY: Duration = Duration::from_millis(2);
+const LAN_RTT: Duration = Duration::from_micros(400);
 /// The stall that the window of a short path covers, and its limit in round trips, which keeps the
 /// queue on a LAN short.
 const SHORT_PATH_STALL: Duration = Duration::from_millis(5);
@@ -111,7 +115,8 @@ impl Path {
         let delay =
             self.recent_rtt.get().max(self.standing_rtt()).saturating_sub(self.min_rtt.get());
         let paused = self.round.pause.max(self.previous.pause).min(delay);
-        self.base_rtt = self.min_rtt.get() + packets.max(HOST_DELAY).max(self.stall).max(paused);
+        let hosts = if self.min_rtt.get() < LAN_RTT { LAN_HOST_DELAY } else { HOST_DELAY };
+        self.base_rtt = self.min_rtt.get() + packets.max(hosts).max(self.stall).max(paused);
         ended
     }
 

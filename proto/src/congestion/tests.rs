@@ -168,6 +168,21 @@ fn send(controller: &mut Controller, from: u64, bytes: impl Fn(&Controller) -> u
 }
 
 #[test]
+fn the_window_of_a_lan_keeps_both_hosts_busy() {
+    const BYTES_PER_MICROSECOND: u64 = 400;
+    let mut controller = Controller::new(Instant::ZERO, 1_200);
+    let mut now = Instant::ZERO;
+    for round in 0..500 {
+        // The receiver is the bottleneck, so all of the window waits for it.
+        let waiting = Duration::from_micros(controller.window() / BYTES_PER_MICROSECOND);
+        let sent = now;
+        now = sent + Duration::from_micros(100) + waiting;
+        controller.on_ack(now, ack(sent, controller.window()));
+        assert!(round < 50 || (1..4).contains(&waiting.as_millis()), "{round}: {waiting:?}");
+    }
+}
+
+#[test]
 fn an_unused_window_does_not_grow() {
     let mut controller = Controller::new(Instant::ZERO, 1_200);
     send(&mut controller, 0, |_| 3_000);
