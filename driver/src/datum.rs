@@ -8,6 +8,8 @@ mod schema_probe;
 mod serializer_wrapper;
 mod stack_buffer;
 
+use std::any::Any;
+
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     groups::Schema,
@@ -143,6 +145,17 @@ pub(crate) fn type_of<D: Datum>(stream: &StreamId) -> Option<StreamType> {
     }
     let mark = TypeMark::new(path, D::fields())?;
     Some(StreamType { path, mark })
+}
+
+/// Decodes a part of `buffer` without a copy, if `D` is [`Bytes`] and the encoding is valid.
+#[inline]
+pub(crate) fn decode_as_slice<D: Datum>(buffer: &Bytes, encoding: &[u8]) -> Option<D> {
+    let mut value = None;
+    let bytes = (&mut value as &mut dyn Any).downcast_mut::<Option<Bytes>>()?;
+    if let Ok((content, [])) = postcard::take_from_bytes::<&[u8]>(encoding) {
+        *bytes = Some(buffer.slice_ref(content));
+    }
+    value
 }
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {

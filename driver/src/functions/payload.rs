@@ -1,12 +1,10 @@
 //! Encodes and decodes the argument and the response of a call.
 
-use std::any::Any;
-
 use bytes::Bytes;
 use mosaik_host::internal::allocator;
 use mosaik_proto::limits;
 
-use crate::datum::Datum;
+use crate::datum::{Datum, decode_as_slice};
 
 pub(super) fn encode<T: Datum>(value: &T) -> Result<Bytes, T::EncodeError> {
     let payload = value.encode()?;
@@ -20,7 +18,7 @@ pub(super) fn decode<T: Datum>(payload: &Bytes) -> Result<T, T::DecodeError> {
     // A small payload is copied, because it is a slice of a receive buffer that it would keep alive.
     if is_large(payload) {
         allocator::reuse_large_blocks();
-        if let Some(value) = as_slice(payload) {
+        if let Some(value) = decode_as_slice(payload, payload) {
             return Ok(value);
         }
     }
@@ -30,16 +28,6 @@ pub(super) fn decode<T: Datum>(payload: &Bytes) -> Result<T, T::DecodeError> {
 /// Returns true for a payload of several parts, which the receiver joins in a buffer of its size.
 const fn is_large(payload: &Bytes) -> bool {
     payload.len() > limits::CALL_PART
-}
-
-/// Returns the value without a copy, if `T` is [`Bytes`] and the payload is valid.
-fn as_slice<T: Datum>(payload: &Bytes) -> Option<T> {
-    let mut value = None;
-    let bytes = (&mut value as &mut dyn Any).downcast_mut::<Option<Bytes>>()?;
-    if let Ok((content, [])) = postcard::take_from_bytes::<&[u8]>(payload) {
-        *bytes = Some(payload.slice_ref(content));
-    }
-    value
 }
 
 #[cfg(test)]

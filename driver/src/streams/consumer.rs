@@ -8,6 +8,7 @@ mod stage_input;
 use std::{
     fmt,
     marker::PhantomData,
+    ops::Range,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -18,6 +19,7 @@ use futures_util::{Stream, stream::FusedStream};
 use mosaik_proto::{
     PeerId,
     ids::{StreamId, SubscriptionId},
+    internal::RECEIVE_BUFFER_BYTES,
     streams::item,
 };
 
@@ -28,7 +30,7 @@ use super::{
     wait_conditions::When,
 };
 use crate::{
-    datum::Datum,
+    datum::{Datum, decode_as_slice},
     sync::{broadcast::Events, budget::Budget},
     telemetry::trace::{self, Operation, Span},
 };
@@ -37,6 +39,10 @@ use crate::{
 pub use mosaik_proto::streams::ConsumerConfig;
 
 pub use self::builder::ConsumerBuilder as Builder;
+
+/// The size from which an item of the type [`Bytes`] shares the buffer in which it has arrived. A
+/// smaller one is copied, because it would keep too much memory allocated (MEM-30).
+const SHARED_ITEM_BYTES: usize = RECEIVE_BUFFER_BYTES / 4;
 
 /// The received batch that the consumer is currently reading items from.
 #[derive(Debug)]
@@ -50,9 +56,9 @@ struct CurrentBatch {
 }
 
 impl CurrentBatch {
-    /// Takes and counts the next item.
+    /// Takes and counts the next item, and returns its position in the batch.
     #[inline(always)]
-    fn next(&mut self, stats: &Stats) -> Option<&[u8]> {
+    fn next(&mut self, stats: &Stats) -> Option<Range<usize>> {
         if self.is_done() {
             return None;
         }
@@ -62,7 +68,18 @@ impl CurrentBatch {
         self.items += 1;
         self.bytes += length as u64;
         stats.add(1, length as u64);
-        Some(&self.data[start..self.at])
+        Some(start..self.at)
+    }
+
+    #[inline(always)]
+    fn decode<D: Datum>(&self, item: Range<usize>) -> Option<D> {
+        let encoding = &self.data[item];
+        if encoding.len() >= SHARED_ITEM_BYTES
+            && let Some(bytes) = decode_as_slice(&self.data, encoding)
+        {
+            return Some(bytes);
+        }
+        D::decode_or_none(encoding)
     }
 
     #[inline]
@@ -101,6 +118,9 @@ pub enum TryRecvError {
 /// they disconnect it as too slow. Dropping the consumer ends all its subscriptions, and discards
 /// its unread items; [`close`](Self::close) keeps them. A [shutdown](crate::Network::shutdown) gives
 /// a consumer that is being read time to finish.
+///
+/// An item of the type [`Bytes`] with 64 KiB or more is not copied. It keeps the buffer in which it
+/// has arrived allocated, which has at most four times its size.
 ///
 /// # Examples
 /// ```no_run
@@ -359,11 +379,11 @@ impl<D: Datum> Consumer<D> {
                 }
                 continue;
             };
-            let Some(bytes) = open.next(&self.stats) else {
+            let Some(position) = open.next(&self.stats) else {
                 self.report_consumed();
                 continue;
             };
-            if let Some(item) = D::decode_or_none(bytes) {
+            if let Some(item) = open.decode(position) {
                 if open.items >= self.quarter.0 || open.bytes >= self.quarter.1 || open.is_done() {
                     self.report_consumed();
                 }
@@ -403,7 +423,7 @@ impl<D: Datum> Consumer<D> {
         let mut skipped = 1;
         let open = self.open.as_mut()?;
         let next = loop {
-            match open.next(&self.stats).map(D::decode) {
+            match open.next(&self.stats).map(|item| D::decode(&open.data[item])) {
                 Some(Err(_)) => skipped += 1,
                 Some(Ok(item)) => break Some(item),
                 None => break None,
