@@ -53,7 +53,10 @@ use crate::{
     runtime::Runtime,
     streams,
     sync::event_source::Source,
-    transport::{nat_traversal, portmap, quic::PolledDriver},
+    transport::{
+        nat_traversal, portmap,
+        quic::{BulkTurn, PolledDriver},
+    },
 };
 
 /// The number of rounds after which the loop yields. It is small, so that applications read bulk
@@ -290,7 +293,7 @@ impl EventLoop {
         }
         // Writes and closes have events of their own.
         more |= self.on_transport();
-        more |= self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono));
+        more |= self.flush();
         self.groups.diskless_voters.on_flushed();
         more |= self.publish_eventual();
         self.streams.sample_queues(&self.node, self.clock.now.mono);
@@ -311,6 +314,20 @@ impl EventLoop {
     /// ready.
     fn receive(&mut self) -> bool {
         self.links.direct().is_some_and(|polled| polled.receive(self.clock.now.mono))
+    }
+
+    /// Sends the round's packets, and only then moves bulk data over TCP, which takes much longer.
+    /// Returns `true` if more may be ready.
+    fn flush(&mut self) -> bool {
+        let Some(polled) = self.links.direct() else { return false };
+        let mut more = polled.flush_packets(self.clock.now.mono);
+        match polled.next_bulk_turn() {
+            BulkTurn::Idle => return more,
+            BulkTurn::Postponed => return true,
+            BulkTurn::Due => more |= polled.receive_bulk(),
+        }
+        more |= self.on_transport();
+        more | self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono))
     }
 
     /// Feeds the events of a polled transport to the node. Returns `true` if more may be ready.

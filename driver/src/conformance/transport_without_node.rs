@@ -34,7 +34,7 @@ use crate::{
     sync::watch::Watched,
     transport::{
         ChunkRead, ChunkWrite, Link, Refused, Transport,
-        quic::{PolledDriver, PolledTransport},
+        quic::{BulkTurn, PolledDriver, PolledTransport},
     },
 };
 
@@ -163,7 +163,10 @@ impl State {
         self.task = Some(cx.waker().clone());
         let polled = self.polled.as_mut()?;
         polled.watch(cx.waker());
-        let more = polled.receive(now);
+        let mut more = polled.receive(now);
+        if polled.next_bulk_turn() != BulkTurn::Idle {
+            more |= polled.receive_bulk();
+        }
         while let Some(event) = self.polled.as_mut()?.next() {
             self.on_event(event);
         }

@@ -29,7 +29,7 @@ pub mod udp;
 pub use self::direct::PolledTransport;
 pub(crate) use self::{
     bind_retry::wait_until_free,
-    direct::{LocalEndpoint, PolledDriver, SimulatedHost, Sockets, System},
+    direct::{BulkTurn, LocalEndpoint, PolledDriver, SimulatedHost, Sockets, System},
     mtu::QUEUED_MTU_MAX,
 };
 pub use self::{

@@ -82,10 +82,10 @@ use self::{
     rebind::Rebinder,
     tcp_links::{TcpLinks, TcpSetup},
 };
+pub(crate) use self::{bulk::BulkTurn, local_endpoint::LocalEndpoint, system::System};
 pub use self::{
     fault_injection::LinkHook, sockets::Sockets, system::SimulatedHost, transport::PolledTransport,
 };
-pub(crate) use self::{local_endpoint::LocalEndpoint, system::System};
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},
     config::LINK_WINDOW,
@@ -175,7 +175,6 @@ impl PolledDriver {
         self.watch_paths(now);
         self.report_rtts();
         self.watch_tcp();
-        more |= self.receive_bulk();
         self.shrink_idle_windows();
         self.rebinder.rebind_failed(&mut self.engine, &self.local, now);
         while let Some(link) = self.faults.next_disconnect() {
@@ -208,9 +207,14 @@ impl PolledDriver {
         }
     }
 
-    /// Sends pending packets. Returns true if more work can be done immediately.
+    /// Sends pending records and packets. Returns true if more work can be done immediately.
     pub(crate) fn flush(&mut self, now: Instant) -> bool {
-        self.flush_bulk() | self.engine.flush(now) | self.fill_tunnels()
+        self.flush_bulk() | self.flush_packets(now) | !self.events.is_empty()
+    }
+
+    /// Like [`flush`](Self::flush), without the records.
+    pub(crate) fn flush_packets(&mut self, now: Instant) -> bool {
+        self.engine.flush(now) | self.fill_tunnels()
     }
 
     /// Returns the time at which [`receive`](Self::receive) must be called next.
@@ -453,6 +457,9 @@ impl PolledDriver {
         }
         let ingress = self.channels.chunks.iter().map(Bytes::len).sum::<usize>();
         state.bulk.read += ingress as u64;
+        if ingress > 0 {
+            self.bulk.on_read(&state.bulk);
+        }
         self.shared.metrics.links.ingress.increment(ingress as u64);
         self.windows.on_received(id, conn, window, ingress, self.now);
         let datagram = self.engine.largest_datagram();

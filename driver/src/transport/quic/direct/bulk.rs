@@ -33,6 +33,7 @@ use mosaik_proto::{
 };
 
 pub(super) use self::channels::ChannelBulk;
+pub(crate) use self::turns::BulkTurn;
 use self::{control::ControlStreams, incoming::Incoming, outgoing::Outgoing, turns::Turns};
 use super::{PolledDriver, local_endpoint::LocalEndpoint};
 use crate::{runtime::tcp::Tcp, sync::ready_set::ReadySet};
@@ -49,7 +50,7 @@ pub(super) struct Bulk {
     pub(super) readable: SortedSet<LinkId>,
     writable: SortedSet<LinkId>,
     admission: Admission,
-    /// True if a record was read or written since this was last taken.
+    /// True if a record was read or written, or a turn postponed, since this was last taken.
     is_busy: bool,
     turns: Turns,
     pub(super) timers: TimerQueue<LinkId>,
@@ -93,15 +94,25 @@ impl Invariants for LinkBulk {
 }
 
 impl PolledDriver {
+    /// Decides whether the links move records in this round of the event loop (TCP-36).
+    pub(crate) fn next_bulk_turn(&mut self) -> BulkTurn {
+        let bulk = &mut self.bulk;
+        if bulk.tcp.is_some() {
+            for id in bulk.ready.take() {
+                bulk.readable.insert(id);
+                bulk.writable.insert(id);
+            }
+        }
+        let has_work = !bulk.readable.is_empty()
+            || !bulk.writable.is_empty()
+            || bulk.timers.next().is_some_and(|at| at <= self.now);
+        let turn = bulk.turns.next(has_work);
+        bulk.is_busy |= turn == BulkTurn::Postponed;
+        turn
+    }
+
     /// Receives records and delivers them. Returns true if more may be waiting.
-    pub(super) fn receive_bulk(&mut self) -> bool {
-        if self.bulk.tcp.is_none() {
-            return false;
-        }
-        for id in self.bulk.ready.take() {
-            self.bulk.readable.insert(id);
-            self.bulk.writable.insert(id);
-        }
+    pub(crate) fn receive_bulk(&mut self) -> bool {
         for id in std::mem::take(&mut self.bulk.readable) {
             self.read_records(id);
             self.deliver_records(id);

@@ -79,6 +79,13 @@ impl Bulk {
         channel.is_queued || channel.unacked > 0
     }
 
+    /// Records that a channel has read from its QUIC stream.
+    pub(in crate::transport::quic::direct) const fn on_read(&mut self, channel: &ChannelBulk) {
+        if !channel.has_records {
+            self.turns.on_message_received();
+        }
+    }
+
     /// Records that a channel has written to its QUIC stream.
     pub(in crate::transport::quic::direct) fn on_written(
         &mut self,

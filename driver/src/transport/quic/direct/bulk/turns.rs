@@ -16,15 +16,44 @@ const MEMORY: Duration = Duration::from_millis(250);
 /// The same for Raft and discovery. It is a small part of the time between their heartbeats.
 const CONTROL_MEMORY: Duration = Duration::from_millis(5);
 
-/// The times until which each kind of traffic counts as present.
+/// Whether a round of the event loop moves records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BulkTurn {
+    /// There are none to move.
+    Idle,
+    /// They wait for one round, so that the application can respond to a small message first.
+    Postponed,
+    Due,
+}
+
+/// The times until which each kind of traffic counts as present, and the state of the next turn.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     messages: Instant,
     sending: Instant,
     receiving: Instant,
+    /// True if a small message has arrived in this round.
+    has_message: bool,
+    was_postponed: bool,
 }
 
 impl Turns {
+    /// Ends a round. No turn is postponed twice, so small messages cannot starve bulk data.
+    pub(super) fn next(&mut self, has_work: bool) -> BulkTurn {
+        let has_message = std::mem::take(&mut self.has_message);
+        self.was_postponed = has_work && has_message && !self.was_postponed;
+        match (has_work, self.was_postponed) {
+            (false, _) => BulkTurn::Idle,
+            (true, true) => BulkTurn::Postponed,
+            (true, false) => BulkTurn::Due,
+        }
+    }
+
+    /// Records a read of a channel that carries no bulk data.
+    pub(super) const fn on_message_received(&mut self) {
+        self.has_message = true;
+    }
+
     /// Records a write of a channel that carries no bulk data.
     pub(super) fn on_message(&mut self, kind: ChannelKind, now: Instant) {
         let memory = if kind == ChannelKind::Bulk { MEMORY } else { CONTROL_MEMORY };
@@ -72,5 +101,17 @@ mod tests {
         turns.on_message(ChannelKind::Urgent, now);
         assert_eq!(turns.bytes(now + CONTROL_MEMORY), SHORT_TURN_BYTES);
         assert_eq!(turns.bytes(now + MEMORY), LONG_TURN_BYTES);
+    }
+
+    #[test]
+    fn tcp_36_small_messages_postpone_at_most_every_second_turn() {
+        let mut turns = Turns::default();
+        turns.on_message_received();
+        assert_eq!(turns.next(false), BulkTurn::Idle);
+        assert_eq!(turns.next(true), BulkTurn::Due, "the message was in an earlier round");
+        for expected in [BulkTurn::Postponed, BulkTurn::Due, BulkTurn::Postponed, BulkTurn::Due] {
+            turns.on_message_received();
+            assert_eq!(turns.next(true), expected);
+        }
     }
 }
