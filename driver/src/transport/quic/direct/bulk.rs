@@ -192,9 +192,9 @@ impl PolledDriver {
         }
     }
 
-    /// Returns true if the event loop should let other tasks run, because records have kept it busy.
+    /// Returns true if the event loop should let other tasks run, because bulk data has kept it busy.
     pub(crate) fn take_yield(&mut self) -> bool {
-        std::mem::take(&mut self.bulk.is_busy)
+        std::mem::take(&mut self.bulk.is_busy) | self.engine.take_busy()
     }
 
     /// Gives way to the link's packets and to the application, which a busy connection would delay.

@@ -105,6 +105,8 @@ pub(super) struct Engine {
     /// A scratch buffer for stateless responses, which are sent immediately or dropped.
     reply: Vec<u8>,
     parallelism: Option<Parallelism>,
+    /// True if a whole turn of bulk data was sent or received since this was last taken.
+    is_busy: bool,
 }
 
 /// An incoming connection attempt.
@@ -153,6 +155,7 @@ impl Engine {
             recv_buffers,
             reply: Vec::new(),
             parallelism: None,
+            is_busy: false,
         }
     }
 
@@ -183,6 +186,11 @@ impl Engine {
             port.is_eager = true;
             port.readiness.set_ready();
         }
+    }
+
+    /// Returns true if bulk data has moved since the last call.
+    pub(super) fn take_busy(&mut self) -> bool {
+        std::mem::take(&mut self.is_busy)
     }
 
     /// Returns true if the sockets should be drained further before timers fire.
@@ -486,6 +494,7 @@ impl Engine {
     fn receive_at(&mut self, at: usize, now: Instant) -> Option<usize> {
         let mut recv_buffers = std::mem::take(&mut self.recv_buffers);
         let count = recv_buffers.take_from(&mut self.ports[at]);
+        self.is_busy |= count.is_some_and(|count| recv_buffers.is_bulk(count));
         if let Some(parallelism) = &mut self.parallelism {
             parallelism.bulk = recv_buffers.is_bulk_of_several(count.unwrap_or(0));
         }
@@ -584,6 +593,7 @@ impl Engine {
         match sent {
             Sent::All => {}
             Sent::Some => {
+                self.is_busy |= conn.busy;
                 conn.unsent = true;
                 self.unsent.push_back(id);
             }

@@ -98,7 +98,8 @@ impl RecvBuffers {
         metas.windows(2).any(|pair| pair[0].addr != pair[1].addr) && self.is_bulk(count)
     }
 
-    fn is_bulk(&self, count: usize) -> bool {
+    /// Returns true if the first `count` buffers hold bulk data.
+    pub(super) fn is_bulk(&self, count: usize) -> bool {
         self.metas[..count].iter().map(|meta| meta.len).sum::<usize>() >= 2 * BULK
     }
 
