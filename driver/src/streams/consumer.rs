@@ -503,3 +503,25 @@ impl<D: Datum> fmt::Debug for Consumer<D> {
             .finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mem_30_only_large_bytes_share_the_buffer_of_their_batch() {
+        for (length, is_shared) in [(60_000, false), (SHARED_ITEM_BYTES, true)] {
+            let value: Bytes = (0..length).map(|at| at as u8).collect();
+            let encoding = value.encode().expect("bytes can be encoded");
+            let data = Bytes::from([&b"before"[..], &encoding, b"after"].concat());
+            let item = 6..6 + encoding.len();
+            let subscription = SubscriptionId(1);
+            let batch = CurrentBatch { subscription, data, at: 0, items: 0, bytes: 0 };
+            let decoded = batch.decode::<Bytes>(item.clone()).expect("it is valid");
+            assert_eq!(decoded, value);
+            assert_eq!(batch.data.as_ptr_range().contains(&decoded.as_ptr()), is_shared);
+            assert_eq!(batch.decode::<Vec<u8>>(item.clone()), Some(value.to_vec()));
+            assert_eq!(batch.decode::<Bytes>(item.start..item.end + 1), None, "a further byte");
+        }
+    }
+}

@@ -125,6 +125,22 @@ mod tests {
         }
     }
 
+    /// The namespace keeps the `/sys` of the machine, whose `eth0` is another interface.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_mtu_is_that_of_the_route_in_this_namespace() {
+        let test = "the_mtu_is_that_of_the_route_in_this_namespace";
+        let setup = "ip link add eth0 mtu 9000 up type veth peer name other && ip link set other up \
+                     && ip address add 192.0.2.1/24 dev eth0 \
+                     && ip route add 192.0.2.3 dev eth0 mtu 1500 \
+                     && ip route add 192.0.2.4 dev eth0 mtu 1420";
+        if !mosaik_testkit::alone::in_own_namespace(module_path!(), test, setup) {
+            return;
+        }
+        let path_kinds = [2, 3, 4].map(|host| PathKind::to([192, 0, 2, host].into()));
+        assert_eq!(path_kinds, [PathKind::Jumbo, PathKind::Ethernet, PathKind::Overlay]);
+    }
+
     #[test]
     fn our_own_addresses_are_on_this_host() {
         for ip in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
