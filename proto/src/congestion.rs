@@ -10,7 +10,7 @@
 //! | Long | The window shrinks to drain the queue. | As with a short queue. |
 //!
 //! Delay from hosts that pause does not count as a queue, up to half a round trip. On a short path
-//! the limit is three round trips or 5 ms, whichever is less. On a LAN, the first 2 ms never count.
+//! the limit is three round trips or 5 ms, whichever is less. On a LAN without loss, it is at least 2 ms.
 //!
 //! If draining does not empty the queue, other flows are filling it. Yielding to them would starve
 //! this connection, so the controller restores its window and competes as CUBIC (RFC 9438) does

@@ -11,6 +11,8 @@ const HOST_DELAY: Duration = Duration::from_micros(250);
 /// bottleneck, and they work in parallel only if each has several batches waiting.
 const LAN_HOST_DELAY: Duration = Duration::from_millis(2);
 const LAN_RTT: Duration = Duration::from_micros(400);
+/// How long a loss suspends that allowance, because the buffer of a switch may hold less.
+const LAN_LOSS_MEMORY: Duration = Duration::from_secs(1);
 /// The stall that the window of a short path covers, and its limit in round trips, which keeps the
 /// queue on a LAN short.
 const SHORT_PATH_STALL: Duration = Duration::from_millis(5);
@@ -48,6 +50,8 @@ pub(super) struct Path {
     stalls_since: Instant,
     /// The moving average of `max_stall`.
     stall: Duration,
+    /// The time until which a recent loss suspends [`LAN_HOST_DELAY`].
+    lossy_until: Instant,
     /// The delivery rates of the latest round trips, in bytes per second.
     rates: [u64; RATE_ROUNDS],
 }
@@ -83,6 +87,7 @@ impl Path {
             max_stall: Duration::ZERO,
             stalls_since: now,
             stall: Duration::ZERO,
+            lossy_until: now,
             rates: [0; RATE_ROUNDS],
         }
     }
@@ -99,6 +104,9 @@ impl Path {
         let stall = now.since(ack.oldest).saturating_sub(self.latest_rtt);
         self.max_stall = self.max_stall.max(stall);
         self.latest_rtt = rtt;
+        if self.round.lost > 0 {
+            self.lossy_until = now + LAN_LOSS_MEMORY;
+        }
         let ended = sent >= self.round.start;
         if ended {
             let micros = now.since(self.round.start).as_micros().max(1) as u64;
@@ -115,7 +123,8 @@ impl Path {
         let delay =
             self.recent_rtt.get().max(self.standing_rtt()).saturating_sub(self.min_rtt.get());
         let paused = self.round.pause.max(self.previous.pause).min(delay);
-        let hosts = if self.min_rtt.get() < LAN_RTT { LAN_HOST_DELAY } else { HOST_DELAY };
+        let is_clean_lan = self.min_rtt.get() < LAN_RTT && self.lossy_until <= now;
+        let hosts = if is_clean_lan { LAN_HOST_DELAY } else { HOST_DELAY };
         self.base_rtt = self.min_rtt.get() + packets.max(hosts).max(self.stall).max(paused);
         ended
     }

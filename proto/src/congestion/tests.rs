@@ -167,19 +167,36 @@ fn send(controller: &mut Controller, from: u64, bytes: impl Fn(&Controller) -> u
     Instant::from_millis(from + 1_000)
 }
 
-#[test]
-fn the_window_of_a_lan_keeps_both_hosts_busy() {
-    const BYTES_PER_MICROSECOND: u64 = 400;
+/// Returns the queueing delay of each round trip after the start-up, on a LAN whose bottleneck takes
+/// 400 MB/s and loses a packet whenever the delay exceeds `buffer`.
+fn lan_delays(buffer: Duration) -> impl Iterator<Item = Duration> {
     let mut controller = Controller::new(Instant::ZERO, 1_200);
     let mut now = Instant::ZERO;
-    for round in 0..500 {
-        // The receiver is the bottleneck, so all of the window waits for it.
-        let waiting = Duration::from_micros(controller.window() / BYTES_PER_MICROSECOND);
+    let round_trip = move || {
         let sent = now;
-        now = sent + Duration::from_micros(100) + waiting;
+        let delay = Duration::from_micros(controller.window() / 400);
+        now = sent + Duration::from_micros(100) + delay;
+        if delay > buffer {
+            controller.on_loss(now, sent, 1_200);
+        }
         controller.on_ack(now, ack(sent, controller.window()));
-        assert!(round < 50 || (1..4).contains(&waiting.as_millis()), "{round}: {waiting:?}");
+        delay
+    };
+    core::iter::repeat_with(round_trip).skip(50).take(5_000)
+}
+
+#[test]
+fn the_window_of_a_lan_keeps_both_hosts_busy() {
+    for delay in lan_delays(Duration::MAX) {
+        assert!((1..4).contains(&delay.as_millis()), "{delay:?}");
     }
+}
+
+#[test]
+fn a_shallow_buffer_on_a_lan_rarely_overflows() {
+    let buffer = Duration::from_micros(900);
+    let overflows = lan_delays(buffer).filter(|delay| *delay > buffer).count();
+    assert!(overflows < 100, "{overflows}");
 }
 
 #[test]
