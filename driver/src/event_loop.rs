@@ -294,7 +294,6 @@ impl EventLoop {
         // Writes and closes have events of their own.
         more |= self.on_transport();
         more |= self.flush();
-        self.groups.diskless_voters.on_flushed();
         more |= self.publish_eventual();
         self.streams.sample_queues(&self.node, self.clock.now.mono);
         self.members.iter_mut().for_each(|members| members.follow(&self.node));
@@ -319,15 +318,20 @@ impl EventLoop {
     /// Sends the round's packets, and only then moves bulk data over TCP, which takes much longer.
     /// Returns `true` if more may be ready.
     fn flush(&mut self) -> bool {
-        let Some(polled) = self.links.direct() else { return false };
-        let mut more = polled.flush_packets(self.clock.now.mono);
-        match polled.next_bulk_turn() {
-            BulkTurn::Idle => return more,
-            BulkTurn::Postponed => return true,
-            BulkTurn::Due => more |= polled.receive_bulk(),
+        let mut more = false;
+        if let Some(polled) = self.links.direct() {
+            more = polled.flush_packets(self.clock.now.mono);
+            match polled.next_bulk_turn() {
+                BulkTurn::Idle => {}
+                BulkTurn::Postponed => return true,
+                BulkTurn::Due => {
+                    more |= polled.receive_bulk() | self.on_transport();
+                    more |= self.links.direct().is_some_and(|it| it.flush(self.clock.now.mono));
+                }
+            }
         }
-        more |= self.on_transport();
-        more | self.links.direct().is_some_and(|polled| polled.flush(self.clock.now.mono))
+        self.groups.diskless_voters.on_flushed();
+        more
     }
 
     /// Feeds the events of a polled transport to the node. Returns `true` if more may be ready.

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use mosaik_proto::{links::DialError, time::Instant, wire::CloseCode};
+use mosaik_proto::{internal::sorted::SortedSet, links::DialError, time::Instant, wire::CloseCode};
 
 use super::{PolledDriver, system::System};
 use crate::runtime::{DynRuntime, Runtime, Timer as _};
@@ -40,6 +40,8 @@ impl PolledDriver {
     /// sockets any more. Starts no connection.
     pub(crate) fn receive_without_runtime(&mut self, now: Instant) {
         self.now = now;
+        // Records stay unread, and must not count as work that is left.
+        self.bulk.readable = SortedSet::new();
         for link in self.links.keys() {
             self.engine.read_eagerly(*link);
         }
