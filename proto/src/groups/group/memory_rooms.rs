@@ -32,6 +32,10 @@ pub(super) struct MemoryRooms {
     snapshot: Option<(LogIndex, ContentSize)>,
     /// The rooms that limit this member's writes, at most one for each voter.
     voters: Vec<(PeerId, MemberRoom)>,
+    /// The rooms of voters that were lost while a quorum still seemed connected, and the commit index
+    /// at that time.
+    lost: Vec<(PeerId, MemberRoom)>,
+    lost_at: Option<LogIndex>,
     least: Option<(PeerId, MemberRoom)>,
     has_content: bool,
     full: Vec<PeerId>,
@@ -156,13 +160,19 @@ impl MemoryRooms {
     fn report_least_room(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
         let raft = member.cluster.raft();
         let is_present = |seat: &Seat| seat.peer == cx.me || member.bonds.get(&seat.peer).is_some();
-        // Voters that restart come back as full as they were.
-        self.voters.retain(|(peer, _)| {
-            let is_awaited = |raft: &RaftCore| {
-                lists(raft, peer) && !raft.membership().has_majority(is_present, |_| false)
-            };
-            member.bonds.memory(peer).is_none() && raft.is_some_and(is_awaited)
+        // Voters that fail together time out one by one. Only a commit shows that a quorum was left.
+        let commit = raft.map(RaftCore::commit);
+        if replace(&mut self.lost_at, commit) != commit {
+            self.lost.clear();
+        }
+        self.lost.append(&mut self.voters);
+        self.lost.retain(|(peer, _)| {
+            member.bonds.memory(peer).is_none() && raft.is_some_and(|raft| lists(raft, peer))
         });
+        // Voters that restart come back as full as they were.
+        if raft.is_some_and(|raft| !raft.membership().has_majority(is_present, |_| false)) {
+            self.voters.append(&mut self.lost);
+        }
         self.voters.extend(of_voters(member));
         let room = MemberRoom::least_of(self.voters.iter().copied());
         if replace(&mut self.least, room) != room {
