@@ -51,7 +51,7 @@ impl Probe {
         let own = self.setting.map(|limit| Limit { usage: usage(limit), source: Source::Setting });
         let cgroups = self.cgroup.iter().flat_map(|cgroup| cgroup.limits(read));
         let limits = Vec::from_iter(cgroups.chain(own));
-        // Whoever has set a lower limit has divided the machine among its processes.
+        // A lower limit means that the operator has divided the machine among its processes.
         let is_lowest =
             |machine: &Limit| limits.iter().all(|it| it.usage.limit > machine.usage.limit);
         let machine = self.is_real.then(|| machine::limit(read)).flatten().filter(is_lowest);
