@@ -60,7 +60,7 @@ pub(crate) struct Options {
     rounds: Option<u16>,
     /// Length of each measurement [default: 0.5, or 1 with --headline; 2 on links with delay; 10
     /// for fairness, cubic and stalled; 30 for leader; 3 for durable; 40 for tail, and 80 for
-    /// tail/8KiB]. The steady phase of tail goes on until it spans a snapshot
+    /// tail/8KiB]. The steady phase of tail continues until it spans a snapshot
     #[arg(long, value_parser = seconds)]
     seconds: Option<Duration>,
     /// Seconds of load before each measurement [default: 0.2, or 25 round trips and at least 1 on
