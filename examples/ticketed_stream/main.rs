@@ -106,7 +106,7 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
     let mut number = 0;
     loop {
         tokio::select! {
-            Some(notice) = notices.recv() => if let Notice::Revoked(what) = notice {
+            Some(notice) = notices.next() => if let Notice::Revoked(what) = notice {
                 revocations.revoke(what)?;
             },
             Ok(event) = events.recv() => match event {
@@ -132,7 +132,7 @@ async fn consume(network: &Network) -> Result<(), Box<dyn Error>> {
     let mut events = readings.events();
     loop {
         tokio::select! {
-            Some(notice) = notices.recv() => match notice {
+            Some(notice) = notices.next() => match notice {
                 Notice::Granted(peer, ticket) if peer == me => {
                     network.discovery().replace_ticket(ticket)?;
                     println!("a ticket");
