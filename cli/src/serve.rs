@@ -68,7 +68,7 @@ pub(crate) struct Serve {
     #[arg(long, env = "MOSAIK_FAILURE_DOMAIN", value_name = "NAME")]
     failure_domain: Option<String>,
     /// Refuse writes that add data before this process uses so much memory, such as 2GiB; `off` turns
-    /// off all limits [default: the limit of its container, service or machine, on Linux]
+    /// off all limits [default: the limit of its container, service or machine]
     #[arg(long, env = "MOSAIK_MEMORY_LIMIT", value_name = "SIZE", value_parser = memory_limit)]
     memory_limit: Option<u64>,
     #[command(flatten)]

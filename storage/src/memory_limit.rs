@@ -4,6 +4,7 @@ mod cgroup;
 mod charge;
 mod limit;
 mod machine;
+mod native;
 mod probe;
 mod requests;
 mod state_mark;
@@ -131,6 +132,11 @@ impl Memory {
     fn update_room(&self) {
         let Ok(probe) = self.probe.try_lock() else { return };
         let (usage, now) = (probe.read(), self.clock.now());
+        if let Some((native, usage)) = probe.native.zip(usage) {
+            let room = lock(&self.state).memory.room();
+            let growth = room.map_or(u64::MAX, |own| own.room.growth);
+            native.trim_if_short(growth, usage.limit, &self.clock);
+        }
         let mut state = lock(&self.state);
         let has_changed = state.memory.on_measured(usage, now);
         self.countdown.store(state.memory.step().cast_signed(), Relaxed);

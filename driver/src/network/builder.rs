@@ -600,12 +600,12 @@ impl<L: Launch> NetworkBuilder<L> {
     /// and, if this node votes or stores the data, on the other members. Reads, removals and restarts go on.
     /// The node stops receiving what does not fit, and catches up once it does.
     ///
-    /// On Linux the limits of the process's cgroups apply too, as far as it can see them, and so
-    /// does the machine's total memory if no limit is lower. The node logs its limit at the start.
+    /// On Linux the limits of the process's cgroups apply too, as far as it can see them. The
+    /// machine's total memory applies if no limit is lower. The node logs its limit at the start.
     /// `u64::MAX` turns off all of them.
     ///
-    /// On Linux, all memory of the process counts, except for mapped files. On other systems and in the
-    /// simulator, only an estimate of this node's collections does.
+    /// On Linux, macOS and Windows, all memory of the process counts, except for mapped files. On other
+    /// systems and in the simulator, only an estimate of this node's collections does.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -7,6 +7,7 @@ use super::{
     cgroup::{Cgroup, Read, field},
     limit::{Limit, Source},
     machine,
+    native::{NATIVE, Native, Reading},
 };
 
 /// The sources of a node's memory limits. The default has none.
@@ -14,9 +15,11 @@ use super::{
 pub struct Probe {
     /// The limit that the program has set for its process.
     setting: Option<u64>,
-    /// False in a simulation, which must not see the real host.
-    is_real: bool,
+    /// True on Linux, except in a simulation, which must not see the real host.
+    has_proc: bool,
     cgroup: Option<Cgroup>,
+    /// What macOS and Windows have instead, except in a simulation.
+    pub(super) native: Option<Native>,
 }
 
 impl Probe {
@@ -27,9 +30,9 @@ impl Probe {
             return Self::default();
         }
         let is_simulated = has_virtual_time || simulation::current().is_some();
-        let is_real = !is_simulated && cfg!(target_os = "linux");
-        let cgroup = is_real.then(|| Cgroup::find(&read)).flatten();
-        let probe = Self { setting, is_real, cgroup };
+        let has_proc = !is_simulated && cfg!(target_os = "linux");
+        let cgroup = has_proc.then(|| Cgroup::find(&read)).flatten();
+        let probe = Self { setting, has_proc, cgroup, native: NATIVE.filter(|_| !is_simulated) };
         if let Some(Limit { usage, source }) = probe.closest(&read) {
             let mebibytes = usage.limit >> 20;
             tracing::info!(
@@ -47,14 +50,18 @@ impl Probe {
     }
 
     fn closest(&self, read: Read<'_>) -> Option<Limit> {
-        let usage = |limit| Usage { limit, used: self.is_real.then(resident).flatten() };
+        let reading = self.native.and_then(|native| (native.read)());
+        let used = || if self.has_proc { resident() } else { reading.map(|it| it.process) };
+        let usage = |limit| Usage { limit, used: used() };
         let own = self.setting.map(|limit| Limit { usage: usage(limit), source: Source::Setting });
         let cgroups = self.cgroup.iter().flat_map(|cgroup| cgroup.limits(read));
         let limits = Vec::from_iter(cgroups.chain(own));
         // A lower limit means that the operator has divided the machine among its processes.
         let is_lowest =
             |machine: &Limit| limits.iter().all(|it| it.usage.limit > machine.usage.limit);
-        let machine = self.is_real.then(|| machine::limit(read)).flatten().filter(is_lowest);
+        let machine =
+            if self.has_proc { machine::limit(read) } else { reading.and_then(Reading::machine) };
+        let machine = machine.filter(is_lowest);
         let free =
             |Limit { usage, .. }: &Limit| usage.limit.saturating_sub(usage.used.unwrap_or(0));
         limits.into_iter().chain(machine).min_by_key(free)
@@ -88,7 +95,7 @@ mod tests {
             ("/cg/memory.stat", "inactive_anon 0\nactive_anon 0\nunevictable 0\n"),
         ];
         let read = |path: &str| Some(files.iter().find(|file| file.0 == path)?.1.to_owned());
-        let probe = Probe { setting, is_real: true, cgroup: Cgroup::find(&read) };
+        let probe = Probe { setting, has_proc: true, cgroup: Cgroup::find(&read), native: None };
         probe.closest(&read).map(|limit| limit.usage.limit)
     }
 
@@ -98,6 +105,20 @@ mod tests {
         assert_eq!(limit(Some(1 << 50), "2000000000"), Some(MACHINE));
         assert_eq!(limit(None, "4000"), Some(4_000));
         assert_eq!(limit(Some(4_000), "max"), Some(4_000));
+    }
+
+    #[test]
+    fn mem_01_without_proc_the_system_calls_give_the_use_and_the_machine() {
+        let usage = |setting: Option<u64>, read: fn() -> Option<Reading>| {
+            let native = Some(Native { read, trim: || () });
+            Probe { setting, native, ..Probe::default() }.read().map(|it| (it.limit, it.used))
+        };
+        let works = || Some(Reading { process: 700, total: MACHINE, commit: None });
+        assert_eq!(usage(None, works), Some((MACHINE, Some(700))));
+        assert_eq!(usage(Some(1 << 50), works), Some((MACHINE, Some(700))));
+        assert_eq!(usage(Some(4_000), works), Some((4_000, Some(700))));
+        assert_eq!(usage(Some(4_000), || None), Some((4_000, None)));
+        assert_eq!(usage(None, || None), None);
     }
 
     #[test]

@@ -8,7 +8,10 @@ use std::{
 use mosaik_host::internal::{allocator, watch::lock};
 use mosaik_proto::internal::admission::Headroom;
 
-use super::Memory;
+use super::{
+    Memory,
+    native::{NATIVE, Native},
+};
 
 /// The holder of charges that grow while it does nothing, such as those of pinned states.
 pub trait Estimate: Any + Send + Sync {
@@ -45,7 +48,7 @@ impl Memory {
     /// Returns freed memory to the system, if the use is measured. Blocks.
     pub fn trim(&self) {
         if self.interval().is_some() {
-            allocator::trim_now();
+            NATIVE.map_or_else(allocator::trim_now, Native::trim_now);
         }
     }
 
