@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# smoke.sh FOREIGN NATIVE: runs the README's commands, local administration and a mixed cluster.
+# smoke.sh FOREIGN NATIVE: runs the README's commands, administration, a mixed cluster and a full member.
 # FOREIGN runs the CLI of another platform, and NATIVE is that of this host. Start it in new network
 # and PID namespaces: its ports are fixed, and it leaves the members to end with the namespace.
 set -euo pipefail
@@ -125,4 +125,23 @@ unset MOSAIK_BOOTSTRAP
 expect '' "$foreign" restore y.backup c --yes
 serve "$foreign" c
 expect 12 "$foreign" get stock figs
+
+step "A member finds a memory limit, and a full one accepts writes again after a removal"
+expect 'the memory limit is' grep -E 'the memory limit is [1-9][0-9]* MiB' c.log
+# The emulator's own memory counts too.
+idle=$(awk '/^RssAnon:/ { print $2 }' "/proc/${members[c]}/status")
+crash c
+serve "$foreign" m --listen 127.0.0.1:4404 --memory-limit "$((idle / 1024 + 32))MiB"
+export MOSAIK_BOOTSTRAP=127.0.0.1:4404
+expect '' "$native" create map bulk
+printf '"%200000s"' x >value
+# A refused write is repeated until its timeout.
+fill() {
+  for key in {1..400}; do "$native" put bulk "$key" --timeout 15s <value >/dev/null || return; done
+}
+refuse 'no memory' fill
+# A member that only estimates its use logs none.
+expect 'used=' grep 'close to its memory limit' m.log
+expect '' "$native" clear bulk
+expect '' "$native" put bulk more <value
 step Passed
