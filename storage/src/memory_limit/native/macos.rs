@@ -3,6 +3,8 @@
 
 use std::{ffi::c_void, mem, ptr};
 
+use mosaik_host::internal::process;
+
 use super::Reading;
 
 pub(super) fn read() -> Option<Reading> {
@@ -13,7 +15,7 @@ pub(super) fn read() -> Option<Reading> {
 fn footprint() -> Option<u64> {
     // SAFETY: the structure has only integers.
     let mut info: libc::rusage_info_v0 = unsafe { mem::zeroed() };
-    let pid = std::process::id().cast_signed();
+    let pid = process::id().cast_signed();
     // SAFETY: the structure is that of the flavor. Despite its type, the last argument is the address
     // of the structure, and not that of a pointer.
     let code = unsafe { libc::proc_pid_rusage(pid, libc::RUSAGE_INFO_V0, (&raw mut info).cast()) };
