@@ -224,7 +224,8 @@ fn print_index_note(groups: &[GroupState]) {
     };
     if groups.iter().any(has_skipped) {
         errln!(
-            "note: autopilot, a restore, a recovery or a yield has advanced the index to the time in microseconds"
+            "note: a very large index is normal: autopilot, a restore, a recovery or a yield has \
+             advanced the index to the time in microseconds"
         );
     }
 }
