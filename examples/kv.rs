@@ -39,7 +39,8 @@ async fn serve(network: Network, stop: impl Future<Output = ()>) -> anyhow::Resu
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    log.with_ansi(false).init();
     #[cfg(unix)]
     let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
