@@ -1,6 +1,7 @@
 //! The alerting rules in `deploy/`, evaluated by `promtool` on the metrics of nodes that fail.
 #![cfg(feature = "prometheus")]
 
+mod behind;
 mod failures;
 mod recorder;
 mod replay;
@@ -45,7 +46,8 @@ async fn the_rules_use_only_exported_metrics() {
     }
     let page = scrape(busy_network().await, "/metrics");
     assert!(metrics_of_rules().count() > 0);
-    for metric in metrics_of_rules() {
+    // A healthy network has no series of these, so `behind` checks them.
+    for metric in metrics_of_rules().filter(|it| ![behind::GROUPS, behind::EVENTUAL].contains(it)) {
         let series = page.lines().find(|line| line.starts_with(&format!("{metric}{{")));
         let series = series.unwrap_or_else(|| panic!("{metric} is not exported"));
         let is_of_group = series.contains("group=");

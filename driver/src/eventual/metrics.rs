@@ -10,13 +10,14 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{Exported, SizeGauges, Space};
 
-use crate::telemetry::metrics::NodeMetrics;
+use crate::telemetry::metrics::{NodeMetrics, RareFlag};
 
 /// The metrics of one collection.
 pub(super) struct Metrics {
     /// Each counter, with the total that it has reached.
     counters: [(Counter, u64); 6],
-    gauges: [Gauge; 8],
+    gauges: [Gauge; 7],
+    behind_for_memory: RareFlag,
     _disk: Exported,
 }
 
@@ -40,12 +41,13 @@ impl Metrics {
             gauge!("mosaik.eventual.replica_ids", &labels()),
             gauge!("mosaik.eventual.neighbors", &labels()),
             gauge!("mosaik.eventual.unsynced.bytes", &labels()),
-            gauge!("mosaik.eventual.behind_for_memory", &labels()),
         ];
+        let behind_for_memory = RareFlag::new("mosaik.eventual.behind_for_memory", &labels());
         let disk = gauge!("mosaik.eventual.disk.bytes", &labels());
         let disk_room = gauge!("mosaik.eventual.disk.room.bytes", &labels());
         let disk = space.export(SizeGauges { live: Gauge::noop(), disk, disk_room });
-        Self { counters: counters.map(|counter| (counter, 0)), gauges, _disk: disk }
+        let counters = counters.map(|counter| (counter, 0));
+        Self { counters, gauges, behind_for_memory, _disk: disk }
     }
 
     pub(super) fn update(&mut self, content: &Content, status: &Status, is_behind: bool) {
@@ -69,9 +71,9 @@ impl Metrics {
             content.seen().len() as u64,
             status.neighbours.len() as u64,
             status.unsynced_bytes,
-            u64::from(is_behind),
         ];
         self.gauges.iter().zip(values).for_each(|(gauge, value)| gauge.set(value as f64));
+        self.behind_for_memory.set(is_behind);
     }
 }
 

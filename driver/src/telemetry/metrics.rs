@@ -5,6 +5,8 @@
 
 pub(crate) mod help;
 
+use std::sync::OnceLock;
+
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
 use mosaik_proto::{
     NetworkId, Short, discovery::Refused, ids::StreamId, tickets::Refusal, wire::CloseCode,
@@ -31,6 +33,35 @@ impl<K: PartialEq> ByReason<K> {
 
     pub(crate) fn of(&self, reason: &K) -> &Counter {
         self.known.iter().find(|(key, _)| key == reason).map_or(&self.other, |(_, counter)| counter)
+    }
+}
+
+/// A gauge of a rare condition, which has no series until the condition has been true.
+#[derive(Debug)]
+pub(crate) struct RareFlag {
+    name: &'static str,
+    labels: Vec<(&'static str, SharedString)>,
+    series: OnceLock<Gauge>,
+}
+
+impl RareFlag {
+    pub(crate) fn new(name: &'static str, labels: &[(&'static str, SharedString)]) -> Self {
+        Self { name, labels: labels.to_vec(), series: OnceLock::new() }
+    }
+
+    pub(crate) fn set(&self, is_true: bool) {
+        if is_true {
+            self.series.get_or_init(|| gauge!(self.name, &self.labels)).set(1);
+        } else if let Some(series) = self.series.get() {
+            series.set(0);
+        }
+    }
+}
+
+impl Drop for RareFlag {
+    fn drop(&mut self) {
+        // An application's recorder may keep a series that has no handle.
+        self.set(false);
     }
 }
 

@@ -10,7 +10,10 @@ use super::view::{Published, View};
 use crate::{
     groups::config::GroupConfig,
     sync::watch::lock,
-    telemetry::{id_names::NAME_BYTES, metrics::NodeMetrics},
+    telemetry::{
+        id_names::NAME_BYTES,
+        metrics::{NodeMetrics, RareFlag},
+    },
 };
 
 /// The reason of a member that is not blocked.
@@ -26,7 +29,7 @@ pub(crate) struct HealthGauges {
     usable_voters: Gauge,
     lost_voters: Gauge,
     lag: Gauge,
-    behind_for_memory: Gauge,
+    behind_for_memory: RareFlag,
     blocked: Mutex<BlockedGauge>,
     _sizes: Exported,
 }
@@ -51,7 +54,7 @@ impl HealthGauges {
             voters: gauge!("mosaik.groups.voters", &labels),
             usable_voters: gauge!("mosaik.groups.usable_voters", &labels),
             lost_voters: gauge!("mosaik.groups.lost_voters", &labels),
-            behind_for_memory: gauge!("mosaik.groups.behind_for_memory", &labels),
+            behind_for_memory: RareFlag::new("mosaik.groups.behind_for_memory", &labels),
             lag: gauge!("mosaik.groups.lag", &labels),
             blocked: Mutex::new(BlockedGauge::new(labels.clone(), "loading")),
             _sizes: space.export(SizeGauges {
@@ -85,7 +88,7 @@ impl HealthGauges {
         self.voters.set(view.status.voters.len() as f64);
         self.usable_voters.set(view.health.usable_voters as f64);
         self.lost_voters.set(view.lost_voters.count() as f64);
-        self.behind_for_memory.set(u8::from(view.status.blocked == Some(Blocked::MemoryFull)));
+        self.behind_for_memory.set(view.status.blocked == Some(Blocked::MemoryFull));
         self.lag.set(view.health.lag as f64);
         lock(&self.blocked).set(reason(view));
     }
