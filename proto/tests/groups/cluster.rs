@@ -276,6 +276,8 @@ impl Cluster {
     /// Crashes a host, which loses its unfinished writes.
     pub(crate) fn crash(&mut self, at: usize) {
         (0..self.hosts.len()).for_each(|other| self.unlink(at, other));
+        // The next process reuses the ids of channels that this one has closed.
+        self.wires.discard(|(to, _)| to == at);
         let host = &mut self.hosts[at];
         host.groups = None;
         host.disk.crash(&mut self.rng);
