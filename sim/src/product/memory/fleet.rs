@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::BTreeSet, ops::Range, rc::Rc, time::Duration};
 
 use futures_util::future::join_all;
-use mosaik_proto::ids::PeerId;
+use mosaik_proto::{ids::PeerId, internal::sorted::sort_by_key};
 
 use super::{
     SECOND,
@@ -161,7 +161,9 @@ impl Fleet {
         self.require("stored keys are missing", |fleet| Ok(fleet.missing_keys()))?;
         self.removed.extend(0..KEYS);
         self.require("the map cannot be cleared", Self::clear)?;
-        let writers = self.running(|profile| profile.writes);
+        let mut writers = self.running(|profile| profile.writes);
+        // The smallest go first, because the values of all the others can fill them again.
+        sort_by_key(&mut writers, |at| self.members[*at].profile.limit.unwrap_or(u64::MAX));
         for &writer in &writers {
             self.require("writes do not resume after a clear", |fleet| {
                 let write = fleet.replica(writer).insert(KEYS + writer as u64);
