@@ -4,7 +4,7 @@ use mosaik_proto::{
     internal::sorted::SortedSet,
     mutant::{Mutant, select},
 };
-use mosaik_sim::scenario::mutants::{Caught, hunt, hunt_orders, hunt_product, hunt_signals};
+use mosaik_sim::scenario::mutants::{Caught, Focus, hunt, hunt_orders, hunt_product, hunt_signals};
 
 /// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
@@ -42,14 +42,17 @@ impl Mutants {
     /// A seed of the product takes seconds. So the search is only for a bug that its recorded seed
     /// misses, and only the seeds that have caught one are run without any.
     fn run_product(&self) -> u8 {
-        let hunt = |mutant: Mutant| hunt_product(mutant.seed(), self.seeds);
-        let seeds = self.catch_each(Mutant::PRODUCT, hunt);
-        if seeds.is_empty() {
-            return 0;
+        let mut code = 0;
+        for &mutant in Mutant::PRODUCT {
+            let hunt = |first, seeds| match Focus::of(mutant) {
+                Some(focus) => focus.hunt(first, seeds),
+                None => hunt_product(first, seeds),
+            };
+            for &seed in self.catch_each(&[mutant], |_| hunt(mutant.seed(), self.seeds)).iter() {
+                code |= u8::from(seed.is_none() || !report_control(hunt(seed, 0), 1));
+            }
         }
-        let failed = seeds.iter().find_map(|seed| hunt_product(*seed, 0));
-        let is_clean = report_control(failed, seeds.iter().flatten().count() as u64);
-        u8::from(seeds.contains(&None) || !is_clean)
+        code
     }
 
     /// Returns the seeds that have caught the selected bugs, and `None` if one has survived.

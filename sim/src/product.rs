@@ -4,6 +4,8 @@
 
 mod calls;
 mod eventual;
+#[cfg(mosaik_mutants)]
+pub(crate) mod focus;
 mod home;
 mod json;
 mod lock;
@@ -90,28 +92,36 @@ impl Product {
     /// # Errors
     /// Returns the first broken promise.
     pub fn run(&self) -> Result<ClusterReport, Failure> {
-        let workloads = draw_workloads(&mut seeded(self.seed, "workloads"));
+        let workloads = draw_workloads(KINDS, &mut seeded(self.seed, "workloads"));
+        let report = self.run_cluster(&workloads, &Environment::swarm(), Action::ALL)?;
+        memory::run(self.seed, self.trace)?;
+        Ok(report)
+    }
+
+    fn run_cluster(
+        &self,
+        workloads: &[Drawn],
+        environment: &Environment,
+        actions: &[Action],
+    ) -> Result<ClusterReport, Failure> {
         let configure = |builder: ClusterBuilder| {
             let builder = builder
                 .with_clients(1)
                 .with_administrators()
                 .with_memory_limits()
                 .without_tokio()
-                .with_environment(Environment::swarm());
+                .with_environment(environment.clone());
             workloads.iter().fold(builder, |builder, drawn| (drawn.kind.add)(builder, drawn))
         };
         let builder = Cluster::builder(self.seed);
         let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
         cluster.enable_untimely_backups();
         cluster.inject_targeted_faults(seeded(self.seed, "targeted faults"))?;
-        cluster.swarm(Action::ALL, self.time)?;
+        cluster.swarm(actions, self.time)?;
         cluster.verify()?;
         cluster.check_stores()?;
         cluster.check_idle_cost(configure)?;
-        let report = cluster.report();
-        drop(cluster);
-        memory::run(self.seed, self.trace)?;
-        Ok(report)
+        Ok(cluster.report())
     }
 
     /// Returns the pairs of an action and a workload or factor that none of the runs had.
@@ -155,7 +165,7 @@ impl Drawn {
     }
 }
 
-fn draw_workloads(rng: &mut Rng) -> Vec<Drawn> {
+fn draw_workloads(kinds: &'static [Kind], rng: &mut Rng) -> Vec<Drawn> {
     let count = match rng.below(100) {
         0..75 => 1 + rng.below(5),
         75..93 => 6 + rng.below(4),
@@ -164,8 +174,11 @@ fn draw_workloads(rng: &mut Rng) -> Vec<Drawn> {
     // Many workloads share the rate of a few.
     let pause = Duration::from_millis(500 * count.max(4));
     let mut workloads = Vec::new();
-    let mut kinds = Vec::from_iter(KINDS);
+    let mut kinds = Vec::from_iter(kinds);
     for number in 0..count {
+        if kinds.is_empty() {
+            break;
+        }
         let at = rng.below(kinds.len() as u64) as usize;
         let kind = if kinds[at].is_single { kinds.remove(at) } else { kinds[at] };
         let name = format!("{}-{number}", kind.name);

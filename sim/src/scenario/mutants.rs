@@ -12,6 +12,8 @@ use std::{
 };
 
 use super::{Faults, cuts, groups::Groups, single};
+#[cfg(mosaik_mutants)]
+pub use crate::product::focus::Focus;
 use crate::{
     Product,
     checkers::signals::FALSE_SIGNAL,
@@ -105,7 +107,7 @@ pub fn hunt_product(first: Option<u64>, seeds: u64) -> Option<Caught> {
     first.and_then(run).or_else(|| search(seeds, run))
 }
 
-fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {
+pub(crate) fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {
     let (next, limit) = (AtomicU64::new(1), AtomicU64::new(seeds));
     let found = Mutex::new(None::<Caught>);
     let work = || {

@@ -1,0 +1,67 @@
+//! Seeds of the product that draw only what a known bug needs.
+//!
+//! Some bugs show in one of several hundred ordinary seeds, and every change of a protocol moves
+//! that seed. With a focus, a short search finds a new one.
+
+use mosaik_proto::mutant::Mutant;
+
+use super::{KINDS, Product, draw_workloads};
+use crate::{
+    Action, Environment, Factor,
+    cluster::seeded,
+    failure::catch,
+    scenario::mutants::{Caught, search},
+};
+
+/// More workloads of one kind would only make a seed slower.
+const WORKLOADS: usize = 3;
+
+/// One kind of workload, with the faults and actions that it has to meet. All checks still apply.
+#[derive(Clone, Copy, Debug)]
+pub struct Focus {
+    workload: &'static str,
+    factors: &'static [Factor],
+    actions: &'static [Action],
+}
+
+impl Focus {
+    /// Returns the focus of a bug that ordinary seeds seldom detect.
+    #[must_use]
+    pub fn of(mutant: Mutant) -> Option<Self> {
+        use Action::{Backup, Delete, Deploy, Recreate};
+        use Factor::{Freezes, Kills, Latency, PacketLoss, Partitions, PowerLoss, SmallVolumes};
+
+        let focus = |workload, factors, actions| Some(Self { workload, factors, actions });
+        match mutant {
+            Mutant::TombstoneNotSynced => {
+                focus("map", &[PowerLoss, Partitions], &[Delete, Recreate])
+            }
+            Mutant::HoldersNotAwaited => focus("lock", &[Partitions], &[Delete, Recreate]),
+            Mutant::StaleWriteRevives => focus("map", &[Latency, Partitions], &[Delete, Recreate]),
+            Mutant::LostLockKept => focus("lock", &[Partitions], &[]),
+            Mutant::ExpiredClaimWrites => focus("scripts", &[Partitions, Freezes], &[]),
+            Mutant::DoubtCalledRefusal => focus("json", &[PacketLoss, Kills], &[Deploy]),
+            Mutant::SpacePollLeaks => focus("map", &[SmallVolumes], &[]),
+            Mutant::RefusedWithRoom | Mutant::LookupNeedsRoom => {
+                focus("names", &[SmallVolumes], &[])
+            }
+            Mutant::StaleBackupSilent => focus("map", &[Kills, Partitions], &[Backup]),
+            _ => None,
+        }
+    }
+
+    /// Like [`hunt_product`](crate::scenario::mutants::hunt_product), with this focus.
+    #[must_use]
+    pub fn hunt(self, first: Option<u64>, seeds: u64) -> Option<Caught> {
+        let kind = KINDS.iter().position(|kind| kind.name == self.workload).expect("a workload");
+        let run = |seed| {
+            let mut workloads = draw_workloads(&KINDS[kind..=kind], &mut seeded(seed, "workloads"));
+            workloads.truncate(WORKLOADS);
+            let factors = self.factors.iter().copied();
+            let environment = factors.fold(Environment::default(), Environment::with);
+            let run = || Product::new(seed).run_cluster(&workloads, &environment, self.actions);
+            Some(Caught { seed, program: "focused", failure: catch(run).err()? })
+        };
+        first.and_then(run).or_else(|| search(seeds, run))
+    }
+}
