@@ -114,6 +114,7 @@ pub(crate) mod rejection;
 mod repair;
 mod requests;
 mod saved_peers;
+mod seed_confirmation;
 mod seeds;
 mod send_queue;
 mod stored_group;

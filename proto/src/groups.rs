@@ -97,6 +97,7 @@ mod repeated_search;
 mod restore;
 mod root_cause;
 pub(crate) mod schema;
+mod seed_confirmations;
 mod snapshots;
 mod split_brain;
 mod status;
@@ -309,6 +310,7 @@ impl GroupsCore {
             Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
             Fact::Refusals => self.on_search(env, out),
             Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
+            Fact::SeedsConfirmed(count) => self.on_seeds_confirmed(env, count, out),
             Fact::Process(process) => self.shared.process = Some(process),
             Fact::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
             Fact::ProcessEnded { peer, process } => {
@@ -388,6 +390,12 @@ impl GroupsCore {
 
     fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         self.with_all(env, out, |group, _| group.on_search());
+    }
+
+    fn on_seeds_confirmed(&mut self, env: Env<'_>, count: u64, out: &mut Outbox<CoreOutput>) {
+        for id in self.shared.confirmations.get_or_insert_default().on_finished(count) {
+            self.with_group(env, id, out, |group, _| group.on_search());
+        }
     }
 
     fn on_obstacles(&mut self, env: Env<'_>, now: SearchObstacles, out: &mut Outbox<CoreOutput>) {

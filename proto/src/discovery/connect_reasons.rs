@@ -30,6 +30,8 @@ pub(super) enum ConnectReason {
     Join = 256,
     /// The dial loop is trying the peer.
     Candidate = 512,
+    /// The peer is a seed whose answer a bootstrap waits for.
+    Confirmation = 1024,
 }
 
 /// The reasons for connecting to each peer. The links core is told when a peer gains its first

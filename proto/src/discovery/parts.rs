@@ -19,6 +19,7 @@
 //! | [`Pulls`], [`Forwarder`] | the items that were announced to this node, and by it |
 //! | [`Requests`], [`Rounds`] | the `sync_with` calls, and the sync rounds that this node started |
 //! | [`Join`] | a redirected join |
+//! | [`SeedConfirmation`] | the seeds that have answered since a group wanted to bootstrap |
 //!
 //! A part never calls one below it: it returns what has happened, and this file does what follows.
 //! [`Parts::handle`] gives the order of a step, and the sections after it give the order in which
@@ -48,6 +49,7 @@ use super::{
     repair,
     requests::Requests,
     saved_peers::SavedPeers,
+    seed_confirmation::SeedConfirmation,
     send_queue::{Gossip, SendQueue, SyncFrame},
     sync::{self, Rounds},
     timer::Timer,
@@ -82,6 +84,7 @@ pub(super) struct Parts {
     requests: Requests,
     pub(super) rounds: Rounds,
     join: Option<Join>,
+    confirmation: Option<SeedConfirmation>,
 }
 
 #[derive(Debug)]
@@ -111,6 +114,7 @@ impl Parts {
             requests: Requests::default(),
             rounds: Rounds::default(),
             join: None,
+            confirmation: None,
         }
     }
 
@@ -144,6 +148,7 @@ impl Parts {
             for link in self.pulls.request_missing(cx) {
                 self.on_synced(link, cx);
             }
+            self.confirm_seeds(cx);
             // The end of a round can revive peers, whose records then join this batch.
             self.forwarder.announce_batch(cx);
             // After the rounds, so that no peer is dialled whose record they have brought.
@@ -259,6 +264,7 @@ impl Parts {
                 dial_loop.on_identified(probe, peer, search, cx)
             }
             SearchEvent::Unlocated(peer) => dial_loop.locate(peer, search, cx),
+            SearchEvent::ConfirmSeeds => _ = self.confirmation.get_or_insert_default(),
             SearchEvent::PolicyChanged => dial_loop.restart(Restart::Admission, cx),
             SearchEvent::Refusals => {
                 if let Some((peer, failure)) = search.take_failure(cx) {
@@ -339,9 +345,11 @@ impl Parts {
                 repair::answer_diff(link, nonce, &differs, self.clocks.dated(cx.now), cx);
             }
             Message::Redirect { nonce, contacts } if self.rounds.is_running(link, nonce) => {
+                self.on_answer(link);
                 self.on_redirect(link, nonce, contacts, cx);
             }
             Message::Synced(nonce) if self.rounds.is_running(link, nonce) => {
+                self.on_answer(link);
                 self.end_round(link, cx);
             }
             // These answer a round that has ended.
@@ -569,6 +577,29 @@ impl Parts {
         }
         self.detector.reports().repeat_alarms(link, cx);
         self.topology.review_role(link, cx);
+    }
+
+    /// Ends the confirmation of the seeds, or begins the rounds that it lacks.
+    fn confirm_seeds(&mut self, cx: &mut Cx<'_>) {
+        let Some(mut confirmation) = self.confirmation.take() else { return };
+        if confirmation.is_complete(&self.search, cx) {
+            confirmation.end(cx);
+            return self.search.on_seeds_confirmed();
+        }
+        for (seed, link) in confirmation.unasked(&self.search, cx) {
+            // The answer to an earlier round may have been sent before the confirmation began.
+            if !self.rounds.contains(link) {
+                self.begin_round(link, cx);
+                confirmation.on_round_begun(seed, link);
+            }
+        }
+        self.confirmation = Some(confirmation);
+    }
+
+    fn on_answer(&mut self, link: LinkId) {
+        if let Some(confirmation) = &mut self.confirmation {
+            confirmation.on_answer(link);
+        }
     }
 
     /// Recomputes the common time, and fetches the records again that it now admits.

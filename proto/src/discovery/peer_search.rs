@@ -58,6 +58,8 @@ pub enum SearchEvent {
     PolicyChanged,
     /// The links core has recorded a refusal. A node reports this to itself.
     Refusals,
+    /// A bootstrap needs fresh answers from the seeds (DISC-81). A node reports this to itself.
+    ConfirmSeeds,
 }
 
 /// The state of the search.
@@ -84,6 +86,8 @@ pub(super) struct Search {
     lost_time: Duration,
     /// True once the first search has been followed by another.
     is_repeated: bool,
+    /// The number of finished confirmations of the seeds.
+    confirmations: u64,
     solo: bool,
     fixed_port: bool,
     /// True if `status` may be out of date.
@@ -118,6 +122,8 @@ pub struct SearchStatus {
     pub obstacles: SearchObstacles,
     /// The probes that the driver has to start now. Each is listed once.
     pub probes: Vec<Probe>,
+    /// The number of finished confirmations of the seeds, if a bootstrap needs one.
+    pub(crate) confirmations: Option<u64>,
 }
 
 impl Search {
@@ -136,6 +142,7 @@ impl Search {
             started: now,
             lost_time: Duration::ZERO,
             is_repeated: false,
+            confirmations: 0,
             solo: false,
             fixed_port: false,
             stale: true,
@@ -146,6 +153,20 @@ impl Search {
 
     pub(super) fn is_seed(&self, peer: &PeerId) -> bool {
         self.seeds.contains(peer)
+    }
+
+    pub(super) fn seeds(&self) -> impl Iterator<Item = PeerId> {
+        self.seeds.ids()
+    }
+
+    /// Returns true if the seeds for which `has_answered` holds complete a confirmation.
+    pub(super) fn are_enough_seeds(&self, has_answered: impl Fn(&PeerId) -> bool) -> bool {
+        self.solo || self.seeds.has_majority(has_answered)
+    }
+
+    pub(super) const fn on_seeds_confirmed(&mut self) {
+        self.stale = true;
+        self.confirmations += 1;
     }
 
     /// Returns the time that the node has lost to lag since the last call. A search that is waiting
@@ -271,8 +292,9 @@ impl Search {
             SearchEvent::FixedPort => self.fixed_port = true,
             SearchEvent::Seed(seed) => self.seeds.update(seed),
             SearchEvent::DhtAnswered(yes) => self.obstacles.on_dht(yes, cx.now.mono),
-            // These are for the dial loop.
-            SearchEvent::Candidates(..)
+            // These are for other parts.
+            SearchEvent::ConfirmSeeds
+            | SearchEvent::Candidates(..)
             | SearchEvent::Identified(..)
             | SearchEvent::Unlocated(_)
             | SearchEvent::PolicyChanged
@@ -348,8 +370,15 @@ impl Search {
         };
         cx.timers.set(Timer::Search, earliest([until, self.obstacles.deadline()]));
         let awaited = seeds.as_ref().map(|_| self.seeds.ids().collect());
-        let probes = core::mem::take(&mut self.probes);
-        let status = SearchStatus { looking, seeds, awaited, seeds_until, obstacles, probes };
+        let status = SearchStatus {
+            looking,
+            seeds,
+            awaited,
+            seeds_until,
+            obstacles,
+            probes: core::mem::take(&mut self.probes),
+            confirmations: self.seeds.needs_majority().then_some(self.confirmations),
+        };
         if self.status != status {
             self.status.clone_from(&status);
             self.status.probes.clear();

@@ -44,6 +44,16 @@ impl Seeds {
         self.needs_majority = true;
     }
 
+    pub(super) const fn needs_majority(&self) -> bool {
+        self.needs_majority
+    }
+
+    /// Returns true if `counts` holds for most seeds, or if there are none.
+    pub(super) fn has_majority(&self, counts: impl Fn(&PeerId) -> bool) -> bool {
+        let total = self.known.len() + self.unknown.len();
+        total == 0 || self.known.keys().filter(|seed| counts(seed)).count() > total / 2
+    }
+
     pub(super) fn contains(&self, peer: &PeerId) -> bool {
         self.known.contains_key(peer)
     }

@@ -52,6 +52,7 @@ use super::{
     dirty_flags::Changes,
     lifecycle::Step,
     repeated_search::NeededSearch,
+    seed_confirmations::NeededConfirmation,
     split_brain::Negotiation,
     store_marks::Mark,
 };
@@ -88,6 +89,7 @@ pub(super) struct ClusterState {
     roster: Roster,
     timer: DelayTimer,
     pub(super) needed_search: NeededSearch,
+    pub(super) needed_confirmation: NeededConfirmation,
     /// True if an operator asked for a bootstrap without the others, until the first command.
     forced: bool,
     /// True if that bootstrap replaces a cluster which is known to have had commands.
@@ -123,6 +125,7 @@ impl ClusterState {
             roster: Roster::default(),
             timer: DelayTimer::default(),
             needed_search: NeededSearch::default(),
+            needed_confirmation: NeededConfirmation::default(),
             forced: false,
             replaces_history: false,
             conflict: None,

@@ -10,6 +10,7 @@ use super::{
     known_stores::{KnownStores, ReportedStores},
     leader_probes::Probes,
     optional_events::{MissingSeeds, Report},
+    seed_confirmations::SeedConfirmations,
     tombstones::Tombstones,
 };
 use crate::{
@@ -104,6 +105,8 @@ pub(super) struct Shared {
     pub(super) process: Option<ProcessId>,
     /// `None` unless the driver can repeat its search.
     pub(super) repeated: Option<RepeatedSearches>,
+    /// `None` unless a bootstrap needs a confirmation of the seeds.
+    pub(super) confirmations: Option<SeedConfirmations>,
     /// The end of the node's shutdown, once that has begun.
     pub(super) leave_by: Option<Instant>,
     /// The groups that this node leads and could hand over, and when the next transfer is due (GRP-141).
@@ -140,6 +143,7 @@ impl Shared {
             is_rolled_back: false,
             process: None,
             repeated: None,
+            confirmations: None,
             leave_by: None,
             led: BTreeSet::new(),
             next_transfer: Instant::ZERO,

@@ -93,6 +93,8 @@ pub(super) enum Blocker {
     Search,
     /// A recovery lacks only a search that begins now.
     FreshSearch,
+    /// A bootstrap lacks only the proof that most seeds can still be reached.
+    SeedConfirmation,
     /// Peers may hide the group from this node.
     Zone,
     Delay(Delay),

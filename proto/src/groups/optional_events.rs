@@ -342,6 +342,9 @@ pub enum Fact {
     },
     /// The driver responds to [`Report::RepeatSearch`], so automatic recoveries wait for that (GRP-172).
     RepeatsSearch,
+    /// The number of [`Report::ConfirmSeeds`] that a majority of the seeds has answered. Once this is
+    /// reported, each bootstrap waits for a further one (GRP-174).
+    SeedsConfirmed(u64),
     /// The time that the node's shutdown has left. A handover that makes progress may use it instead
     /// of the default `leave_timeout` (GRP-24).
     LeaveWithin(Duration),
@@ -638,6 +641,9 @@ pub enum Report {
     /// Asks the driver to read its address sources again, and then to report [`Fact::Looking`] with
     /// `false`. Needs [`Fact::RepeatsSearch`].
     RepeatSearch,
+    /// Asks for a sync with a majority of the seeds, and then for [`Fact::SeedsConfirmed`]. A node
+    /// handles this itself.
+    ConfirmSeeds,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
     Kept {
         /// The id of the group.

@@ -343,7 +343,12 @@ impl Router {
         if now.awaited != before.awaited {
             self.queue.push_front(Links(links::Input::AwaitedSeeds(now.awaited)));
         }
-        let SearchStatus { looking, seeds, seeds_until, obstacles, .. } = now;
+        let SearchStatus { looking, seeds, seeds_until, obstacles, confirmations, .. } = now;
+        // This lifts a delay, so it ends up behind the facts below.
+        if let Some(count) = confirmations.filter(|_| confirmations != before.confirmations) {
+            let fact = groups::Fact::SeedsConfirmed(count);
+            self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
+        }
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
             let request = streams::Request::Searching(looking);
@@ -427,6 +432,10 @@ impl Router {
                 out.push(Output::Groups(report));
                 self.queue.push_back(Discovery(discovery::Input::Search(SearchEvent::Repeat)));
                 links::Input::Steer(links::Steer::Retry)
+            }
+            G::Report(groups::Report::ConfirmSeeds) => {
+                let confirm = discovery::Input::Search(SearchEvent::ConfirmSeeds);
+                return self.queue.push_back(Discovery(confirm));
             }
             G::Report(report) => return out.push(Output::Groups(report)),
             G::Left => {

@@ -26,6 +26,7 @@ mod lifecycle;
 mod log_on_disk;
 mod mutants;
 mod nat_traversal;
+mod new_groups;
 mod orders;
 mod quic;
 mod restarts;

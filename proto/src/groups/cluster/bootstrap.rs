@@ -66,8 +66,9 @@ impl ClusterState {
             Blocker::Delay(delay) => Some(*delay),
             _ => None,
         });
-        // A delay has not passed in vain if storage has to be wiped, or a survivor is late.
+        // A delay has not passed in vain if storage has to be wiped, or the seeds or a survivor are late.
         let is_kept = matches!(decision.step, Step::Start(_))
+            || decision.waits_for(Blocker::SeedConfirmation)
             || is_lost && self.timer.elapsed() == Some(Delay::Recovery);
         if wanted == self.timer.delay || wanted.is_none() && is_kept {
             return;

@@ -224,7 +224,11 @@ impl ClusterState {
         let ends_by_itself = |blocker: &Blocker| {
             matches!(
                 blocker,
-                Blocker::Search | Blocker::Delay(_) | Blocker::Writers | Blocker::AnotherMember
+                Blocker::Search
+                    | Blocker::SeedConfirmation
+                    | Blocker::Delay(_)
+                    | Blocker::Writers
+                    | Blocker::AnotherMember
             )
         };
         let waits = !decision.may_lead || !decision.blockers().iter().all(ends_by_itself);

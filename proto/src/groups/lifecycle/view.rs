@@ -146,6 +146,8 @@ pub(in crate::groups) struct Waits {
     pub(in crate::groups) possible_voters: bool,
     /// No search has begun and ended since a recovery became possible (GRP-172).
     pub(in crate::groups) fresh_search: bool,
+    /// Most seeds have not answered since a bootstrap became possible (GRP-174).
+    pub(in crate::groups) seed_confirmation: bool,
 }
 
 /// The numbers of members that may vote. Only those of GRP-171 count, which may omit this member.

@@ -30,6 +30,10 @@ pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
     if blockers.is_empty() && !has_waited {
         blockers.push(Blocker::Delay(Delay::Bootstrap));
     }
+    // Last, so that the seeds are asked after every other wait.
+    if blockers.is_empty() && waits.seed_confirmation && !view.is_forced {
+        blockers.push(Blocker::SeedConfirmation);
+    }
     blockers
 }
 

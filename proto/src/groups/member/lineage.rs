@@ -81,6 +81,7 @@ impl LocalMember {
         }
         self.cluster.set_timers(&decision, &view, &self.config.timing, cx);
         self.cluster.needed_search.follow(&decision, cx.shared);
+        self.cluster.needed_confirmation.follow(self.config.id, &decision, cx.shared);
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),

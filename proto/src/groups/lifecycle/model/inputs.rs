@@ -66,7 +66,7 @@ fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'stat
         needs_new_id is_deleted_elsewhere has_stale_leader unused_restore replaced_by);
     fields!(a.waits, &b.waits, Waits:
         knows_cluster network seeds search stores zone members handshakes possible_voters
-        fresh_search);
+        fresh_search seed_confirmation);
     fields!(a.census, &b.census, Census:
         reachable unreachable awaited ready is_calling_roll lacks_founders);
     // Each peer is the `own` of another call.

@@ -7,6 +7,7 @@ mod founding;
 mod hidden_data;
 mod merging;
 mod restores;
+mod seeds;
 mod stranded;
 mod survivors;
 mod world;
@@ -48,11 +49,12 @@ trait Model: Copy + Debug + Ord {
 
 type Search = fn(&mut Probe) -> Result<(), String>;
 
-const MODELS: [(Search, &[Mask]); 6] = [
+const MODELS: [(Search, &[Mask]); 7] = [
     model::<founding::Founding>(),
     model::<hidden_data::HiddenData>(),
     model::<merging::Merging>(),
     model::<restores::Restores>(),
+    model::<seeds::Seeds>(),
     model::<stranded::Stranded>(),
     model::<survivors::Survivors>(),
 ];
