@@ -3,7 +3,7 @@
 
 use windows_sys::Win32::System::{
     Memory::{GetProcessHeap, HeapCompact, HeapOptimizeResources, HeapSetInformation},
-    ProcessStatus::{K32GetProcessMemoryInfo, PROCESS_MEMORY_COUNTERS_EX},
+    ProcessStatus::{K32GetProcessMemoryInfo, PROCESS_MEMORY_COUNTERS},
     SystemInformation::{GlobalMemoryStatusEx, MEMORYSTATUSEX},
     Threading::GetCurrentProcess,
 };
@@ -28,13 +28,12 @@ pub(super) fn read() -> Option<Reading> {
 }
 
 fn private_bytes() -> Option<u64> {
-    let cb = size_of::<PROCESS_MEMORY_COUNTERS_EX>() as u32;
-    let mut counters = PROCESS_MEMORY_COUNTERS_EX { cb, ..Default::default() };
-    // SAFETY: the handle of the current process is always valid. The call takes the extended structure
-    // in place of the basic one if it is given that size.
-    let is_read =
-        unsafe { K32GetProcessMemoryInfo(GetCurrentProcess(), (&raw mut counters).cast(), cb) };
-    (is_read != 0).then_some(counters.PrivateUsage as u64)
+    let cb = size_of::<PROCESS_MEMORY_COUNTERS>() as u32;
+    let mut counters = PROCESS_MEMORY_COUNTERS { cb, ..Default::default() };
+    // SAFETY: the handle of the current process is always valid, and `cb` is the size of the structure.
+    let is_read = unsafe { K32GetProcessMemoryInfo(GetCurrentProcess(), &raw mut counters, cb) };
+    // This is the commit charge, like `PrivateUsage`, which Wine does not set.
+    (is_read != 0).then_some(counters.PagefileUsage as u64)
 }
 
 /// Empties the caches of the heap that Rust allocates from, and decommits its large free blocks.
