@@ -28,7 +28,7 @@ impl Focus {
     /// Returns the focus of a bug that ordinary seeds seldom detect.
     #[must_use]
     pub fn of(mutant: Mutant) -> Option<Self> {
-        use Action::{Backup, Delete, Deploy, Recreate};
+        use Action::{Delete, Deploy, Recreate, Replace};
         use Factor::{Freezes, Kills, Latency, PacketLoss, Partitions, PowerLoss, SmallVolumes};
 
         let focus = |workload, factors, actions| Some(Self { workload, factors, actions });
@@ -45,7 +45,7 @@ impl Focus {
             Mutant::RefusedWithRoom | Mutant::LookupNeedsRoom => {
                 focus("names", &[SmallVolumes], &[])
             }
-            Mutant::StaleBackupSilent => focus("map", &[Kills, Partitions], &[Backup]),
+            Mutant::StaleBackupSilent => focus("map", &[], &[Replace]),
             _ => None,
         }
     }
