@@ -4,7 +4,9 @@ use mosaik_proto::{
     internal::sorted::SortedSet,
     mutant::{Mutant, select},
 };
-use mosaik_sim::scenario::mutants::{Caught, Focus, hunt, hunt_orders, hunt_product, hunt_signals};
+use mosaik_sim::scenario::mutants::{
+    Caught, Focus, hunt, hunt_focused, hunt_orders, hunt_product, hunt_signals,
+};
 
 /// The options of the `mutants` command.
 #[derive(clap::Args, Debug)]
@@ -45,7 +47,7 @@ impl Mutants {
         let mut code = 0;
         for &mutant in Mutant::PRODUCT {
             let hunt = |first, seeds| match Focus::of(mutant) {
-                Some(focus) => focus.hunt(first, seeds),
+                Some(focus) => hunt_focused(focus, first, seeds),
                 None => hunt_product(first, seeds),
             };
             for &seed in self.catch_each(&[mutant], |_| hunt(mutant.seed(), self.seeds)).iter() {

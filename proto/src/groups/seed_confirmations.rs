@@ -1,10 +1,9 @@
 //! The confirmation of the seeds that precedes a bootstrap with the preset (GRP-174).
 
-use alloc::collections::BTreeSet;
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
     Report,
-    context::Shared,
     lifecycle::{Blocker, Decision, Origin, Step},
 };
 use crate::ids::GroupId;
@@ -33,19 +32,23 @@ impl SeedConfirmations {
 
 impl NeededConfirmation {
     /// Returns true if the node confirms its seeds, and has not done so recently enough.
-    pub(super) fn is_lacking(self, shared: &Shared) -> bool {
-        let confirmations = shared.confirmations.as_ref();
+    pub(super) fn is_lacking(self, confirmations: Option<&SeedConfirmations>) -> bool {
         confirmations.is_some_and(|it| self.0.is_none_or(|needed| it.finished < needed))
     }
 
     /// Requests the confirmation that a decision waits for.
-    pub(super) fn follow(&mut self, group: GroupId, decision: &Decision, shared: &mut Shared) {
-        let Some(confirmations) = &mut shared.confirmations else { return };
+    pub(super) fn follow(
+        &mut self,
+        group: GroupId,
+        decision: &Decision,
+        confirmations: &mut SeedConfirmations,
+        reports: &mut Vec<Report>,
+    ) {
         if decision.waits_for(Blocker::SeedConfirmation) {
             self.0.get_or_insert(confirmations.finished + 1 + u64::from(confirmations.is_running));
             confirmations.waiting.insert(group);
             if !core::mem::replace(&mut confirmations.is_running, true) {
-                shared.reports.push(Report::ConfirmSeeds);
+                reports.push(Report::ConfirmSeeds);
             }
         } else if decision.step != Step::Start(Origin::Empty) && self.0.take().is_some() {
             // A result ages during any other wait.

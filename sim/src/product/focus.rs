@@ -6,12 +6,7 @@
 use mosaik_proto::mutant::Mutant;
 
 use super::{KINDS, Product, draw_workloads};
-use crate::{
-    Action, Environment, Factor,
-    cluster::seeded,
-    failure::catch,
-    scenario::mutants::{Caught, search},
-};
+use crate::{Action, Environment, Factor, Failure, cluster::seeded};
 
 /// More workloads of one kind would only make a seed slower.
 const WORKLOADS: usize = 3;
@@ -50,18 +45,13 @@ impl Focus {
         }
     }
 
-    /// Like [`hunt_product`](crate::scenario::mutants::hunt_product), with this focus.
-    #[must_use]
-    pub fn hunt(self, first: Option<u64>, seeds: u64) -> Option<Caught> {
+    /// Runs one seed with this focus.
+    pub(crate) fn run(self, seed: u64) -> Result<(), Failure> {
         let kind = KINDS.iter().position(|kind| kind.name == self.workload).expect("a workload");
-        let run = |seed| {
-            let mut workloads = draw_workloads(&KINDS[kind..=kind], &mut seeded(seed, "workloads"));
-            workloads.truncate(WORKLOADS);
-            let factors = self.factors.iter().copied();
-            let environment = factors.fold(Environment::default(), Environment::with);
-            let run = || Product::new(seed).run_cluster(&workloads, &environment, self.actions);
-            Some(Caught { seed, program: "focused", failure: catch(run).err()? })
-        };
-        first.and_then(run).or_else(|| search(seeds, run))
+        let mut workloads = draw_workloads(&KINDS[kind..=kind], &mut seeded(seed, "workloads"));
+        workloads.truncate(WORKLOADS);
+        let factors = self.factors.iter().copied();
+        let environment = factors.fold(Environment::default(), Environment::with);
+        Product::new(seed).run_cluster(&workloads, &environment, self.actions).map(drop)
     }
 }

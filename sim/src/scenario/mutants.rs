@@ -107,7 +107,18 @@ pub fn hunt_product(first: Option<u64>, seeds: u64) -> Option<Caught> {
     first.and_then(run).or_else(|| search(seeds, run))
 }
 
-pub(crate) fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {
+/// Like [`hunt_product`], with only what the focus draws.
+#[cfg(mosaik_mutants)]
+#[must_use]
+pub fn hunt_focused(focus: Focus, first: Option<u64>, seeds: u64) -> Option<Caught> {
+    let run = |seed| {
+        let failure = catch(|| focus.run(seed)).err()?;
+        Some(Caught { seed, program: "focused", failure })
+    };
+    first.and_then(run).or_else(|| search(seeds, run))
+}
+
+fn search(seeds: u64, seed: impl Fn(u64) -> Option<Caught> + Sync) -> Option<Caught> {
     let (next, limit) = (AtomicU64::new(1), AtomicU64::new(seeds));
     let found = Mutex::new(None::<Caught>);
     let work = || {

@@ -66,7 +66,9 @@ impl ClusterState {
             possible_voters: self.roster.has_absent()
                 || voters.iter().any(|voter| self.fate(voter, config, bonds) == Fate::Unknown),
             fresh_search: self.needed_search.is_lacking(cx.shared),
-            seed_confirmation: self.needed_confirmation.is_lacking(cx.shared),
+            seed_confirmation: self
+                .needed_confirmation
+                .is_lacking(cx.shared.confirmations.as_ref()),
         };
         let writers = || peers.iter().chain([&own]).filter(|it| it.can_vote).map(|it| it.peer);
         let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);

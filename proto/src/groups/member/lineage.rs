@@ -81,7 +81,10 @@ impl LocalMember {
         }
         self.cluster.set_timers(&decision, &view, &self.config.timing, cx);
         self.cluster.needed_search.follow(&decision, cx.shared);
-        self.cluster.needed_confirmation.follow(self.config.id, &decision, cx.shared);
+        if let Some(confirmations) = &mut cx.shared.confirmations {
+            let needed = &mut self.cluster.needed_confirmation;
+            needed.follow(self.config.id, &decision, confirmations, &mut cx.shared.reports);
+        }
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
