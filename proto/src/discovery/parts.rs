@@ -21,31 +21,31 @@
 //! | [`Join`] | a redirected join |
 //! | [`SeedConfirmation`] | the seeds that have answered since a group wanted to bootstrap |
 //!
-//! A part never calls one below it: it returns what has happened, and this file does what follows.
-//! [`Parts::handle`] gives the order of a step, and the sections after it give the order in which
-//! the parts learn of a connection, of a sync round, and of a change to a peer.
+//! A part never calls one below it: it returns what has happened, and this module does what follows.
+//! [`Parts::handle`] gives the order of a step, and the rest gives the order in which the parts learn of
+//! a connection, of a [sync round](sync_rounds), and of a [change to a peer](peer_changes).
+
+mod peer_changes;
+mod sync_rounds;
 
 use alloc::vec::Vec;
 
 use super::{
-    Change, Command, Config, EndpointAddr, Input, News, Output, SearchEvent, SignedPeerEntry,
-    Tombstone, announce,
-    catalog::Merged,
+    Command, Config, Input, Output, SearchEvent, SignedPeerEntry, announce,
     clocks::Clocks,
     context::Cx,
     departure::Departure,
     detector::Detector,
     dial_loop::{DialLoop, Restart},
     dials::Dials,
-    forward::{Delivery, Forwarder},
-    frames::{self, Item, ListedVersion, Message, Range},
-    join::{self, Join},
-    merge::{self, Intake, Source},
+    forward::Forwarder,
+    frames::{self, Message},
+    join::Join,
+    merge::{Intake, Source},
     peer_search::Search,
     publish,
     pull::{self, Pulls},
     redials::Redials,
-    rejection::Refused,
     repair,
     requests::Requests,
     saved_peers::SavedPeers,
@@ -53,7 +53,7 @@ use super::{
     send_queue::{Gossip, SendQueue, SyncFrame},
     sync::{self, Rounds},
     timer::Timer,
-    topology::{DIAL_DELAY, Topology},
+    topology::Topology,
     validate::Candidate,
     zones::Zones,
 };
@@ -526,352 +526,5 @@ impl Parts {
         }
         self.topology.review_seeds(self.detector.liveness(), cx);
         repair::schedule_periodic(&self.topology, cx);
-    }
-
-    // --- sync rounds ------------------------------------------------------------------------
-
-    /// Starts the first round, or waits for the dialler to do so.
-    fn plan_first_round(&mut self, peer: PeerId, link: LinkId, side: Side, cx: &mut Cx<'_>) {
-        self.search.wait_for(peer);
-        let idle = cx.connections.queue(link).is_some_and(|queue| queue.gossip == Gossip::Idle);
-        if self.requests.waits(peer) {
-            self.begin_round(link, cx);
-        } else if side == Side::Listener {
-            cx.timers.set(Timer::Activate(link), idle.then(|| cx.now.mono + DIAL_DELAY));
-        } else if let Some(join) = &mut self.join
-            && idle
-            && !self.topology.overlay().is_chosen(&peer)
-        {
-            // A further seed, which would have redirected this node too.
-            join.hold_redirector(link, &mut self.search, cx);
-        } else {
-            self.begin_round(link, cx);
-        }
-    }
-
-    /// Starts the first round on a connection, if it does not carry gossip yet.
-    fn activate(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        if cx.connections.queue(link).is_some_and(|queue| !queue.gossips(true)) {
-            self.begin_round(link, cx);
-        }
-    }
-
-    fn begin_round(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        // The opening frame depends on whether the connection has carried gossip so far.
-        if self.rounds.begin(link, &mut self.requests, &self.topology, &self.clocks, cx) {
-            self.start_gossip(link, cx);
-        }
-    }
-
-    /// Makes a connection carry gossip, because one end has started a round (DISC-25).
-    fn start_gossip(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        let Some(&SendQueue { peer, gossip, .. }) = cx.connections.queue(link) else { return };
-        if matches!(gossip, Gossip::Flood | Gossip::Active) {
-            return cx.connections.wake(link);
-        }
-        cx.connections.update(link, |queue| queue.gossip = Gossip::Active);
-        cx.timers.cancel(&Timer::Activate(link));
-        if cx.is_armed(Timer::Relay(peer)) {
-            cx.timers.cancel(&Timer::Relay(peer));
-            self.relay(peer, Some(link), cx);
-        }
-        self.detector.reports().repeat_alarms(link, cx);
-        self.topology.review_role(link, cx);
-    }
-
-    /// Ends the confirmation of the seeds, or begins the rounds that it lacks.
-    fn confirm_seeds(&mut self, cx: &mut Cx<'_>) {
-        let Some(mut confirmation) = self.confirmation.take() else { return };
-        if confirmation.is_complete(&self.search, cx) {
-            confirmation.end(cx);
-            return self.search.on_seeds_confirmed();
-        }
-        for (seed, link) in confirmation.unasked(&self.search, cx) {
-            // The answer to an earlier round may have been sent before the confirmation began.
-            if !self.rounds.contains(link) {
-                self.begin_round(link, cx);
-                confirmation.on_round_begun(seed, link);
-            }
-        }
-        self.confirmation = Some(confirmation);
-    }
-
-    fn on_answer(&mut self, link: LinkId) {
-        if let Some(confirmation) = &mut self.confirmation {
-            confirmation.on_answer(link);
-        }
-    }
-
-    /// Recomputes the common time, and fetches the records again that it now admits.
-    fn settle_clocks(&mut self, cx: &mut Cx<'_>) {
-        for link in self.clocks.review(cx) {
-            self.begin_round(link, cx);
-        }
-    }
-
-    fn on_have(&mut self, link: LinkId, range: Range, versions: &[ListedVersion], cx: &mut Cx<'_>) {
-        let is_new = range.after.is_none() && range.last && versions.len() <= limits::SYNC_PROBE;
-        let overlay = self.topology.overlay();
-        let liveness = self.detector.liveness();
-        if is_new && let Some(joiner) = join::redirect(link, range.nonce, overlay, liveness, cx) {
-            return self.search.stop_waiting(&joiner);
-        }
-        self.start_gossip(link, cx);
-        sync::answer_have(link, range, versions, &mut self.clocks, &mut self.redials, cx);
-    }
-
-    fn on_digest(&mut self, link: LinkId, nonce: u64, sums: &[u64], cx: &mut Cx<'_>) {
-        if repair::charge_scan(link, cx) {
-            self.start_gossip(link, cx);
-            if !repair::answer_digest(link, nonce, sums, self.clocks.dated(cx.now), cx) {
-                self.on_done(link, nonce, cx);
-            }
-        }
-    }
-
-    /// Ends a round that the peer started.
-    fn on_done(&mut self, link: LinkId, nonce: u64, cx: &mut Cx<'_>) {
-        // First, because it may complete the join.
-        self.on_synced(link, cx);
-        match &mut self.join {
-            Some(join) => join.hold_round(link, nonce),
-            None => cx.mark(link, SyncFrame::Synced(nonce)),
-        }
-    }
-
-    /// Ends a round that this node started. Requests that came too late for it start another.
-    fn end_round(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        let requests = self.rounds.end(link, cx);
-        // The callers get their replies after all changes of the catalog.
-        self.on_synced(link, cx);
-        for request in requests {
-            self.requests.finish(request, Ok(()), cx);
-        }
-        if cx.connections.queue(link).is_some_and(|queue| self.requests.waits(queue.peer)) {
-            self.begin_round(link, cx);
-        }
-    }
-
-    /// Handles the end of a round, once the items that the peer has announced have arrived.
-    fn on_synced(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        let Some(queue) = cx.connections.queue_mut(link) else { return };
-        queue.comparing = false;
-        if self.pulls.delays_round(link) {
-            return;
-        }
-        let SendQueue { peer, served, .. } = *queue;
-        let revived = core::mem::take(&mut queue.revived);
-        self.search.mark_synced(peer);
-        self.topology.mark_reached(&peer);
-        if revived {
-            for peer in self.redials.cut_off_by_partition(cx) {
-                self.revive(peer, cx);
-            }
-        }
-        // After the revivals, which count towards the catalog that the join waits for.
-        if served && self.join.as_ref().is_some_and(|join| join.is_completed_by(&peer, cx)) {
-            self.end_join(cx);
-        }
-        self.topology.review_seeds(self.detector.liveness(), cx);
-    }
-
-    fn on_redirect(
-        &mut self,
-        link: LinkId,
-        nonce: u64,
-        contacts: Vec<EndpointAddr>,
-        cx: &mut Cx<'_>,
-    ) {
-        let contacts = join::usable_contacts(contacts, cx);
-        if self.rounds.has_requests(link) || contacts.is_empty() {
-            // The second list on a connection is always served.
-            return sync::send_list(link, nonce, cx);
-        }
-        self.rounds.abandon(link, &mut self.requests, cx);
-        let join = self.join.get_or_insert_with(|| Join::begin(contacts, &mut self.topology, cx));
-        join.hold_redirector(link, &mut self.search, cx);
-        self.choose_neighbours(cx);
-    }
-
-    /// Asks the redirecting peers for the catalog, because no contact has served it in time.
-    fn on_join_timeout(&mut self, cx: &mut Cx<'_>) {
-        let Some(join) = &self.join else { return };
-        let links = join.redirector_links(cx);
-        if links.is_empty() {
-            return self.end_join(cx);
-        }
-        for link in links {
-            self.begin_round(link, cx);
-        }
-        cx.arm(Timer::Join, limits::SYNC_TIMEOUT);
-    }
-
-    fn end_join(&mut self, cx: &mut Cx<'_>) {
-        if let Some(join) = self.join.take() {
-            join.end(&mut self.search, &mut self.topology, cx);
-            self.topology.review_seeds(self.detector.liveness(), cx);
-        }
-    }
-
-    // --- changes to a peer ------------------------------------------------------------------
-    //
-    // Each takes the same order: the catalog, failure detection and redials, the topology, the
-    // application and the other cores, and then gossip, which depends on the size of the overlay.
-
-    /// Merges one peer record or tombstone from a frame.
-    fn merge_item(&mut self, item: Item, link: LinkId, cx: &mut Cx<'_>) {
-        if !merge::take_gossip_token(&item, link, cx) {
-            return;
-        }
-        let peer = item.peer();
-        let rank = item.rank();
-        let result = match item {
-            Item::Entry(entry) => {
-                let result = self.merge_entry(Candidate::Claimed(entry), Source::Frame(link), cx);
-                if result == Err(Refused::Known) {
-                    self.redials.reported_alive(peer, cx);
-                }
-                result
-            }
-            Item::Tombstone(tombstone) => {
-                let result = self.merge_tombstone(tombstone, link, cx);
-                let own = cx.connections.link(&peer) == Some(link);
-                if own && matches!(result, Ok(()) | Err(Refused::Known)) {
-                    cx.out.push(Output::Retire(link));
-                }
-                result
-            }
-        };
-        merge::answer_sender(link, peer, rank, result, cx);
-    }
-
-    /// Validates and merges a peer record. Records from every source pass through here (DISC-02).
-    fn merge_entry(
-        &mut self,
-        candidate: Candidate,
-        source: Source,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), Refused> {
-        let peer = candidate.id();
-        let kept = cx.connections.is_linked(&peer) || self.topology.is_configured(&peer, cx);
-        let link = source.link();
-        let entry = self.intake.admit_entry(candidate, link, kept, &mut self.clocks, cx)?;
-        let incarnation = entry.update_version().incarnation;
-        let restarted =
-            cx.catalog.rank(&peer).is_some_and(|(old, _)| old.incarnation < incarnation);
-        let oldest = cx.catalog.next_to_evict();
-        let merged = cx.catalog.merge_entry(cx.now.mono, entry, kept)?;
-        if let Some(evicted) = oldest.filter(|oldest| cx.catalog.rank(oldest).is_none()) {
-            cx.timers.cancel(&Timer::Tombstone(evicted));
-            self.on_record_removed(evicted, false, cx);
-        }
-        merge::supersede(peer, cx);
-        self.redials.end(peer, cx);
-        let news = |news| (source != Source::Feed).then_some(news);
-        match merged {
-            Merged::Discovered => {
-                self.topology.set_visible(peer, true, self.detector.liveness(), cx);
-                self.show(peer, news(News::Discovered), cx);
-            }
-            Merged::Updated => self.show(peer, news(News::Updated), cx),
-            Merged::Resigned => publish::entry(peer, None, cx),
-        }
-        self.spread(peer, source, cx);
-        if restarted && merge::remind(peer, link, cx) {
-            self.topology.probe(&peer, cx);
-        }
-        Ok(())
-    }
-
-    fn merge_tombstone(
-        &mut self,
-        tombstone: Tombstone,
-        link: LinkId,
-        cx: &mut Cx<'_>,
-    ) -> Result<(), Refused> {
-        self.intake.admit_tombstone(&tombstone, link, &mut self.clocks, cx)?;
-        let peer = tombstone.peer();
-        let was_visible = cx.catalog.merge_tombstone(cx.now.mono, tombstone)?;
-        self.on_record_removed(peer, was_visible, cx);
-        cx.arm(Timer::Tombstone(peer), limits::TOMBSTONE_LIFE);
-        self.relay(peer, Some(link), cx);
-        Ok(())
-    }
-
-    /// Handles a record that has left the catalog: by a tombstone, a purge (DISC-37) or eviction.
-    fn on_record_removed(&mut self, peer: PeerId, was_visible: bool, cx: &mut Cx<'_>) {
-        self.dial_loop.on_peer_lost(cx);
-        cx.timers.cancel(&Timer::Purge(peer));
-        self.detector.stop_watching(peer, cx);
-        self.redials.end(peer, cx);
-        if was_visible {
-            self.hide(peer, cx);
-        }
-    }
-
-    /// Clears any suspicion or down state of a peer. Returns true if it was marked down.
-    fn revive(&mut self, peer: PeerId, cx: &mut Cx<'_>) -> bool {
-        let revived = cx.catalog.revive(&peer);
-        self.detector.stop_watching(peer, cx);
-        self.redials.end(peer, cx);
-        if revived {
-            self.topology.set_visible(peer, true, self.detector.liveness(), cx);
-            self.show(peer, Some(News::Discovered), cx);
-            self.relay(peer, None, cx);
-        }
-        revived
-    }
-
-    fn mark_down(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        debug_assert!(!cx.connections.is_linked(&peer));
-        if !cx.catalog.mark_down(cx.now.mono, peer) {
-            return;
-        }
-        self.redials.begin(peer, self.detector.liveness().is_storm(cx.now.mono), cx);
-        self.hide(peer, cx);
-        if cx.connections.is_isolated() && self.topology.is_large() {
-            self.detector.check_all(&self.topology, cx);
-        }
-    }
-
-    /// Notifies the application and the other cores that a peer's record is visible.
-    fn show(&mut self, peer: PeerId, news: Option<News>, cx: &mut Cx<'_>) {
-        publish::entry(peer, news, cx);
-        self.on_peer_changed(peer, cx);
-    }
-
-    /// Removes a peer from the overlay, and notifies the application and the other cores.
-    fn hide(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        self.topology.set_visible(peer, false, self.detector.liveness(), cx);
-        cx.out.push(Output::Publish(Change::Gone { peer, departed: true }));
-        self.dial_loop.on_peer_lost(cx);
-        self.on_peer_changed(peer, cx);
-    }
-
-    fn on_peer_changed(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        cx.out.push(Output::Changed(peer));
-        self.saved.on_peer_changed(peer, cx);
-        self.zones.check_member(peer, cx);
-        self.search.on_peers_changed(cx);
-    }
-
-    /// Gossips a new record in the way that suits its source.
-    fn spread(&mut self, peer: PeerId, source: Source, cx: &mut Cx<'_>) {
-        let large = self.topology.is_large();
-        let idle = |link| cx.connections.queue(link).is_some_and(|q| q.gossip == Gossip::Idle);
-        if large && matches!(source, Source::Hello(link) if idle(link)) {
-            // The peer may be redirected. Its contacts then spread its record (DISC-61).
-            cx.arm(Timer::Relay(peer), limits::JOIN_TIMEOUT);
-        } else if large || matches!(source, Source::Frame(_)) {
-            self.relay(peer, source.link(), cx);
-        } else {
-            // In a full mesh, one push on each connection reaches everybody.
-            let from = source.link();
-            self.forwarder.forward(peer, from, Delivery::Push, &mut self.pulls, &self.topology, cx);
-        }
-    }
-
-    fn relay(&mut self, peer: PeerId, from: Option<LinkId>, cx: &mut Cx<'_>) {
-        self.forwarder.forward(peer, from, Delivery::BySize, &mut self.pulls, &self.topology, cx);
     }
 }
