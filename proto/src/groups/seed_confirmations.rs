@@ -45,7 +45,8 @@ impl NeededConfirmation {
         reports: &mut Vec<Report>,
     ) {
         if decision.waits_for(Blocker::SeedConfirmation) {
-            self.0.get_or_insert(confirmations.finished + 1 + u64::from(confirmations.is_running));
+            let next = confirmations.finished + 1 + u64::from(confirmations.is_running);
+            self.0.get_or_insert(next);
             confirmations.waiting.insert(group);
             if !core::mem::replace(&mut confirmations.is_running, true) {
                 reports.push(Report::ConfirmSeeds);
