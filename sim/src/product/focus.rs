@@ -11,10 +11,10 @@ use crate::{Action, Environment, Factor, Failure, cluster::seeded};
 /// More workloads of one kind would only make a seed slower.
 const WORKLOADS: usize = 3;
 
-/// One kind of workload, with the faults and actions that it has to meet. All checks still apply.
+/// Kinds of workloads, with the faults and actions that they have to meet. All checks still apply.
 #[derive(Clone, Copy, Debug)]
 pub struct Focus {
-    workload: &'static str,
+    kinds: &'static [&'static str],
     factors: &'static [Factor],
     actions: &'static [Action],
 }
@@ -26,30 +26,35 @@ impl Focus {
         use Action::{Delete, Deploy, Recreate, Replace};
         use Factor::{Freezes, Kills, Latency, PacketLoss, Partitions, PowerLoss, SmallVolumes};
 
-        let focus = |workload, factors, actions| Some(Self { workload, factors, actions });
+        let focus = |kinds, factors, actions| Some(Self { kinds, factors, actions });
         match mutant {
             Mutant::TombstoneNotSynced => {
-                focus("map", &[PowerLoss, Partitions], &[Delete, Recreate])
+                focus(&["map"], &[PowerLoss, Partitions], &[Delete, Recreate])
             }
-            Mutant::HoldersNotAwaited => focus("lock", &[Partitions], &[Delete, Recreate]),
-            Mutant::StaleWriteRevives => focus("map", &[Latency, Partitions], &[Delete, Recreate]),
-            Mutant::LostLockKept => focus("lock", &[Partitions], &[]),
-            Mutant::ExpiredClaimWrites => focus("scripts", &[Partitions, Freezes], &[]),
-            Mutant::DoubtCalledRefusal => focus("json", &[PacketLoss, Kills], &[Deploy]),
-            Mutant::SpacePollLeaks => focus("map", &[SmallVolumes], &[]),
-            Mutant::RefusedWithRoom | Mutant::LookupNeedsRoom => {
-                focus("names", &[SmallVolumes], &[])
+            Mutant::HoldersNotAwaited => focus(&["lock"], &[Partitions], &[Delete, Recreate]),
+            Mutant::StaleWriteRevives => {
+                focus(&["map"], &[Latency, Partitions], &[Delete, Recreate])
             }
-            Mutant::StaleBackupSilent => focus("map", &[], &[Replace]),
+            Mutant::LostLockKept => focus(&["lock"], &[Partitions], &[]),
+            Mutant::ExpiredClaimWrites => focus(&["scripts"], &[Partitions, Freezes], &[]),
+            Mutant::DoubtCalledRefusal => focus(&["json"], &[PacketLoss, Kills], &[Deploy]),
+            Mutant::SpacePollLeaks => focus(&["map"], &[SmallVolumes], &[]),
+            Mutant::RefusedWithRoom => focus(&["names"], &[SmallVolumes], &[]),
+            // Only large jobs fill a volume.
+            Mutant::LookupNeedsRoom => focus(&["names", "queue"], &[SmallVolumes], &[]),
+            Mutant::StaleBackupSilent => focus(&["map"], &[], &[Replace]),
             _ => None,
         }
     }
 
     /// Runs one seed with this focus.
     pub(crate) fn run(self, seed: u64) -> Result<(), Failure> {
-        let kind = KINDS.iter().position(|kind| kind.name == self.workload).expect("a workload");
-        let mut workloads = draw_workloads(&KINDS[kind..=kind], &mut seeded(seed, "workloads"));
-        workloads.truncate(WORKLOADS);
+        let rng = &mut seeded(seed, "workloads");
+        let mut workloads = Vec::new();
+        for name in self.kinds {
+            let at = KINDS.iter().position(|kind| kind.name == *name).expect("a kind of workload");
+            workloads.extend(draw_workloads(&KINDS[at..=at], rng).into_iter().take(WORKLOADS));
+        }
         let factors = self.factors.iter().copied();
         let environment = factors.fold(Environment::default(), Environment::with);
         Product::new(seed).run_cluster(&workloads, &environment, self.actions).map(drop)
