@@ -34,6 +34,14 @@ impl SeedConfirmation {
 
     /// Has the visible seeds dialled. Returns the connections on which a round has yet to begin.
     pub(super) fn unasked(&mut self, search: &Search, cx: &mut Cx<'_>) -> Vec<(PeerId, LinkId)> {
+        // A seed that restarts without its key leaves a former one behind.
+        self.seeds.retain(|peer, _| {
+            let is_seed = search.is_seed(peer);
+            if !is_seed {
+                cx.release(*peer, ConnectReason::Confirmation);
+            }
+            is_seed
+        });
         let mut unasked = Vec::new();
         let me = cx.me;
         for seed in search.seeds().filter(|seed| *seed != me) {
