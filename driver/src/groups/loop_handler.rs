@@ -339,6 +339,7 @@ impl LoopHandler {
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
             Report::CheckProcess { .. } | Report::RepeatSearch => {} // The event loop handles them.
+            Report::ConfirmSeeds => {}                               // The node core handles it.
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
