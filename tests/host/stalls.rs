@@ -157,6 +157,8 @@ fn probes_gauges_and_lock_guards_expire_without_the_runtime() {
     let node = own.block_on(builder.with_prometheus_addr(addr).build()).expect("starts");
     let lock = Lock::new(&node, "lock");
     let guard = own.block_on(lock.lock()).expect("locked");
+    // The first write can return before the core has learned that it was applied.
+    own.block_on(async { soon(lock.when().online()).await });
     let metric = |name: &str| {
         let page = scrape(addr, "/metrics");
         let line = page.lines().find(|line| line.starts_with(&format!("mosaik_{name}{{")));
