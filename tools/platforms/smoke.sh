@@ -113,6 +113,8 @@ step "The foreign member is part of the quorum, before and after it is killed"
 crash x
 expect '' "$native" put stock plums 7
 crash z
+# Wine's server closes the sockets of a killed process a moment later.
+while [ -n "$(ss -Hltun 'sport = :4403')" ]; do sleep 0.2; done
 serve "$foreign" z --listen 127.0.0.1:4403
 expect '' "$foreign" put stock figs 12
 expect 7 "$foreign" get stock plums
