@@ -338,8 +338,7 @@ impl LoopHandler {
             Report::IndexFloors(floors) => self.registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
-            Report::CheckProcess { .. } | Report::RepeatSearch => {} // The event loop handles them.
-            Report::ConfirmSeeds => {}                               // The node core handles it.
+            Report::CheckProcess { .. } | Report::RepeatSearch | Report::ConfirmSeeds => {} // Handled earlier.
             other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         Some(())
