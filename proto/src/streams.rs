@@ -125,7 +125,7 @@ use self::{
 pub use crate::authorization::Predicate;
 use crate::{
     core::{Core, Outbox},
-    discovery::SignedPeerEntry,
+    discovery::{PeerEntry, SignedPeerEntry},
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId},
     limits,
     rng::Rng,
@@ -302,6 +302,20 @@ impl StreamsCore {
 
     // --- peers -----------------------------------------------------------------------------
 
+    fn on_own_record(&mut self, env: Env<'_>, ours: &PeerEntry, out: &mut Outbox<Output>) {
+        for producer in self.producers.values_mut() {
+            producer.on_own_record(ours);
+        }
+        let Some(before) = self.shared.records.set_ours(ours, env.now.mono) else { return };
+        let cx = &mut Cx { env, shared: &mut self.shared, out };
+        for producer in self.producers.values_mut() {
+            producer.on_credentials_changed(before.update_version(), cx);
+        }
+        for consumer in self.consumers.values_mut() {
+            consumer.on_credentials_changed(cx);
+        }
+    }
+
     /// STR-02: re-evaluates all subscriptions to and from a peer whose entry changed.
     fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
         let ranking: Vec<_> = self.shared.ranked.of(&peer).collect();
@@ -313,14 +327,8 @@ impl StreamsCore {
         if peer != self.me {
             self.shared.records.set_known(peer, entry.is_some(), env.now.mono);
         }
-        if let Some(before) = ours.and_then(|it| self.shared.records.set_ours(it, env.now.mono)) {
-            let cx = &mut Cx { env, shared: &mut self.shared, out };
-            for producer in self.producers.values_mut() {
-                producer.on_credentials_changed(before.update_version(), cx);
-            }
-            for consumer in self.consumers.values_mut() {
-                consumer.on_credentials_changed(cx);
-            }
+        if let Some(ours) = ours {
+            self.on_own_record(env, ours, out);
         }
         let restricted = self.shared.restricted.iter().copied();
         for id in restricted.chain(self.shared.audiences.of(&peer)).collect::<SortedSet<_>>() {

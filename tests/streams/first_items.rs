@@ -47,6 +47,30 @@ fn str_54_a_new_node_starts_at_the_live_end() {
 }
 
 #[test]
+fn str_54_the_start_of_a_producer_gives_no_items_of_its_predecessor() {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    // It keeps the first producer from ending.
+    let mut slow = near.streams().consumer().with_window(2, 1_000).build();
+    let early = far.streams().consume::<u32>();
+    let producer = source.streams().produce();
+    sim.wait(producer.when().subscribed().minimum_of(2));
+    send(&mut sim, &producer, 0..5);
+    drop(producer);
+    sim.pass(SECOND / 10);
+    drop(early);
+    sim.pass(SECOND / 10);
+    assert!(source.discovery().me().streams().is_empty());
+
+    let mut late = far.streams().consume();
+    sim.pass(SECOND / 10);
+    let producer = source.streams().produce();
+    send(&mut sim, &producer, 5..6);
+    assert_eq!((received(&mut sim, &mut late), late.missed()), (vec![5], 0));
+    assert_eq!(received(&mut sim, &mut slow), Vec::from_iter(0..6));
+}
+
+#[test]
 fn str_54_a_consumer_that_renews_its_ticket_while_it_is_cut_off_counts_the_earlier_items() {
     let mut sim = Cluster::empty(1);
     let [source, near, far] = near_and_far(&mut sim);

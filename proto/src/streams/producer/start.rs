@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use super::Producer;
 use crate::{
-    discovery::PeerEntryVersion,
+    discovery::{PeerEntry, PeerEntryVersion},
     ids::PeerId,
     limits,
     streams::{context::Cx, frames::Wait},
@@ -21,7 +21,10 @@ pub(super) struct Beginnings {
     opened_at: Instant,
     pub(super) first_item_at: Option<Instant>,
     /// The last subscription that found the producer without subscribers.
-    pub(super) first_subscriber: Option<Beginning>,
+    first_subscriber: Option<Beginning>,
+    /// True if the node's record has lacked the stream since then. A consumer that sees the stream
+    /// appear again has seen a later producer start.
+    was_unlisted: bool,
     /// The last time that an excluded peer passed the check.
     pub(super) last_grant: Option<Beginning>,
     /// The items before this one went to a consumer that has freed the last place.
@@ -39,6 +42,11 @@ impl Beginnings {
         let opening = Beginning { at: cx.now(), first: 0 };
         let ours = cx.env.catalog.local().map(|ours| (ours.update_version(), opening));
         Self { opened_at: cx.now(), credentials: ours.into_iter().collect(), ..Self::default() }
+    }
+
+    pub(super) const fn on_first_subscriber(&mut self, beginning: Beginning) {
+        self.first_subscriber = Some(beginning);
+        self.was_unlisted = false;
     }
 
     /// Returns the time of the latest beginning that has items before `end`.
@@ -83,6 +91,11 @@ impl Producer {
         }
         self.beginnings.add_credentials(version, Beginning { at: cx.now(), first });
         self.review_linger(cx);
+    }
+
+    /// Records whether a new version of the node's record still advertises the stream.
+    pub(in crate::streams) fn on_own_record(&mut self, ours: &PeerEntry) {
+        self.beginnings.was_unlisted |= !ours.produces(&self.config.stream);
     }
 
     /// Records a change of credentials after the version `before`, unless the host does so.
@@ -145,7 +158,7 @@ impl Producer {
         let is_within = |it: &Beginning, time| cx.now().since(it.at) < time;
         // The request's time in transit counts only in the race with the first subscriber.
         // Elsewhere an estimate that is too high would deliver items from before the consumer.
-        let transit = if wait.saw_start {
+        let transit = if wait.saw_start && !beginnings.was_unlisted {
             limits::STREAM_LINGER
         } else if self.consumers.is_empty() && self.total.is_none() {
             Duration::ZERO
