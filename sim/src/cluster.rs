@@ -216,6 +216,12 @@ impl Cluster {
         self.deployment.has_untimely_backups = true;
     }
 
+    /// Makes [`verify`](Self::verify) leave the servers no free space for the final checks.
+    #[cfg(mosaik_mutants)]
+    pub(crate) const fn end_with_full_volumes(&mut self) {
+        self.deployment.ends_with_full_volumes = true;
+    }
+
     /// Checks that no incident has cost a server a store, except the damage of a file.
     pub(crate) fn check_stores(&mut self) -> Result<(), Failure> {
         self.proceed(|deployment, _| stores::require_intact(deployment))

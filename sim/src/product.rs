@@ -93,7 +93,7 @@ impl Product {
     /// Returns the first broken promise.
     pub fn run(&self) -> Result<ClusterReport, Failure> {
         let workloads = draw_workloads(KINDS, &mut seeded(self.seed, "workloads"));
-        let report = self.run_cluster(&workloads, &Environment::swarm(), Action::ALL)?;
+        let report = self.run_cluster(&workloads, &Environment::swarm(), Action::ALL, |_| ())?;
         memory::run(self.seed, self.trace)?;
         Ok(report)
     }
@@ -103,6 +103,7 @@ impl Product {
         workloads: &[Drawn],
         environment: &Environment,
         actions: &[Action],
+        prepare: fn(&mut Cluster),
     ) -> Result<ClusterReport, Failure> {
         let configure = |builder: ClusterBuilder| {
             let builder = builder
@@ -116,6 +117,7 @@ impl Product {
         let builder = Cluster::builder(self.seed);
         let mut cluster = configure(builder.with_trace(self.trace)).start_nodes()?;
         cluster.enable_untimely_backups();
+        prepare(&mut cluster);
         cluster.inject_targeted_faults(seeded(self.seed, "targeted faults"))?;
         cluster.swarm(actions, self.time)?;
         cluster.verify()?;

@@ -49,6 +49,8 @@ pub(super) struct Deployment {
     pub(super) journal: Journal,
     /// True if the operator also backs up servers that are starting, retired or removed.
     pub(super) has_untimely_backups: bool,
+    /// True if the servers' volumes have no room left when the final checks begin.
+    pub(super) ends_with_full_volumes: bool,
     /// The violation of a workload that has just failed the run.
     pub(super) last_violation: Option<Violation>,
 }
@@ -75,6 +77,7 @@ impl Deployment {
             program,
             journal: Journal::default(),
             has_untimely_backups: false,
+            ends_with_full_volumes: false,
             last_violation: None,
         }
     }

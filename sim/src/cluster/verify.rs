@@ -56,7 +56,16 @@ pub(super) fn verify(deployment: &mut Deployment, rng: Rng) -> Flow {
 
     deployment.record(Event::Note("the load stops".into()));
     deployment.shared.lock().is_quiet = true;
+    if deployment.ends_with_full_volumes {
+        fill_volumes(deployment)?;
+    }
     run_checks(deployment)
+}
+
+fn fill_volumes(deployment: &mut Deployment) -> Flow {
+    let kind = Kind::ShrinkVolumes { kib: 0 };
+    deployment.schedule(Incident { kind, member: 0, delay: SETTLE, duration: Duration::ZERO });
+    deployment.run_for(2 * SETTLE)
 }
 
 /// Requires that each open workload completes an operation on each member, except on `victim`.

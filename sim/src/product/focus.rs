@@ -6,7 +6,7 @@
 use mosaik_proto::mutant::Mutant;
 
 use super::{KINDS, Product, draw_workloads};
-use crate::{Action, Environment, Factor, Failure, cluster::seeded};
+use crate::{Action, Cluster, Environment, Factor, Failure, cluster::seeded};
 
 /// More workloads of one kind would only make a seed slower.
 const WORKLOADS: usize = 3;
@@ -17,6 +17,7 @@ pub struct Focus {
     kinds: &'static [&'static str],
     factors: &'static [Factor],
     actions: &'static [Action],
+    prepare: fn(&mut Cluster),
 }
 
 impl Focus {
@@ -26,7 +27,8 @@ impl Focus {
         use Action::{Delete, Deploy, Recreate, Replace};
         use Factor::{Freezes, Kills, Latency, PacketLoss, Partitions, PowerLoss, SmallVolumes};
 
-        let focus = |kinds, factors, actions| Some(Self { kinds, factors, actions });
+        let focus =
+            |kinds, factors, actions| Some(Self { kinds, factors, actions, prepare: |_| () });
         match mutant {
             Mutant::TombstoneNotSynced => {
                 focus(&["map"], &[PowerLoss, Partitions], &[Delete, Recreate])
@@ -40,8 +42,9 @@ impl Focus {
             Mutant::DoubtCalledRefusal => focus(&["json"], &[PacketLoss, Kills], &[Deploy]),
             Mutant::SpacePollLeaks => focus(&["map"], &[SmallVolumes], &[]),
             Mutant::RefusedWithRoom => focus(&["names"], &[SmallVolumes], &[]),
-            // Only large jobs fill a volume.
-            Mutant::LookupNeedsRoom => focus(&["names", "queue"], &[SmallVolumes], &[]),
+            // A small volume is seldom still full at the end, with a name that exists.
+            Mutant::LookupNeedsRoom => focus(&["names"], &[], &[])
+                .map(|focus| Self { prepare: Cluster::end_with_full_volumes, ..focus }),
             Mutant::StaleBackupSilent => focus(&["map"], &[], &[Replace]),
             _ => None,
         }
@@ -57,6 +60,8 @@ impl Focus {
         }
         let factors = self.factors.iter().copied();
         let environment = factors.fold(Environment::default(), Environment::with);
-        Product::new(seed).run_cluster(&workloads, &environment, self.actions).map(drop)
+        Product::new(seed)
+            .run_cluster(&workloads, &environment, self.actions, self.prepare)
+            .map(drop)
     }
 }
