@@ -210,6 +210,31 @@ fn the_only_producer_is_resumed() {
     assert_eq!(subscriber.switches(), []);
 }
 
+/// PREF-11, STR-54: one place is always free, so the consumer has waited since before every item.
+#[test]
+fn a_replaced_producer_does_not_repeat_its_first_items() {
+    let mut star = Star::new(&[2, 2, 2]);
+    let order = in_order(star.peers());
+    let mut subscriber = star.consume(|all| all.prefer(order).with_max_producers(2));
+    let mut producers = Vec::new();
+    let mut cuts = Vec::new();
+    for server in 0..3 {
+        let producer = star.servers[server].network.streams().produce();
+        star.sim.wait(producer.send(server as u64)).expect("accepted");
+        assert_eq!(star.sim.wait(subscriber.consumer.next()), Some(server as u64));
+        producers.push(producer);
+        let (client, host) = (star.client.host, star.servers[server].host);
+        cuts.push(vec![(client, host), (host, client)]);
+        star.sim.world().inject(Fault::Cut(cuts[server].clone()));
+        star.assert_takes(&subscriber, &[], secs(10));
+    }
+    let &[(replaced, 2)] = &subscriber.switches()[..] else { panic!("one switch") };
+    star.sim.world().inject(Fault::Mend(cuts.remove(replaced)));
+    star.assert_takes(&subscriber, &[replaced], secs(40));
+    star.sim.wait(producers[replaced].send(3)).expect("accepted");
+    assert_eq!(star.sim.wait(subscriber.consumer.next()), Some(3));
+}
+
 /// PREF-11: a replay does not repeat what an earlier subscription has delivered.
 #[test]
 fn a_replaying_consumer_continues_where_it_left() {

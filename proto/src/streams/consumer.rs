@@ -45,7 +45,7 @@ pub(super) struct Consumer {
     producers: SortedMap<PeerId, Incoming>,
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: SortedMap<SubscriptionId, PeerId>,
-    /// The resume positions for producers that left the catalog, oldest first.
+    /// The last positions in the producers that the consumer has left, oldest first.
     left: VecDeque<FormerProducer>,
     /// The last refused record of each producer, until it accepts a subscription (STR-50).
     excluded: SortedMap<PeerId, Exclusion>,
@@ -205,9 +205,8 @@ impl Consumer {
     fn follow(&mut self, entry: &PeerEntry, stream: StreamId, cx: &mut Cx<'_>) {
         let peer = entry.id();
         let window = Credit { items: self.config.window_items, bytes: self.config.window_bytes };
-        let known = self.left.iter().position(|former| former.peer == peer);
-        let known =
-            known.and_then(|at| self.left.remove(at)).filter(|_| !self.starts_afresh(&peer));
+        // A position that is not resumed still limits the start, until the producer has accepted.
+        let known = if self.starts_afresh(&peer) { None } else { self.take_former(&peer) };
         let position = known.map(|former| former.position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
@@ -221,6 +220,11 @@ impl Consumer {
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
         cx.follow(peer, self.id);
+    }
+
+    fn take_former(&mut self, peer: &PeerId) -> Option<FormerProducer> {
+        let at = self.left.iter().position(|former| former.peer == *peer)?;
+        self.left.remove(at)
     }
 
     /// STR-12: unsubscribes from a peer that left the catalog, after a delay for items still in
@@ -399,6 +403,7 @@ impl Consumer {
             return Err(Violation);
         }
         self.excluded.remove(peer);
+        self.take_former(peer);
         self.on_resumed(peer, incarnation, cx);
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         let arrival = incoming.accepted(accept)?;

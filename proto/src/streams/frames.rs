@@ -68,7 +68,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
-        WAITED => Some(208),
+        WAITED => Some(224),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -176,6 +176,8 @@ pub(super) struct Wait {
     pub(super) refused: Option<PeerEntryVersion>,
     /// The time since the consumer's node renewed a ticket without a peer, if it did during the wait.
     pub(super) renewed_us: Option<u64>,
+    /// Where an earlier subscription stopped that this one does not resume (PREF-11).
+    pub(super) left: Option<Position>,
 }
 
 /// The subscription request of a worker.

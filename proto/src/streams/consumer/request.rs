@@ -84,6 +84,7 @@ impl Consumer {
             allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),
             refused: interest.refused,
             renewed_us: renewed_at.map(|at| cx.now().since(at).as_micros() as u64),
+            left: self.left.iter().find(|it| it.peer == *peer).map(|it| it.position),
         })
     }
 }

@@ -92,8 +92,7 @@ impl Producer {
         request: &SubscribeRequest,
         cx: &Cx<'_>,
     ) -> bool {
-        let is_past = |it: u64| (self.incarnation..=cx.shared.last_incarnation).contains(&it);
-        let is_new = !request.known_incarnation().is_some_and(is_past);
+        let is_new = !request.known_incarnation().is_some_and(|it| self.is_ours_or_later(it, cx));
         let wait = match request {
             SubscribeRequest::All(all) => {
                 let resume = all.resume.filter(|at| self.is_current_incarnation(*at));

@@ -125,8 +125,14 @@ impl Producer {
         let wait = wait.filter(|_| self.retention.is_none())?;
         let beginnings = &self.beginnings;
         let records = &cx.shared.records;
+        let passed = match wait.left {
+            Some(at) if self.is_current_incarnation(at) => at.next,
+            // The consumer has already gone on to a successor.
+            Some(at) if self.is_ours_or_later(at.incarnation, cx) => return None,
+            _ => 0,
+        };
         let mut due = match wait.refused {
-            None => self.first_awaited(peer, wait, cx)?,
+            None => self.first_awaited(peer, wait, passed, cx)?,
             Some(refused) => match beginnings.credentials.get(beginnings.changes_until(refused)) {
                 Some((version, change)) if Some(*version) <= wait.allowed => change.first,
                 // The consumer's predicate reads another part of the record.
@@ -138,8 +144,16 @@ impl Producer {
         }
         let allowed = wait.allowed.map_or(0, |version| beginnings.of_version(version).first);
         let first = allowed.max(due).max(self.first_after_renewals(wait, cx));
-        let due = self.audience.first_due(peer, due.max(beginnings.taken)).min(self.log.next());
+        let due = self
+            .audience
+            .first_due(peer, due.max(beginnings.taken).max(passed))
+            .min(self.log.next());
         Some(Start { due, first: first.max(due) })
+    }
+
+    /// Returns `true` for the incarnation of this producer, or of a later one in this process.
+    pub(super) fn is_ours_or_later(&self, incarnation: u64, cx: &Cx<'_>) -> bool {
+        (self.incarnation..=cx.shared.last_incarnation).contains(&incarnation)
     }
 
     /// Returns the first item since either node has renewed a ticket without a peer.
@@ -151,8 +165,9 @@ impl Producer {
         if has_earlier_items { self.log.first_since(renewed_at) } else { 0 }
     }
 
-    /// Returns the first item of the earliest beginning that the consumer has waited for.
-    fn first_awaited(&self, peer: &PeerId, wait: Wait, cx: &Cx<'_>) -> Option<u64> {
+    /// Returns the first item of the earliest beginning that the consumer has waited for, and has not
+    /// passed in an earlier subscription.
+    fn first_awaited(&self, peer: &PeerId, wait: Wait, passed: u64, cx: &Cx<'_>) -> Option<u64> {
         let beginnings = &self.beginnings;
         let elapsed = Duration::from_micros(wait.elapsed_us);
         let is_within = |it: &Beginning, time| cx.now().since(it.at) < time;
@@ -173,7 +188,7 @@ impl Producer {
             self.audience.last_grant(peer),
         ];
         let others = others.into_iter().flatten().filter(|it| is_within(it, elapsed));
-        others.chain(race).map(|it| it.first).min()
+        others.chain(race).map(|it| it.first).filter(|first| *first >= passed).min()
     }
 }
 
