@@ -3,7 +3,11 @@
 use std::{cell::RefCell, collections::BTreeSet, ops::Range, rc::Rc, time::Duration};
 
 use futures_util::future::join_all;
-use mosaik_proto::{ids::PeerId, internal::sorted::sort_by_key};
+use mosaik_proto::{
+    ids::PeerId,
+    internal::sorted::{SortedMap, sort_by_key},
+    time::Instant,
+};
 
 use super::{
     SECOND,
@@ -14,6 +18,8 @@ use crate::{Cluster, Failure, Fault, HostId, Role, level2::Bottleneck};
 
 /// The time for an operation, and for each stage of the recovery.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time within which the connections to a silent process end.
+const DISCONNECTION: Duration = Duration::from_secs(15);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 type Flow<T = ()> = Result<T, Failure>;
@@ -28,12 +34,14 @@ pub(super) struct Fleet {
     stored: BTreeSet<u64>,
     /// The member that is cut off from all others.
     isolated: Option<usize>,
+    /// The member of each process that has crashed, and the time of the crash.
+    crashed: SortedMap<PeerId, (usize, Instant)>,
 }
 
 struct Member {
     host: HostId,
     profile: Profile,
-    /// The id of the latest process.
+    /// The id of the process that runs.
     id: Option<PeerId>,
     replica: Option<Replica>,
     /// The keys of the replica at the last check.
@@ -69,6 +77,7 @@ impl Fleet {
             removed: BTreeSet::new(),
             stored: BTreeSet::new(),
             isolated: None,
+            crashed: SortedMap::new(),
         };
         for server in 0..SERVERS {
             fleet.start_member(server);
@@ -92,10 +101,9 @@ impl Fleet {
 
     /// Cuts the power of a member. Only a durable one returns by itself.
     pub(super) fn crash(&mut self, member: usize) -> Flow {
-        let Member { host, profile, replica, keys, .. } = &mut self.members[member];
-        if replica.is_none() {
-            return Ok(());
-        }
+        let Member { host, profile, id, replica, keys } = &mut self.members[member];
+        let Some(id) = id.take() else { return Ok(()) };
+        self.crashed.insert(id, (member, self.cluster.now()));
         self.cluster.crash(*host);
         *replica = None;
         keys.clear();
@@ -109,7 +117,7 @@ impl Fleet {
     /// Cuts a member off until its connections have ended, and returns the fault that heals it.
     pub(super) fn isolate(&mut self, member: usize) -> Flow<Fault> {
         let heal = self.cluster.isolate(self.members[member].host);
-        self.run_for(15 * SECOND)?;
+        self.run_for(DISCONNECTION)?;
         self.isolated = Some(member);
         Ok(heal)
     }
@@ -245,13 +253,20 @@ impl Fleet {
             limit.is_some() && (stores || at == writer)
         };
         let named = self.members[writer].replica.as_ref().and_then(Replica::last_full_member);
-        let named = named.and_then(|id| self.members.iter().position(|it| it.id == Some(id)));
+        let named = named.and_then(|id| self.member_of(id));
         if named.is_some_and(may_refuse) {
             return Ok(());
         }
         Err(Failure::Liveness(format!(
             "memory: a write of member {writer} is refused because of member {named:?}"
         )))
+    }
+
+    /// Returns the member of a process that runs, or whose crash the others may not have noticed yet.
+    fn member_of(&self, id: PeerId) -> Option<usize> {
+        let recent =
+            self.crashed.get(&id).filter(|(_, at)| self.cluster.now() < *at + DISCONNECTION);
+        self.members.iter().position(|it| it.id == Some(id)).or_else(|| recent.map(|it| it.0))
     }
 
     fn check_replicas(&mut self) -> Flow {
