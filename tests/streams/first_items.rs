@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use mosaik::driver::Network;
-use mosaik_sim::{Cluster, HostId, Role};
+use mosaik_sim::{Cluster, Fault, HostId, Role};
 
 use super::exclusion::{leads, received, send};
 use crate::common::{Pass, simulated_nodes::Nodes};
@@ -68,6 +68,33 @@ fn str_54_the_start_of_a_producer_gives_no_items_of_its_predecessor() {
     send(&mut sim, &producer, 5..6);
     assert_eq!((received(&mut sim, &mut late), late.missed()), (vec![5], 0));
     assert_eq!(received(&mut sim, &mut slow), Vec::from_iter(0..6));
+}
+
+/// The consumer's former position has an incarnation between two of the new process.
+#[test]
+fn str_54_a_clock_that_was_set_back_costs_a_returning_consumer_no_items() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [first, second, node] = near_and_far(&mut sim);
+    let mut consumer = node.streams().consumer().prefer_lowest_rtt().build();
+    for (item, source) in [(0, first), (1, second)] {
+        send(&mut sim, &source.streams().produce(), item..item + 1);
+        assert_eq!(received(&mut sim, &mut consumer), [item]);
+        sim.pass(2 * SECOND);
+    }
+    sim.stop(HostId(0));
+    sim.world().inject(Fault::Jump(HostId(0), -30_000));
+    let source = sim.start(HostId(0));
+    sim.pass(3 * SECOND);
+
+    let mend = sim.isolate(HostId(2));
+    let producer = source.streams().producer().lossy().build()?;
+    send(&mut sim, &producer, 2..4);
+    sim.pass(30 * SECOND);
+    let _later = source.streams().produce::<String>();
+    sim.world().inject(mend);
+    sim.wait(producer.when().subscribed());
+    assert_eq!(received(&mut sim, &mut consumer), [2, 3]);
+    Ok(())
 }
 
 #[test]
