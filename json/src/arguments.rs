@@ -27,6 +27,9 @@ pub(crate) trait Json: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Json for T {}
 
+/// What RFC 8259 allows around a value.
+const WHITESPACE: [char; 4] = [' ', '\t', '\n', '\r'];
+
 /// The fields of a request's object, or of an object in one of its arrays.
 pub(crate) struct Arguments<'a> {
     fields: Vec<(String, &'a RawValue)>,
@@ -38,7 +41,7 @@ pub(crate) struct Arguments<'a> {
 impl<'a> Arguments<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let text = if text.trim_ascii().is_empty() { "{}" } else { text };
+        let text = if text.trim_matches(WHITESPACE).is_empty() { "{}" } else { text };
         let Fields(fields) =
             serde_json::from_str(text).map_err(|why| Error::invalid("arguments", why))?;
         let is_dry_run =

@@ -89,6 +89,8 @@ fn json_is_read_as_editors_write_it_and_bad_input_changes_nothing() {
     {
         server.post("stock/put", body).fails(400, "invalid");
     }
+    // A form feed is not whitespace in JSON, so this is not an empty body.
+    server.post("stock/clear", "\x0c").fails(400, "invalid");
 
     let head = format!("POST /v1/stock/put HTTP/1.1\r\n{}", server.connect().authorization);
     let length = other.len();
