@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use mosaik::driver::Network;
+use mosaik::{driver::Network, streams::Consumer};
 use mosaik_sim::{Cluster, Fault, HostId, Role};
 
 use super::exclusion::{leads, received, send};
@@ -70,22 +70,27 @@ fn str_54_the_start_of_a_producer_gives_no_items_of_its_predecessor() {
     assert_eq!(received(&mut sim, &mut slow), Vec::from_iter(0..6));
 }
 
-/// The consumer's former position has an incarnation between two of the new process.
-#[test]
-fn str_54_a_clock_that_was_set_back_costs_a_returning_consumer_no_items() -> anyhow::Result<()> {
-    let mut sim = Cluster::empty(1);
-    let [first, second, node] = near_and_far(&mut sim);
+/// Restarts the first host with its clock set back, after a consumer has left it for another.
+fn restart_in_the_past(sim: &mut Cluster) -> (Network, Consumer<u32>) {
+    let [first, second, node] = near_and_far(sim);
     let mut consumer = node.streams().consumer().prefer_lowest_rtt().build();
     for (item, source) in [(0, first), (1, second)] {
-        send(&mut sim, &source.streams().produce(), item..item + 1);
-        assert_eq!(received(&mut sim, &mut consumer), [item]);
+        send(sim, &source.streams().produce(), item..item + 1);
+        assert_eq!(received(sim, &mut consumer), [item]);
         sim.pass(2 * SECOND);
     }
     sim.stop(HostId(0));
     sim.world().inject(Fault::Jump(HostId(0), -30_000));
     let source = sim.start(HostId(0));
     sim.pass(3 * SECOND);
+    (source, consumer)
+}
 
+/// The consumer's former position has an incarnation between two of the new process.
+#[test]
+fn str_54_a_clock_that_was_set_back_costs_a_returning_consumer_no_items() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let (source, mut consumer) = restart_in_the_past(&mut sim);
     let mend = sim.isolate(HostId(2));
     let producer = source.streams().producer().lossy().build()?;
     send(&mut sim, &producer, 2..4);
@@ -93,6 +98,18 @@ fn str_54_a_clock_that_was_set_back_costs_a_returning_consumer_no_items() -> any
     let _later = source.streams().produce::<String>();
     sim.world().inject(mend);
     sim.wait(producer.when().subscribed());
+    assert_eq!(received(&mut sim, &mut consumer), [2, 3]);
+    Ok(())
+}
+
+#[test]
+fn str_56_a_clock_that_was_set_back_costs_no_items_of_a_closing_producer() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let (source, mut consumer) = restart_in_the_past(&mut sim);
+    send(&mut sim, &source.streams().producer().lossy().build()?, 2..4);
+    sim.pass(SECOND / 1_000);
+    sim.world().inject(Fault::Jump(HostId(0), 60_000));
+    let _later = source.streams().produce::<String>();
     assert_eq!(received(&mut sim, &mut consumer), [2, 3]);
     Ok(())
 }

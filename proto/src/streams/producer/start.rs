@@ -153,9 +153,8 @@ impl Producer {
 
     /// Returns `true` for the incarnation of this producer, or of a later one in this process.
     pub(super) fn is_ours_or_later(&self, incarnation: u64, cx: &Cx<'_>) -> bool {
-        // An open producer has no successor. A higher number is from before the clock was set back.
-        let last = if self.closing { cx.shared.last_incarnation } else { self.incarnation };
-        (self.incarnation..=last).contains(&incarnation)
+        incarnation == self.incarnation
+            || cx.shared.incarnations.is_successor(self.incarnation, incarnation)
     }
 
     /// Returns the first item since either node has renewed a ticket without a peer.
