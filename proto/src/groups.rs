@@ -64,7 +64,7 @@
 
 mod bonds;
 mod cluster;
-mod commands;
+pub(crate) mod commands;
 mod commit_point;
 mod compat;
 mod config;

@@ -9,6 +9,7 @@ mod fault_injection;
 mod faults;
 mod handover;
 mod identity;
+mod last_command;
 mod leader;
 mod members;
 mod process_exit;

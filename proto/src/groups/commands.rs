@@ -36,8 +36,9 @@ use super::{
     },
     config::ConsensusConfig,
     events::{Applying, Output},
-    index::Index,
+    index::{Cursor, Index},
     rejection::Rejection,
+    snapshots::header,
     split_brain::{Decision, SplitBrainState},
     step_context::Step,
 };
@@ -46,7 +47,7 @@ use crate::{
     discovery::Abilities,
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, LogIndex, Origin, RaftCore, Role, Run, Seat, Snapshot},
+    raft::{Kind, Lineage, LogIndex, Origin, Position, RaftCore, Role, Run, Seat, Snapshot},
     support::invariants::{Check, Invariants},
     time::Instant,
     wire::CloseCode,
@@ -471,15 +472,14 @@ impl Commands {
         self.apply_queue = ApplyQueue::behind(snapshot);
     }
 
-    /// Encodes the session table as of log index `at`, for a snapshot.
-    pub(super) fn encoded_sessions(&self, at: LogIndex) -> Bytes {
+    /// Encodes the session table for a snapshot that ends at `at`.
+    pub(super) fn encoded_sessions(&self, at: Position) -> Bytes {
         self.calls.sessions.encode(at)
     }
 
-    /// Restores the session table from a snapshot at `at`. Returns false if the bytes are
-    /// malformed.
-    pub(super) fn restore_sessions(&mut self, sessions: &[u8], at: LogIndex) -> bool {
-        self.calls.install(sessions, at)
+    /// Restores the session table from a snapshot. Returns false if the bytes are malformed.
+    pub(super) fn restore_sessions(&mut self, sessions: &[u8], snapshot: &Snapshot) -> bool {
+        self.calls.install(sessions, snapshot)
     }
 
     // --- applying --------------------------------------------------------------------------
@@ -531,11 +531,18 @@ impl Commands {
     }
 }
 
-/// The sessions of a snapshot at `at`, without its split-brain decisions; `None` if they are malformed.
-pub(super) fn without_split_brain(encoded: &[u8], at: LogIndex) -> Option<Bytes> {
-    let mut sessions = sessions::Sessions::decode(encoded)?;
+/// The sessions of a snapshot, without its split-brain decisions; `None` if they are malformed.
+pub(super) fn without_split_brain(encoded: &[u8], snapshot: &Snapshot) -> Option<Bytes> {
+    let mut sessions = sessions::Sessions::restore(encoded, snapshot)?;
     sessions.split_brain = SplitBrainState::default();
-    Some(sessions.encode(at))
+    Some(sessions.encode(snapshot.last))
+}
+
+/// Returns the last command of the snapshot with this header, or `None` if that is malformed.
+#[must_use]
+pub fn last_command(head: &Bytes) -> Option<Cursor> {
+    let (snapshot, sessions) = header::decode(head)?;
+    Some(sessions::Sessions::restore(&sessions, &snapshot)?.last_command)
 }
 
 impl Invariants for Commands {

@@ -64,7 +64,7 @@ impl Restore {
     #[must_use]
     pub fn head(&self, old: &Bytes) -> Option<Bytes> {
         let (_, sessions) = header::decode(old)?;
-        header::encode(&self.base, &without_split_brain(&sessions, self.base.last.index)?)
+        header::encode(&self.base, &without_split_brain(&sessions, &self.base)?)
     }
 
     /// Converts the next run. Entries that do not affect the state machine become no-ops.

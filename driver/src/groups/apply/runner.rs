@@ -7,7 +7,7 @@ use mosaik_host::internal::allocator;
 use mosaik_proto::{
     Digest,
     groups::{Applying, Cursor, Fact, FrozenHead, Index, Input, InstallFault},
-    internal::invariants::Pace,
+    internal::{invariants::Pace, last_command},
     limits,
     raft::{LogIndex, Snapshot},
     time::Instant,
@@ -275,7 +275,9 @@ impl Runner {
             guarded(|| self.sync.restore_from(current, bytes))?
         })?;
         let snapshot = reader.snapshot();
-        let at = Cursor::new(snapshot.last.term, Index(snapshot.commands));
+        // The core refuses a malformed header.
+        let term = last_command(&head.head).map_or(snapshot.last.term, |last| last.term());
+        let at = Cursor::new(term, Index(snapshot.commands));
         Ok(Restored { head, machine, last: snapshot.last.index, at, answers })
     }
 

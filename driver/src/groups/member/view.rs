@@ -106,7 +106,12 @@ impl Published {
 
     /// Publishes the position of the last applied command.
     pub(crate) fn applied(&self, at: Cursor) {
-        self.applied.change(|applied| *applied = at);
+        // A snapshot of an older version can give the same command a later term, which is no change.
+        self.applied.change(|applied| {
+            if applied.index() != at.index() {
+                *applied = at;
+            }
+        });
         self.note_applied(at.index());
     }
 

@@ -13,9 +13,9 @@ use super::{
 };
 use crate::{
     core::Outbox,
-    groups::{Index, Output, bonds::frames::RefusalReason, config::ConsensusConfig},
+    groups::{Cursor, Index, Output, bonds::frames::RefusalReason, config::ConsensusConfig},
     ids::PeerId,
-    raft::{Kind, Log, LogIndex, Origin, Run, Term},
+    raft::{Kind, Log, LogIndex, Origin, Run, Snapshot, Term},
     streams::item,
     time::{Instant, earliest},
 };
@@ -154,6 +154,8 @@ impl Pipeline {
     /// if they must be skipped. Outcomes in `out` must be emitted after the commands.
     pub(super) fn dispatch(&mut self, run: &Run, first: Index) -> bool {
         let applied = self.sessions.apply(run.origin, run.count, run.first, Some(first));
+        let last = Index(first.0 + u64::from(run.count) - 1);
+        self.sessions.last_command = Cursor::new(run.term, last);
         self.used_up(run, run.count, applied, Some(first));
         applied
     }
@@ -196,12 +198,11 @@ impl Pipeline {
         }
     }
 
-    /// Restores the session table from a snapshot at `at`. Returns false if the bytes are
-    /// malformed.
-    pub(super) fn install(&mut self, table: &[u8], at: LogIndex) -> bool {
-        let Some(sessions) = Sessions::decode(table) else { return false };
+    /// Restores the session table from a snapshot. Returns false if the bytes are malformed.
+    pub(super) fn install(&mut self, table: &[u8], snapshot: &Snapshot) -> bool {
+        let Some(sessions) = Sessions::restore(table, snapshot) else { return false };
         self.sessions = sessions;
-        self.client.on_installed(&self.sessions, at, &mut self.out);
+        self.client.on_installed(&self.sessions, snapshot.last.index, &mut self.out);
         true
     }
 

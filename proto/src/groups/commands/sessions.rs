@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::sequence_ranges::{SequenceRange, SequenceRanges};
 use crate::{
     groups::{
-        Index,
+        Cursor, Index,
         split_brain::{SplitBrainState, Weight},
     },
     ids::PeerId,
     limits,
-    raft::{Lineage, LogIndex, Origin},
+    raft::{Lineage, LogIndex, Origin, Position, Snapshot, Term},
     support::sorted::SortedMap,
     wire,
 };
@@ -35,13 +35,15 @@ struct Session {
     ranges: SequenceRanges,
 }
 
-/// The session table, plus the split-brain state that snapshots must preserve. See the module
+/// The session table, plus the other state that snapshots must preserve. See the module
 /// documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
     table: SortedMap<u64, Session>,
     /// The split-brain state (GRP-14).
     pub(super) split_brain: SplitBrainState,
+    /// The last command that was dispatched (GRP-175).
+    pub(super) last_command: Cursor,
 }
 
 impl Session {
@@ -127,29 +129,65 @@ impl Sessions {
     }
 
     /// Encodes the table for a snapshot at `at`. The bytes are identical on every member.
-    pub(super) fn encode(&self, at: LogIndex) -> Bytes {
-        let live: Vec<(&u64, &Session)> =
-            self.table.iter().filter(|(_, session)| !session.is_over(at)).collect();
+    pub(super) fn encode(&self, at: Position) -> Bytes {
         let split_brain = encode_split_brain(&self.split_brain);
-        wire::encode(
-            &live
-                .into_iter()
-                .chain(split_brain.iter().map(|(id, it)| (id, it)))
-                .collect::<Vec<_>>(),
-        )
+        let last_command = encode_last_command(self.last_command, at.term);
+        let mut all = Vec::from_iter(self.table.iter().filter(|(_, it)| !it.is_over(at.index)));
+        // Older versions count it as a session, and refuse a table that exceeds the limit.
+        if all.len() + split_brain.len() < limits::SESSIONS {
+            all.extend(last_command.iter().map(|session| (&LAST_COMMAND_ID, session)));
+        }
+        all.extend(split_brain.iter().map(|(id, session)| (id, session)));
+        wire::encode(&all)
+    }
+
+    /// Decodes the table of this snapshot. Returns `None` if the bytes are malformed.
+    pub(super) fn restore(bytes: &[u8], snapshot: &Snapshot) -> Option<Self> {
+        let mut sessions = Self::decode(bytes)?;
+        // Older versions record no command, or copy that of an earlier snapshot.
+        if sessions.last_command != snapshot.commands || snapshot.commands == 0 {
+            sessions.last_command = Cursor::new(snapshot.last.term, Index(snapshot.commands));
+        }
+        Some(sessions)
     }
 
     /// Decodes the output of [`encode`](Self::encode). Returns `None` if the bytes are malformed.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8]) -> Option<Self> {
         let mut live: Vec<(u64, Session)> = wire::decode(bytes).ok()?;
         let split_brain = decode_split_brain(&mut live);
+        let last_command = decode_last_command(&mut live).unwrap_or_default();
         let rising = live.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let sound = live
             .iter()
             .all(|(_, session)| session.ranges.is_valid(session.next, limits::SESSION_RANGES));
         let fits = live.len() <= limits::SESSIONS;
-        (rising && sound && fits).then(|| Self { table: live.into_iter().collect(), split_brain })
+        let table = (rising && sound && fits).then(|| live.into_iter().collect())?;
+        Some(Self { table, split_brain, last_command })
     }
+}
+
+/// The id of the pseudo-session that stores the last command. It precedes those of a split brain.
+const LAST_COMMAND_ID: u64 = u64::MAX - 2;
+
+/// Encodes the last command as a pseudo-session, unless the snapshot's own term implies it. It was
+/// never used, so older versions evict it before any real session.
+fn encode_last_command(last: Cursor, snapshot_term: Term) -> Option<Session> {
+    let mut peer = [0; 32];
+    peer[..8].copy_from_slice(&last.index().0.to_be_bytes());
+    (!last.index().is_zero() && last.term() != snapshot_term).then(|| Session {
+        peer: PeerId::from_bytes(peer),
+        nonce: last.term().0,
+        next: 0,
+        used: LogIndex(0),
+        ranges: SequenceRanges::default(),
+    })
+}
+
+/// Removes the pseudo-session from the table and returns the command that it encodes.
+fn decode_last_command(live: &mut Vec<(u64, Session)>) -> Option<Cursor> {
+    let (_, session) = live.pop_if(|(id, _)| *id == LAST_COMMAND_ID)?;
+    let index = u64::from_be_bytes(*session.peer.as_bytes().first_chunk()?);
+    Some(Cursor::new(Term(session.nonce), Index(index)))
 }
 
 /// The peer id prefix that marks a pseudo-session, which stores split-brain state.
@@ -204,6 +242,10 @@ mod tests {
     use super::*;
     use crate::support::fixtures::peer;
 
+    const fn position(term: u64, index: u64) -> Position {
+        Position { term: Term(term), index: LogIndex(index) }
+    }
+
     fn run(sessions: &mut Sessions, id: u64, number: u64, count: u32, at: u64) -> bool {
         let origin = Origin { session: id, number };
         sessions.apply(origin, count, LogIndex(at), Some(Index(at)))
@@ -234,7 +276,7 @@ mod tests {
         assert!(run(&mut sessions.clone(), 1, 1, 1, last));
         assert!(!run(&mut sessions, 1, 1, 1, last + 1), "the session has expired");
         assert_eq!(sessions.next(1, LogIndex(last + 1)), None);
-        let gone = Sessions::decode(&sessions.encode(LogIndex(last + 1))).unwrap();
+        let gone = Sessions::decode(&sessions.encode(position(1, last + 1))).unwrap();
         assert_eq!(gone, Sessions::default(), "expired sessions are not in snapshots");
     }
 
@@ -252,6 +294,45 @@ mod tests {
         assert_eq!(sessions.next(3, at), None, "the oldest session of the same peer is evicted");
         assert_eq!(sessions.table.len(), limits::SESSIONS);
         assert_eq!(sessions.next(1, at).unwrap().1, 1);
+    }
+
+    #[test]
+    fn grp_175_a_snapshot_of_a_later_term_has_the_term_of_its_last_command() {
+        let command = |term, index| Cursor::new(Term(term), Index(index));
+        let restore = |bytes: &[u8], term, commands| {
+            let snapshot = Snapshot { last: position(term, 20), commands, ..Snapshot::default() };
+            Sessions::restore(bytes, &snapshot).unwrap()
+        };
+        let mut sessions = Sessions::default();
+        sessions.open(LogIndex(1), peer(1), 0);
+        let released = sessions.encode(position(2, 20));
+        sessions.last_command = command(2, 7);
+        assert_eq!(sessions.encode(position(2, 20)), released);
+        assert_eq!(restore(&released, 2, 7), sessions);
+
+        let later = sessions.encode(position(3, 20));
+        assert_eq!(restore(&later, 3, 7), sessions);
+        assert_eq!(restore(&later, 4, 8).last_command, command(4, 8), "an older version's copy");
+    }
+
+    /// Older versions take the pseudo-session for a real one.
+    #[test]
+    fn grp_175_older_versions_keep_the_same_real_sessions() {
+        let as_older = |sessions: &Sessions| {
+            let all: Vec<(u64, Session)> = wire::decode(&sessions.encode(position(3, 1))).unwrap();
+            assert!(all.len() <= limits::SESSIONS && all.is_sorted_by_key(|(id, _)| *id));
+            Sessions { table: all.into_iter().collect(), ..sessions.clone() }
+        };
+        let last_command = Cursor::new(Term(2), Index(7));
+        let mut ours = Sessions { last_command, ..Sessions::default() };
+        let mut older = as_older(&ours);
+        assert_eq!(older.table.len(), 1);
+        for at in 1..=limits::SESSIONS as u64 + 1 {
+            ours.open(LogIndex(at), peer(at as u8), at);
+            older.open(LogIndex(at), peer(at as u8), at);
+        }
+        assert_eq!(older, ours);
+        assert_eq!(as_older(&ours), ours, "a full table has no room");
     }
 
     proptest! {
@@ -287,9 +368,9 @@ mod tests {
                 at += u64::from(count);
                 index += u64::from(count);
                 if freeze {
-                    cuts = Sessions::decode(&cuts.encode(LogIndex(at))).unwrap();
+                    cuts = Sessions::decode(&cuts.encode(position(1, at))).unwrap();
                 }
-                prop_assert_eq!(whole.encode(LogIndex(at)), cuts.encode(LogIndex(at)));
+                prop_assert_eq!(whole.encode(position(1, at)), cuts.encode(position(1, at)));
             }
             prop_assert_eq!(whole, cuts);
         }

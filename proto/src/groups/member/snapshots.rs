@@ -82,7 +82,7 @@ impl LocalMember {
         let Some(replica) = self.cluster.replica().filter(|_| index > LogIndex(0)) else { return };
         let Some(term) = replica.raft().log().term_at(index) else { return };
         let snapshot = replica.snapshot(Position { term, index }, self.commands.index());
-        let sessions = self.commands.encoded_sessions(index);
+        let sessions = self.commands.encoded_sessions(snapshot.last);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.freeze(snapshot, &sessions, &mut step);
     }
@@ -124,7 +124,7 @@ impl LocalMember {
         let (last, base) = (snapshot.last, replica.raft().log().base());
         replica.on_installed(&snapshot);
         self.commands.start_after(&snapshot);
-        self.commands.restore_sessions(&fetched.sessions, last.index);
+        self.commands.restore_sessions(&fetched.sessions, &snapshot);
         self.raft(raft::Input::Install { term, snapshot: snapshot.clone() }, cx);
         let Some(replica) = self.cluster.replica_mut() else { return };
         if replica.keeps_log(&snapshot, base) {

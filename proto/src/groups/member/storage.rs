@@ -38,9 +38,8 @@ impl LocalMember {
             let base = stored.base.clone();
             self.resume(stored, cx);
             let whole = base.last.index == LogIndex(0) || {
-                let at = base.last.index;
-                let sessions = snapshot.and_then(|it| self.snapshots.restore(base, &it));
-                sessions.is_some_and(|sessions| self.commands.restore_sessions(&sessions, at))
+                let sessions = snapshot.and_then(|it| self.snapshots.restore(base.clone(), &it));
+                sessions.is_some_and(|sessions| self.commands.restore_sessions(&sessions, &base))
             };
             if !whole {
                 let what = "the snapshot does not match the start of the log";
