@@ -40,7 +40,7 @@ impl Incarnations {
 
     /// Frees the successors, because their predecessors have finished.
     pub(super) fn forget_successors(&mut self) {
-        self.successors = VecDeque::new();
+        *self = Self { last: self.last, ..Self::new() };
     }
 }
 
@@ -58,5 +58,7 @@ mod tests {
         assert_eq!(all.successors.len(), limits::LINGERING_PRODUCERS);
         assert!(all.is_successor(own, 10) && all.is_successor(own, 20));
         assert!(!all.is_successor(own, 15) && !all.is_successor(20, 10));
+        all.forget_successors();
+        assert!(!all.is_successor(own, 10) && !all.is_successor(own, 20));
     }
 }

@@ -154,7 +154,7 @@ impl Producer {
     /// Returns `true` for the incarnation of this producer, or of a later one in this process.
     pub(super) fn is_ours_or_later(&self, incarnation: u64, cx: &Cx<'_>) -> bool {
         incarnation == self.incarnation
-            || cx.shared.incarnations.is_successor(self.incarnation, incarnation)
+            || self.closing && cx.shared.incarnations.is_successor(self.incarnation, incarnation)
     }
 
     /// Returns the first item since either node has renewed a ticket without a peer.
