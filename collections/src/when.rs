@@ -112,7 +112,8 @@ impl When {
     }
 
     /// Resolves with the new version once the collection has changed after this call. In a
-    /// [`Store`](crate::Store), writes to other collections do not count.
+    /// [`Store`](crate::Store), writes to other collections do not count, but a snapshot that this
+    /// node installs does, because it does not say which collections were written.
     pub fn updated(&self) -> GroupFuture<Version> {
         let (committed, binding) = (self.0.committed(), self.1.clone());
         let group = self.0.clone();

@@ -128,7 +128,8 @@ impl Sessions {
             .map(|(id, _)| *id)
     }
 
-    /// Encodes the table for a snapshot at `at`. The bytes are identical on every member.
+    /// Encodes the table for a snapshot at `at`. The bytes are identical on all members that know
+    /// the term of the last command.
     pub(super) fn encode(&self, at: Position) -> Bytes {
         let split_brain = encode_split_brain(&self.split_brain);
         let last_command = encode_last_command(self.last_command, at.term);
@@ -144,8 +145,8 @@ impl Sessions {
     /// Decodes the table of this snapshot. Returns `None` if the bytes are malformed.
     pub(super) fn restore(bytes: &[u8], snapshot: &Snapshot) -> Option<Self> {
         let mut sessions = Self::decode(bytes)?;
-        // Older versions record no command, or copy that of an earlier snapshot.
-        if sessions.last_command != snapshot.commands || snapshot.commands == 0 {
+        // The record is absent if the snapshot's term implies it. Older versions copy a former one.
+        if sessions.last_command != snapshot.commands {
             sessions.last_command = Cursor::new(snapshot.last.term, Index(snapshot.commands));
         }
         Some(sessions)
@@ -306,6 +307,7 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(LogIndex(1), peer(1), 0);
         let released = sessions.encode(position(2, 20));
+        assert_eq!(restore(&released, 2, 0), sessions, "no command has no term");
         sessions.last_command = command(2, 7);
         assert_eq!(sessions.encode(position(2, 20)), released);
         assert_eq!(restore(&released, 2, 7), sessions);
