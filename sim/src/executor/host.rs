@@ -262,7 +262,9 @@ impl Host {
                 if host.leaving {
                     return Poll::Ready(());
                 }
-                host.wakers.push(cx.waker().clone());
+                if !host.wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
+                    host.wakers.push(cx.waker().clone());
+                }
                 Poll::Pending
             })
         })

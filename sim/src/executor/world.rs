@@ -231,6 +231,8 @@ impl World {
                 return false;
             }
             (host.alive, host.leaving, host.again) = (true, false, false);
+            // A process that crashed has left the wakers of its tasks.
+            host.wakers.clear();
             true
         });
         if fresh {
