@@ -53,6 +53,8 @@ struct Wait {
     /// Since when it has been without a connection, refused, or not a member.
     absent_since: Option<Instant>,
     is_overdue: bool,
+    /// True if it has left or lost writes, which it may have passed to a neighbour.
+    has_left: bool,
 }
 
 impl Join {
@@ -178,8 +180,10 @@ impl Join {
                 wait.on_announcement(&channel.has, channel.sender.channel);
             }
             if wait.goal.as_ref().is_some_and(|(goal, _)| seen.covers(goal)) {
+                ask_again |= wait.has_left;
                 return false;
             }
+            wait.has_left |= channel.is_none() && members.get(peer).is_none();
             // A member that is loading has a connection, but accepts no channel yet.
             let admitted = members.get(peer).is_some_and(|member| !member.is_refused());
             let present = channel.is_some() || admitted && cx.shared.links.contains_key(peer);
@@ -205,7 +209,7 @@ impl Join {
         self.confirmed |= is_confirmed;
         if ask_again {
             // An absent member may have passed its writes to a neighbour that was already heard.
-            neighbours().for_each(|channel| _ = self.awaited.entry(channel.peer).or_default());
+            neighbours().for_each(|it| self.awaited.entry(it.peer).or_default().goal = None);
         }
         ended || ask_again || is_confirmed
     }
@@ -221,7 +225,7 @@ impl Wait {
             Some((_, of)) if *of == channel => {}
             Some((goal, of)) if has.covers(goal) => *of = channel,
             // This is the first, or the member has restarted and lost writes.
-            goal => *goal = Some((has.clone(), channel)),
+            goal => self.has_left |= goal.replace((has.clone(), channel)).is_some(),
         }
     }
 }

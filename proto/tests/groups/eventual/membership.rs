@@ -10,7 +10,7 @@ use mosaik_proto::{
 use mosaik_testkit::net::pairs;
 
 use super::{
-    cluster::{Cluster, config},
+    cluster::{Cluster, Disk, ID, config},
     insert, large,
 };
 use crate::SECOND;
@@ -88,6 +88,38 @@ fn evt_23_announced_writes_are_awaited_through_an_outage() {
     cluster.link(0, 1);
     cluster.run(SECOND);
     assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
+}
+
+#[test]
+fn evt_23_a_member_that_returns_empty_has_left_its_writes_with_a_neighbour() {
+    for was_heard in [true, false] {
+        let mut cluster = apart(3);
+        let dot = cluster.write(0, large("a", 1 << 20));
+        cluster.link(1, 2);
+        cluster.run(SECOND / 10);
+        if was_heard {
+            cluster.link(0, 1);
+            while cluster.status(1).catch_up.is_none() {
+                cluster.deliver(|_| true).unwrap();
+            }
+            cluster.cut(0, 1);
+        }
+        cluster.link(0, 2);
+        cluster.run_only(SECOND, |to| to != 1);
+        while !cluster.status(1).neighbours[0].has.contains(dot) {
+            cluster.deliver(|to| to == 1).unwrap();
+        }
+        if !was_heard {
+            cluster.edit(0, |draft| draft.remove_group(&ID));
+            cluster.edit(0, |draft| draft.add_group(ID));
+        }
+        cluster.restart(0, Disk::default());
+        cluster.link(0, 1);
+        cluster.run_only(SECOND, |to| to != 2);
+        assert!(!joined(&cluster, 1), "was heard: {was_heard}");
+        cluster.run(SECOND);
+        assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
+    }
 }
 
 #[test]
