@@ -40,6 +40,7 @@ use mosaik_proto::{
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
     raft::Founders,
+    streams,
     tickets::Zone,
     time::{Instant, Now},
 };
@@ -123,6 +124,10 @@ struct PendingInput {
     /// The ids of requests whose futures were dropped.
     cancelled: Vec<RequestId>,
     entry_changed: bool,
+    /// When the entry last got a ticket while it had none.
+    first_ticket_at: Option<Instant>,
+    /// True if its tickets have changed again since then.
+    is_renewed: bool,
     /// The admission policy, if it changed since the event loop last read it.
     policy: Option<Policy>,
     /// The connection limits, if they changed since the event loop last read them.
@@ -355,7 +360,8 @@ impl Shared {
     pub(crate) fn edit(&self, edit: impl FnOnce(&mut Draft<'_>)) -> Result<(), EntryError> {
         let mut entry = lock(&self.local.entry);
         let before = entry.signed().clone();
-        if self.has_departed() || !entry.edit(self.clock.now().wall, edit)? {
+        let now = self.clock.now();
+        if self.has_departed() || !entry.edit(now.wall, edit)? {
             return Ok(());
         }
         let after = entry.signed().clone();
@@ -368,7 +374,15 @@ impl Shared {
                 observer.on_credentials_changed(after.update_version());
             }
         }
-        self.post(|input| input.entry_changed = true);
+        self.post(|input| {
+            input.entry_changed = true;
+            if !before.tickets().keys().eq(after.tickets().keys()) {
+                input.is_renewed = !before.tickets().is_empty();
+                if !input.is_renewed {
+                    input.first_ticket_at = Some(now.mono);
+                }
+            }
+        });
         Ok(())
     }
 
@@ -632,6 +646,10 @@ impl Shared {
         };
         if input.entry_changed {
             events.push_back(node::Event::LocalEntry(self.me()));
+        }
+        if let Some(at) = input.first_ticket_at {
+            let request = streams::Request::FirstTicket { at, is_renewed: input.is_renewed };
+            events.push_back(node::Event::Streams(request));
         }
         if input.zones_changed {
             events.push_back(node::Event::Zones(self.zones(Zones::presences)));

@@ -47,6 +47,80 @@ fn str_54_a_new_node_starts_at_the_live_end() {
 }
 
 #[test]
+fn str_54_a_consumer_waits_while_its_event_loop_stalls() {
+    let mut sim = Cluster::empty(1);
+    let [source, near, far] = near_and_far(&mut sim);
+    let _first = near.streams().consume::<u32>();
+    sim.world().stall_node(HostId(2), 4 * SECOND);
+    let mut early = far.streams().consume();
+    sim.pass(SECOND);
+    let producer = source.streams().produce();
+    send(&mut sim, &producer, 0..3);
+    sim.pass(SECOND);
+    let mut late = far.streams().consume();
+    sim.wait(producer.when().subscribed().minimum_of(3));
+    send(&mut sim, &producer, 3..4);
+    assert_eq!(received(&mut sim, &mut early), [0, 1, 2, 3]);
+    assert_eq!((received(&mut sim, &mut late), late.missed()), (vec![3], 0));
+}
+
+#[test]
+fn str_54_stalls_at_both_ends_keep_the_order_of_consumer_and_item() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [source, near, _far] = near_and_far(&mut sim);
+    source.discovery().add_tags("leader")?;
+    sim.pass(SECOND);
+    sim.world().stall_node(HostId(0), 2 * SECOND);
+    sim.world().stall_node(HostId(1), 4 * SECOND);
+    let build = || [near.streams().consume(), near.streams().consumer().require(leads).build()];
+    let early = build();
+    sim.pass(SECOND / 2);
+    let producer = source.streams().producer().lossy().build()?;
+    producer.try_send(0)?;
+    sim.pass(SECOND / 2);
+    let late = build();
+    sim.wait(producer.when().subscribed().minimum_of(4));
+    send(&mut sim, &producer, 1..2);
+    assert_eq!(early.map(|mut it| received(&mut sim, &mut it)), [[0, 1]; 2]);
+    assert_eq!(late.map(|mut it| received(&mut sim, &mut it)), [[1]; 2]);
+    Ok(())
+}
+
+#[test]
+fn str_54_a_ticket_counts_from_its_addition_while_the_event_loop_stalls() -> anyhow::Result<()> {
+    for (steps, items, missed) in [
+        (&["grant", "send"][..], vec![0, 1], 0),
+        (&["send", "grant"], vec![1], 0),
+        (&["grant", "send", "renew"], vec![1], 1),
+    ] {
+        let mut sim = Cluster::empty(1);
+        let pass = || Pass::new("member");
+        let [source, node] =
+            [(); 2].map(|()| sim.start_node(move |it| it.require_ticket(pass())).network);
+        pass().grant([&source]);
+        let producer = source.streams().producer().lossy().build()?;
+        sim.world().stall_node(HostId(1), 9 * SECOND);
+        let mut consumer = node.streams().consume();
+        for step in steps {
+            sim.pass(SECOND);
+            match *step {
+                "grant" => pass().grant([&node]),
+                "send" => producer.try_send(0)?,
+                _ => node.discovery().replace_ticket(pass().until(sim.expiry_in(900 * SECOND)))?,
+            }
+        }
+        sim.wait(consumer.when().subscribed());
+        send(&mut sim, &producer, 1..2);
+        assert_eq!(
+            (received(&mut sim, &mut consumer), consumer.missed()),
+            (items, missed),
+            "{steps:?}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn str_54_the_start_of_a_producer_gives_no_items_of_its_predecessor() {
     let mut sim = Cluster::empty(1);
     let [source, near, far] = near_and_far(&mut sim);

@@ -132,7 +132,7 @@ impl LoopHandler {
             return Some(Event::Streams(request));
         }
         if turn.is_open
-            && let Some(request) = turn.state.take_credentials()
+            && let Some(request) = turn.state.take_beginning()
         {
             return Some(Event::Streams(request));
         }
@@ -146,7 +146,7 @@ impl LoopHandler {
             return Some(event);
         }
         // Reading the send queue has cleared the wake-up of a change that came just before.
-        if let Some(request) = turn.state.take_credentials() {
+        if let Some(request) = turn.state.take_beginning() {
             return Some(Event::Streams(request));
         }
         if let Some(seal) = turn.state.take_seal() {

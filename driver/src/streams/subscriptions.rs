@@ -339,7 +339,7 @@ pub(crate) struct Subscriptions {
     online: AtomicBool,
     local: PeerId,
     local_produces: bool,
-    clock: Clock,
+    pub(super) clock: Clock,
     budget: Arc<Budget>,
     pub(crate) metrics: StreamMetrics,
     pub(crate) events: Broadcast<StreamEvent>,

@@ -51,6 +51,9 @@ pub(super) struct Consumer {
     excluded: SortedMap<PeerId, Exclusion>,
     /// The consumer wants all items of the producers that begin after this time (STR-54).
     waiting_since: Instant,
+    opened_at: Instant,
+    /// When the application built the consumer, which is before the opening if the host was late.
+    built_at: Instant,
     /// The processes that were reported as in STR-57, and whether a subscription withdraws that.
     unreached: SortedMap<(DateTime<Utc>, PeerId), bool>,
     /// The acceptable producers and the best of them, if the consumer has a preference.
@@ -88,6 +91,8 @@ impl Consumer {
             left: VecDeque::new(),
             excluded: SortedMap::new(),
             waiting_since: cx.now(),
+            opened_at: cx.now(),
+            built_at: cx.shared.built_at.remove(&id).unwrap_or_else(|| cx.now()),
             unreached: SortedMap::new(),
             selection: cx.shared.selections.remove(&id),
             online: false,

@@ -115,6 +115,8 @@ pub(super) struct Shared {
     pub(super) tracked: SortedSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
     pub(super) fixed_windows: SortedSet<ConsumerId>,
+    /// When the application built the consumers that are about to be opened.
+    pub(super) built_at: SortedMap<ConsumerId, Instant>,
     /// The preferences of consumers that are about to be opened.
     pub(super) selections: SortedMap<ConsumerId, Selection>,
     /// True while discovery may be about to add peers to the catalog (DISC-55).
@@ -145,6 +147,7 @@ impl Shared {
             groups: SortedMap::new(),
             tracked: SortedSet::new(),
             fixed_windows: SortedSet::new(),
+            built_at: SortedMap::new(),
             selections: SortedMap::new(),
             is_searching: false,
             linger_limit: None,

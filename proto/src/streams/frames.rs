@@ -68,7 +68,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
-        WAITED => Some(224),
+        WAITED => Some(232),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -167,6 +167,8 @@ pub(super) struct Subscribe {
 pub(super) struct Wait {
     /// The time until this request, by the consumer's clock.
     pub(super) elapsed_us: u64,
+    /// The time before that, in which the application had asked but its host had not told the core.
+    pub(super) delay_us: u64,
     /// True if the consumer saw the stream appear in the record of a peer that it knew.
     pub(super) saw_start: bool,
     /// The version of the producer's record since which the consumer has allowed it, unless it

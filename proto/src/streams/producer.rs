@@ -292,7 +292,7 @@ impl Producer {
         let (owner, state, terms) = (self.owner(), State::Connected, Some(consumer.terms));
         let (channel, peer) = (consumer.channel, consumer.entry.clone());
         if self.consumers.is_empty() && known.is_none() && self.total.is_none() {
-            self.beginnings.on_first_subscriber(Beginning { at: cx.now(), first: self.log.next() });
+            self.beginnings.on_first_subscriber(Beginning::new(cx.now(), self.log.next()));
         }
         self.consumers.insert(subscription, consumer);
         cx.shared.channels.assign(channel, Route::Producer(self.id, subscription));

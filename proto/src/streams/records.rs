@@ -19,6 +19,8 @@ pub(super) struct Records {
     /// When this node last got its first ticket while it knew no peer. The network may have excluded it
     /// until then.
     pub(super) admitted_at: Instant,
+    /// When the application added that ticket, which is earlier if the host was late.
+    pub(super) first_ticket_at: Instant,
     /// When its tickets last changed in another way while it knew no peer. It may have been excluded
     /// until then, or only cut off, so earlier items are withheld but counted.
     pub(super) renewed_at: Instant,
@@ -31,6 +33,7 @@ impl Records {
             ours: None,
             versions: VecDeque::new(),
             admitted_at: Instant::ZERO,
+            first_ticket_at: Instant::ZERO,
             renewed_at: Instant::ZERO,
             known_since: SortedMap::new(),
         }
@@ -46,11 +49,24 @@ impl Records {
         if self.is_alone() && !before.tickets().keys().eq(entry.tickets().keys()) {
             if before.tickets().is_empty() {
                 self.admitted_at = now;
+                self.first_ticket_at = now;
             } else {
                 self.renewed_at = now;
             }
         }
         (!same_credentials(&before, entry)).then_some(before)
+    }
+
+    /// Records the host's report of a first ticket. The records alone may not show it, because a
+    /// late host passes on only the last one.
+    pub(super) fn on_first_ticket(&mut self, at: Instant, is_renewed: bool, now: Instant) {
+        // A peer may have appeared between the record and this report.
+        if self.is_alone() || at <= self.admitted_at {
+            self.first_ticket_at = at;
+            if is_renewed {
+                self.renewed_at = now;
+            }
+        }
     }
 
     /// Returns when this node's record got this version, or the next one that is remembered.

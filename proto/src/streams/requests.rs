@@ -14,6 +14,7 @@ use crate::{
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
     preference::{Ranking, Selection},
+    time::Instant,
     trace::Spans,
 };
 
@@ -173,6 +174,31 @@ pub enum Request {
         version: PeerEntryVersion,
         /// The number of items that were accepted before that version.
         total: u64,
+        /// When that number was read.
+        at: Instant,
+    },
+    /// The host has accepted a producer's first item (STR-54). A host with a send queue sends this
+    /// after it opens the producer.
+    FirstItem {
+        /// The producer of the item.
+        producer: ProducerId,
+        /// When the application sent it.
+        at: Instant,
+    },
+    /// A consumer has waited for the host since the application built it (STR-54). Send this before
+    /// the consumer is opened.
+    Built {
+        /// The consumer that is about to be opened.
+        consumer: ConsumerId,
+        /// When the application built it.
+        at: Instant,
+    },
+    /// The node has got a ticket while it had none (STR-54). Send this after the record that has it.
+    FirstTicket {
+        /// When the application added the ticket.
+        at: Instant,
+        /// True if the node's tickets have changed again since then.
+        is_renewed: bool,
     },
 }
 
@@ -231,10 +257,17 @@ impl StreamsCore {
             Request::Accepted { producer, total } => {
                 self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
             }
-            Request::Credentials { producer, version, total } => {
+            Request::Credentials { producer, version, total, at } => {
                 self.with_producer(env, producer, out, |p, cx| {
-                    p.on_credentials_reported(version, total, cx)
+                    p.on_credentials_reported(version, total, at, cx)
                 });
+            }
+            Request::FirstItem { producer, at } => {
+                self.with_producer(env, producer, out, |producer, _| producer.on_first_item(at));
+            }
+            Request::Built { consumer, at } => drop(self.shared.built_at.insert(consumer, at)),
+            Request::FirstTicket { at, is_renewed } => {
+                self.shared.records.on_first_ticket(at, is_renewed, env.now.mono);
             }
             Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
             Request::Withdraw(producer) => self.withdraw_producer(env, producer, out),

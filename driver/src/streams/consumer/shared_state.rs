@@ -108,6 +108,7 @@ impl Default for Preference {
 pub(crate) struct ConsumerState {
     pub(crate) id: ConsumerId,
     pub(crate) config: ConsumerConfig,
+    built_at: Instant,
     /// The item type, if the stream id is derived from it.
     of: Option<StreamType>,
     preference: Option<Preference>,
@@ -157,6 +158,7 @@ impl ConsumerState {
         Self {
             id,
             config,
+            built_at: subscriptions.clock.mono(),
             of,
             preference: None,
             follows_own: own,
@@ -223,6 +225,7 @@ impl ConsumerState {
                 let prefer = Request::Prefer { consumer, ranking, producers };
                 events.push_back(node::Event::Streams(prefer));
             }
+            events.push_back(node::Event::Streams(Request::Built { consumer, at: self.built_at }));
             events.push_back(node::Event::OpenConsumer { consumer, config });
         }
         self.progress(queue, events);

@@ -35,8 +35,8 @@ use crate::{
     },
 };
 
-/// The changes of credentials that can wait for the event loop. Older ones are dropped.
-const PENDING_CREDENTIALS: usize = 256;
+/// The beginnings (STR-54) that can wait for the event loop. Older ones are dropped.
+const PENDING_BEGINNINGS: usize = 256;
 
 /// The state of one producer, shared by its handles and the event loop.
 #[derive(Debug)]
@@ -57,10 +57,12 @@ pub(crate) struct ProducerState {
     round_trip_checked: AtomicBool,
     /// True if the producer has stopped accepting items and the core does not know it yet.
     seal_due: AtomicBool,
-    /// The changes of the node's credentials that the core does not know yet.
-    credentials: Mutex<VecDeque<Request>>,
-    /// True if there may be such changes. Each turn reads this instead of taking the lock.
-    credentials_due: AtomicBool,
+    /// True once an item has been accepted. The send queue's lock orders all accesses.
+    has_items: AtomicBool,
+    /// The first item and the changes of the node's credentials, until the core knows of them.
+    beginnings: Mutex<VecDeque<Request>>,
+    /// True if there may be any. Each turn reads this instead of taking the lock.
+    beginnings_due: AtomicBool,
     /// True while the core may expect further subscribers (STR-56).
     pub(crate) lingers: AtomicBool,
     inbox: Arc<Inbox>,
@@ -112,8 +114,9 @@ impl ProducerState {
             work,
             round_trip_checked,
             seal_due: AtomicBool::new(false),
-            credentials: Mutex::default(),
-            credentials_due: AtomicBool::new(false),
+            has_items: AtomicBool::new(false),
+            beginnings: Mutex::default(),
+            beginnings_due: AtomicBool::new(false),
             lingers: AtomicBool::new(false),
             inbox,
         }
@@ -136,13 +139,13 @@ impl ProducerState {
         self.queue.take(|| self.subscriptions.is_online())
     }
 
-    /// Returns the next change of credentials for the core.
-    pub(crate) fn take_credentials(&self) -> Option<Request> {
-        if !self.credentials_due.load(Ordering::Acquire) {
+    /// Returns the next report of a beginning for the core.
+    pub(crate) fn take_beginning(&self) -> Option<Request> {
+        if !self.beginnings_due.load(Ordering::Acquire) {
             return None;
         }
-        let mut changes = lock(&self.credentials);
-        self.credentials_due.store(changes.len() > 1, Ordering::Release);
+        let mut changes = lock(&self.beginnings);
+        self.beginnings_due.store(changes.len() > 1, Ordering::Release);
         changes.pop_front()
     }
 
@@ -292,14 +295,26 @@ impl ProducerState {
 
     /// Records that further items are accepted under this version of the node's record.
     pub(crate) fn note_credentials(&self, version: PeerEntryVersion) {
-        let request = Request::Credentials { producer: self.id, version, total: self.accepted() };
-        let mut changes = lock(&self.credentials);
-        if changes.len() >= PENDING_CREDENTIALS {
+        let total = self.accepted();
+        let at = self.subscriptions.clock.mono();
+        self.lingers.store(true, Ordering::Relaxed);
+        self.note_beginning(Request::Credentials { producer: self.id, version, total, at });
+    }
+
+    #[cold]
+    fn note_first_item(&self) {
+        self.has_items.store(true, Ordering::Relaxed);
+        let at = self.subscriptions.clock.mono();
+        self.note_beginning(Request::FirstItem { producer: self.id, at });
+    }
+
+    fn note_beginning(&self, request: Request) {
+        let mut changes = lock(&self.beginnings);
+        if changes.len() >= PENDING_BEGINNINGS {
             changes.pop_front();
         }
         changes.push_back(request);
-        self.lingers.store(true, Ordering::Relaxed);
-        self.credentials_due.store(true, Ordering::Release);
+        self.beginnings_due.store(true, Ordering::Release);
     }
 
     /// Counts one more handle, unless the last one is already gone.
@@ -332,7 +347,12 @@ impl ProducerState {
     ) -> Result<bool, Refused<Unsendable<E>>> {
         let is_online = || self.subscriptions.is_online();
         self.queue.push(reserved, is_online, |batch, long| {
-            frame(batch, long, encode, check_size).inspect(|_| self.subscriptions.tracer.accepted())
+            frame(batch, long, encode, check_size).inspect(|_| {
+                self.subscriptions.tracer.accepted();
+                if !self.has_items.load(Ordering::Relaxed) {
+                    self.note_first_item();
+                }
+            })
         })
     }
 

@@ -10,6 +10,7 @@ use crate::{
         frames::{self, Share, SubscribeRequest, Wait},
         interest::Interest,
     },
+    time::Instant,
 };
 
 impl Consumer {
@@ -21,7 +22,8 @@ impl Consumer {
         interest.saw_start = cx.now() > self.waiting_since
             && !entry.hides(&self.config.stream)
             && cx.shared.records.known_since(&peer).is_some_and(|at| at < cx.now());
-        let is_new = interest.saw_start || self.waiting_since + limits::STREAM_LINGER <= cx.now();
+        let is_new = interest.saw_start
+            || self.wanted_since(self.waiting_since) + limits::STREAM_LINGER <= cx.now();
         interest.unanswered_since = (is_new && cx.supports_starts()).then(|| cx.now());
         let exclusion = self.excluded.get(&peer);
         interest.allow(entry, exclusion.map(|it| it.version), cx.now());
@@ -73,18 +75,30 @@ impl Consumer {
         if interest.allowed.is_none_or(|it| it.incarnation != process) {
             interest.allow(&incoming.entry, refused, cx.now());
         }
+        if !cx.supports_starts() || !frames::supports_starts(&incoming.entry) || interest.is_standby
+        {
+            return None;
+        }
+        let interest = *interest;
+        let records = &cx.shared.records;
         let has_requirements =
             self.config.require.can_refuse() || !self.config.validators.is_empty();
-        let since = interest.since.max(cx.shared.records.admitted_at);
-        let renewed_at = Some(cx.shared.records.renewed_at).filter(|at| *at > since);
-        let is_supported = cx.supports_starts() && frames::supports_starts(&incoming.entry);
-        (is_supported && !interest.is_standby).then(|| Wait {
+        let since = interest.since.max(records.admitted_at);
+        let wanted_since = self.wanted_since(interest.since).max(records.first_ticket_at);
+        let renewed_at = Some(records.renewed_at).filter(|at| *at > since.min(wanted_since));
+        Some(Wait {
             elapsed_us: cx.now().since(since).as_micros() as u64,
+            delay_us: since.since(wanted_since).as_micros() as u64,
             saw_start: interest.saw_start,
             allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),
             refused: interest.refused,
             renewed_us: renewed_at.map(|at| cx.now().since(at).as_micros() as u64),
             left: self.left.iter().find(|it| it.peer == *peer).map(|it| it.position),
         })
+    }
+
+    /// Returns when a wait began for the application. Only the first one precedes its start in the core.
+    fn wanted_since(&self, start: Instant) -> Instant {
+        if start == self.opened_at { self.built_at } else { start }
     }
 }

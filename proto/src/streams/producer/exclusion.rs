@@ -79,7 +79,7 @@ impl Producer {
             return;
         }
         if access == Access::Granted {
-            peer.last_grant = Some(Beginning { at: cx.now(), first: next });
+            peer.last_grant = Some(Beginning::new(cx.now(), next));
             self.beginnings.last_grant = peer.last_grant;
         } else if is_new && cx.shared.records.known_since(&id) == Some(cx.now()) {
             peer.first_due = next;

@@ -20,6 +20,8 @@ use crate::{
 pub(super) struct Beginnings {
     opened_at: Instant,
     pub(super) first_item_at: Option<Instant>,
+    /// When the application sent that item, if the host reports it.
+    first_sent_at: Option<Instant>,
     /// The last subscription that found the producer without subscribers.
     first_subscriber: Option<Beginning>,
     /// True if the node's record has lacked the stream since then. A consumer that sees the stream
@@ -39,7 +41,7 @@ pub(super) struct Beginnings {
 
 impl Beginnings {
     pub(super) fn new(cx: &Cx<'_>) -> Self {
-        let opening = Beginning { at: cx.now(), first: 0 };
+        let opening = Beginning::new(cx.now(), 0);
         let ours = cx.env.catalog.local().map(|ours| (ours.update_version(), opening));
         Self { opened_at: cx.now(), credentials: ours.into_iter().collect(), ..Self::default() }
     }
@@ -61,6 +63,11 @@ impl Beginnings {
         self.credentials.iter().skip(1).rfind(|(_, it)| it.first < end).map(|(_, it)| it.at)
     }
 
+    fn first_item(&self, now: Instant) -> Beginning {
+        let at = self.first_item_at.unwrap_or(now);
+        Beginning { at, delay: at.since(self.first_sent_at.unwrap_or(at)), first: 0 }
+    }
+
     fn add_credentials(&mut self, version: PeerEntryVersion, beginning: Beginning) {
         self.credentials.insert(self.changes_until(version), (version, beginning));
         if self.credentials.len() > limits::CREDENTIAL_CHANGES {
@@ -79,17 +86,23 @@ impl Beginnings {
 }
 
 impl Producer {
+    pub(in crate::streams) const fn on_first_item(&mut self, sent_at: Instant) {
+        self.beginnings.first_sent_at = Some(sent_at);
+    }
+
     /// Handles the host's count of the items that it accepted before a change of credentials.
     pub(in crate::streams) fn on_credentials_reported(
         &mut self,
         version: PeerEntryVersion,
         first: u64,
+        changed_at: Instant,
         cx: &mut Cx<'_>,
     ) {
         if !core::mem::replace(&mut self.beginnings.is_reported, true) {
             self.beginnings.credentials.clear();
         }
-        self.beginnings.add_credentials(version, Beginning { at: cx.now(), first });
+        let beginning = Beginning { at: cx.now(), delay: cx.now().since(changed_at), first };
+        self.beginnings.add_credentials(version, beginning);
         self.review_linger(cx);
     }
 
@@ -104,8 +117,7 @@ impl Producer {
         before: PeerEntryVersion,
         cx: &Cx<'_>,
     ) {
-        let beginning =
-            Beginning { at: cx.now(), first: self.total.unwrap_or_else(|| self.log.next()) };
+        let beginning = Beginning::new(cx.now(), self.total.unwrap_or_else(|| self.log.next()));
         let beginnings = &mut self.beginnings;
         let is_reported = beginnings.is_reported && self.total.is_none()
             || beginnings.credentials.last().is_some_and(|(version, _)| *version > before);
@@ -171,7 +183,11 @@ impl Producer {
     fn first_awaited(&self, peer: &PeerId, wait: Wait, passed: u64, cx: &Cx<'_>) -> Option<u64> {
         let beginnings = &self.beginnings;
         let elapsed = Duration::from_micros(wait.elapsed_us);
-        let is_within = |it: &Beginning, time| cx.now().since(it.at) < time;
+        let delay = Duration::from_micros(wait.delay_us);
+        // This host's delay offsets only that of the consumer's host. It must not shorten the rest
+        // of the wait, because it may have held up the request too.
+        let is_within =
+            |it: &Beginning, time| cx.now().since(it.at) < time + delay.saturating_sub(it.delay);
         // The request's time in transit counts only in the race with the first subscriber.
         // Elsewhere an estimate that is too high would deliver items from before the consumer.
         let transit = if wait.saw_start && !beginnings.was_unlisted {
@@ -184,7 +200,7 @@ impl Producer {
         };
         let race = beginnings.first_subscriber.filter(|it| is_within(it, elapsed + transit));
         let others = [
-            Some(Beginning { at: beginnings.first_item_at.unwrap_or_else(|| cx.now()), first: 0 }),
+            Some(beginnings.first_item(cx.now())),
             wait.allowed.map(|version| beginnings.of_version(version)),
             self.audience.last_grant(peer),
         ];
@@ -197,7 +213,15 @@ impl Producer {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Beginning {
     pub(super) at: Instant,
+    /// How much earlier the application acted.
+    delay: Duration,
     pub(super) first: u64,
+}
+
+impl Beginning {
+    pub(super) const fn new(at: Instant, first: u64) -> Self {
+        Self { at, delay: Duration::ZERO, first }
+    }
 }
 
 /// Where a waiting consumer starts.
