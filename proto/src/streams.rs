@@ -85,7 +85,6 @@ mod diagnostics;
 mod disconnected_consumers;
 mod events;
 mod frames;
-mod incarnations;
 mod incoming_subscription;
 mod interest;
 mod invariants;
@@ -207,9 +206,10 @@ impl StreamsCore {
             self.producers.len() < limits::STREAMS,
             "the host must not exceed `limits::STREAMS` producers"
         );
+        // Wall time distinguishes incarnations across restarts; within a process they must rise.
+        let incarnation = env.now.wall.0.max(self.shared.last_incarnation + 1);
+        self.shared.last_incarnation = incarnation;
         self.serving.insert(config.stream, id);
-        let is_successor = self.producers.len() >= self.serving.len();
-        let incarnation = self.shared.incarnations.next(env.now.wall, is_successor);
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let producer = Producer::open(id, config, incarnation, &mut cx);
         self.producers.insert(id, producer);
@@ -250,9 +250,6 @@ impl StreamsCore {
             producer.finish(cx);
             self.closing.remove(&(producer.config.stream, id));
             self.producers.remove(&id);
-            if self.producers.len() == self.serving.len() {
-                self.shared.incarnations.forget_successors();
-            }
         }
     }
 

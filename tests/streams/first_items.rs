@@ -183,7 +183,10 @@ fn str_56_a_clock_that_was_set_back_costs_no_items_of_a_closing_producer() -> an
     send(&mut sim, &source.streams().producer().lossy().build()?, 2..4);
     sim.pass(SECOND / 1_000);
     sim.world().inject(Fault::Jump(HostId(0), 60_000));
-    let _later = source.streams().produce::<String>();
+    for _ in 0..2_000 {
+        drop(source.streams().produce::<String>());
+        sim.pass(Duration::from_micros(1));
+    }
     assert_eq!(received(&mut sim, &mut consumer), [2, 3]);
     Ok(())
 }

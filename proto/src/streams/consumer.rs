@@ -210,12 +210,14 @@ impl Consumer {
     fn follow(&mut self, entry: &PeerEntry, stream: StreamId, cx: &mut Cx<'_>) {
         let peer = entry.id();
         let window = Credit { items: self.config.window_items, bytes: self.config.window_bytes };
+        let accepted_by = self.former(&peer).and_then(|former| former.accepted_by);
         // A position that is not resumed still limits the start, until the producer has accepted.
         let known = if self.starts_afresh(&peer) { None } else { self.take_former(&peer) };
         let position = known.map(|former| former.position);
         let subscription = cx.next_subscription();
         let mut incoming = Incoming::new(subscription, entry.clone(), stream, window, position);
         incoming.remainder = known.map(|former| former.remainder).unwrap_or_default();
+        incoming.accepted_by = accepted_by;
         incoming.interest = self.interest_in(entry, cx);
         if known.is_some_and(|it| it.remainder.unknown && it.started_at == entry.started_at()) {
             // The loss of this producer is already reported.
@@ -225,6 +227,10 @@ impl Consumer {
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
         cx.follow(peer, self.id);
+    }
+
+    fn former(&self, peer: &PeerId) -> Option<&FormerProducer> {
+        self.left.iter().find(|former| former.peer == *peer)
     }
 
     fn take_former(&mut self, peer: &PeerId) -> Option<FormerProducer> {
@@ -412,6 +418,7 @@ impl Consumer {
         self.on_resumed(peer, incarnation, cx);
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
         let arrival = incoming.accepted(accept)?;
+        incoming.accepted_by = cx.env.paths.process_start(peer);
         incoming.interest.on_accepted();
         if let Some(unacked) = incoming.unacked.as_mut().filter(|_| arrival.restarted) {
             unacked.clear();
@@ -581,6 +588,7 @@ impl Consumer {
                 self.left.push_back(FormerProducer {
                     peer: *peer,
                     position,
+                    accepted_by: incoming.accepted_by,
                     remainder,
                     left_at: cx.now(),
                     started_at: incoming.entry.started_at(),
@@ -688,6 +696,7 @@ impl Consumer {
 struct FormerProducer {
     peer: PeerId,
     position: Position,
+    accepted_by: Option<i64>,
     remainder: Remainder,
     left_at: Instant,
     /// The start of its process.

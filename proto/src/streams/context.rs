@@ -6,8 +6,8 @@ use alloc::string::String;
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, frames, incarnations::Incarnations, loopback::LoopbackChannels,
-    records::Records, reports::Reports, type_matching::Types,
+    Change, Env, Output, frames, loopback::LoopbackChannels, records::Records, reports::Reports,
+    type_matching::Types,
 };
 use crate::{
     authorization::{Decision, Requirements, Stage, Subject},
@@ -123,7 +123,8 @@ pub(super) struct Shared {
     pub(super) is_searching: bool,
     /// The time after which no producer lingers, because the node is shutting down.
     pub(super) linger_limit: Option<Instant>,
-    pub(super) incarnations: Incarnations,
+    /// The incarnation of the newest local producer.
+    pub(super) last_incarnation: u64,
     next_subscription: u64,
 }
 
@@ -151,7 +152,7 @@ impl Shared {
             selections: SortedMap::new(),
             is_searching: false,
             linger_limit: None,
-            incarnations: Incarnations::new(),
+            last_incarnation: 0,
             next_subscription: 0,
         }
     }

@@ -180,6 +180,8 @@ pub(super) struct Wait {
     pub(super) renewed_us: Option<u64>,
     /// Where an earlier subscription stopped that this one does not resume (PREF-11).
     pub(super) left: Option<Position>,
+    /// True if the consumer's last subscription was to another process of the producer's node.
+    pub(super) restarted: bool,
 }
 
 /// The subscription request of a worker.

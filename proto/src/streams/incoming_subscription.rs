@@ -70,6 +70,8 @@ pub(super) struct Incoming {
     /// The stream kind and starting position from the last `ACCEPT` frame.
     pub(super) terms: Option<Terms>,
     position: Option<Position>,
+    /// The start time of the remote process that last accepted the consumer.
+    pub(super) accepted_by: Option<i64>,
     pub(super) remainder: Remainder,
     pub(super) interest: Interest,
     /// The configured window or, with `auto`, the smallest one announced on the present channel.
@@ -111,6 +113,7 @@ impl Incoming {
             failures: 0,
             terms: None,
             position,
+            accepted_by: None,
             remainder: Remainder::default(),
             interest: Interest::default(),
             window,

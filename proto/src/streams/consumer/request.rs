@@ -80,6 +80,8 @@ impl Consumer {
             return None;
         }
         let interest = *interest;
+        let restarted =
+            incoming.accepted_by.is_some_and(|it| Some(it) != cx.env.paths.process_start(peer));
         let records = &cx.shared.records;
         let has_requirements =
             self.config.require.can_refuse() || !self.config.validators.is_empty();
@@ -93,7 +95,8 @@ impl Consumer {
             allowed: interest.allowed.filter(|_| has_requirements || refused.is_some()),
             refused: interest.refused,
             renewed_us: renewed_at.map(|at| cx.now().since(at).as_micros() as u64),
-            left: self.left.iter().find(|it| it.peer == *peer).map(|it| it.position),
+            left: self.former(peer).map(|it| it.position),
+            restarted,
         })
     }
 

@@ -10,7 +10,7 @@ use crate::{
     streams::{
         Report,
         context::{Cx, Timer},
-        frames::{self, SubscribeRequest},
+        frames::{self, SubscribeRequest, Wait},
     },
     time::Instant,
 };
@@ -92,18 +92,19 @@ impl Producer {
         request: &SubscribeRequest,
         cx: &Cx<'_>,
     ) -> bool {
-        let is_new = !request.known_incarnation().is_some_and(|it| self.is_ours_or_later(it, cx));
+        let has_passed = request.known_incarnation().is_some_and(|it| self.is_ours_or_later(it));
+        let is_new = |wait: &Wait| wait.restarted || !has_passed;
         let wait = match request {
             SubscribeRequest::All(all) => {
                 let resume = all.resume.filter(|at| self.is_current_incarnation(*at));
                 let rejoins = all.rejoins && resume.is_some_and(|at| at.next < self.log.next());
-                all.wait.filter(|_| is_new || rejoins)
+                all.wait.filter(|wait| is_new(wait) || rejoins)
             }
             SubscribeRequest::Worker(share) => {
                 let ended = &self.linger.ended_groups;
                 let is_open =
                     ended.len() < limits::CREWS && ended.iter().all(|it| **it != share.crew);
-                share.wait.filter(|_| is_new && is_open)
+                share.wait.filter(|wait| is_new(wait) && is_open)
             }
         };
         !self.ending

@@ -137,10 +137,10 @@ impl Producer {
         let wait = wait.filter(|_| self.retention.is_none())?;
         let beginnings = &self.beginnings;
         let records = &cx.shared.records;
-        let passed = match wait.left {
+        let passed = match wait.left.filter(|_| !wait.restarted) {
             Some(at) if self.is_current_incarnation(at) => at.next,
             // The consumer has already gone on to a successor.
-            Some(at) if self.is_ours_or_later(at.incarnation, cx) => return None,
+            Some(at) if self.is_ours_or_later(at.incarnation) => return None,
             _ => 0,
         };
         let mut due = match wait.refused {
@@ -163,10 +163,10 @@ impl Producer {
         Some(Start { due, first: first.max(due) })
     }
 
-    /// Returns `true` for the incarnation of this producer, or of a later one in this process.
-    pub(super) fn is_ours_or_later(&self, incarnation: u64, cx: &Cx<'_>) -> bool {
-        incarnation == self.incarnation
-            || self.closing && cx.shared.incarnations.is_successor(self.incarnation, incarnation)
+    /// Returns `true` if an incarnation of this process is that of this producer or a successor.
+    /// Those of other processes cannot be compared, because the clock may have been set back.
+    pub(super) const fn is_ours_or_later(&self, incarnation: u64) -> bool {
+        incarnation == self.incarnation || self.closing && incarnation > self.incarnation
     }
 
     /// Returns the first item since either node has renewed a ticket without a peer.
