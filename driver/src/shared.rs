@@ -40,7 +40,7 @@ use mosaik_proto::{
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
     raft::Founders,
-    streams,
+    streams::{Milestone, Request},
     tickets::Zone,
     time::{Instant, Now},
 };
@@ -648,8 +648,8 @@ impl Shared {
             events.push_back(node::Event::LocalEntry(self.me()));
         }
         if let Some(at) = input.first_ticket_at {
-            let request = streams::Request::FirstTicket { at, is_renewed: input.is_renewed };
-            events.push_back(node::Event::Streams(request));
+            let milestone = Milestone::FirstTicket { is_renewed: input.is_renewed };
+            events.push_back(node::Event::Streams(Request::Reached(milestone, at)));
         }
         if input.zones_changed {
             events.push_back(node::Event::Zones(self.zones(Zones::presences)));

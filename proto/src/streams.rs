@@ -148,7 +148,7 @@ pub use self::{
     },
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
     reports::{Jobs, Report, Work},
-    requests::Request,
+    requests::{Milestone, Request},
     terms::{EndReason, Replay, StreamKind, Terms},
     type_matching::StreamType,
     type_mismatch::Difference,

@@ -177,26 +177,21 @@ pub enum Request {
         /// When that number was read.
         at: Instant,
     },
-    /// The host has accepted a producer's first item (STR-54). A host with a send queue sends this
-    /// after it opens the producer.
-    FirstItem {
-        /// The producer of the item.
-        producer: ProducerId,
-        /// When the application sent it.
-        at: Instant,
-    },
-    /// A consumer has waited for the host since the application built it (STR-54). Send this before
-    /// the consumer is opened.
-    Built {
-        /// The consumer that is about to be opened.
-        consumer: ConsumerId,
-        /// When the application built it.
-        at: Instant,
-    },
-    /// The node has got a ticket while it had none (STR-54). Send this after the record that has it.
+    /// The application reached a milestone at this time (STR-54). Only a host that queues the
+    /// application's calls needs to send this.
+    Reached(Milestone, Instant),
+}
+
+/// A call of the application whose time decides where a consumer starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Milestone {
+    /// It built this consumer. Report this before the consumer is opened.
+    Built(ConsumerId),
+    /// It sent this producer's first item. Report this after the producer is opened.
+    FirstItem(ProducerId),
+    /// It added a ticket while the node had none. Report this after the record that has it.
     FirstTicket {
-        /// When the application added the ticket.
-        at: Instant,
         /// True if the node's tickets have changed again since then.
         is_renewed: bool,
     },
@@ -262,13 +257,7 @@ impl StreamsCore {
                     p.on_credentials_reported(version, total, at, cx)
                 });
             }
-            Request::FirstItem { producer, at } => {
-                self.with_producer(env, producer, out, |producer, _| producer.on_first_item(at));
-            }
-            Request::Built { consumer, at } => drop(self.shared.built_at.insert(consumer, at)),
-            Request::FirstTicket { at, is_renewed } => {
-                self.shared.records.on_first_ticket(at, is_renewed, env.now.mono);
-            }
+            Request::Reached(milestone, at) => self.on_milestone(milestone, at, env.now.mono),
             Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
             Request::Withdraw(producer) => self.withdraw_producer(env, producer, out),
             Request::SetReplay { consumer, replay } => {
@@ -277,6 +266,20 @@ impl StreamsCore {
             Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
             Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
+        }
+    }
+
+    fn on_milestone(&mut self, milestone: Milestone, at: Instant, now: Instant) {
+        match milestone {
+            Milestone::Built(consumer) => drop(self.shared.built_at.insert(consumer, at)),
+            Milestone::FirstItem(id) => {
+                if let Some(producer) = self.producers.get_mut(&id) {
+                    producer.on_first_item(at);
+                }
+            }
+            Milestone::FirstTicket { is_renewed } => {
+                self.shared.records.on_first_ticket(at, is_renewed, now);
+            }
         }
     }
 }

@@ -12,7 +12,9 @@ use mosaik_proto::{
     ids::{ConsumerId, SubscriptionId},
     internal::sorted::SortedMap,
     node,
-    streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request, StreamType},
+    streams::{
+        Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Milestone, Request, StreamType,
+    },
     time::Instant,
 };
 
@@ -225,7 +227,8 @@ impl ConsumerState {
                 let prefer = Request::Prefer { consumer, ranking, producers };
                 events.push_back(node::Event::Streams(prefer));
             }
-            events.push_back(node::Event::Streams(Request::Built { consumer, at: self.built_at }));
+            let built = Request::Reached(Milestone::Built(consumer), self.built_at);
+            events.push_back(node::Event::Streams(built));
             events.push_back(node::Event::OpenConsumer { consumer, config });
         }
         self.progress(queue, events);

@@ -14,7 +14,7 @@ use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
     limits, node,
-    streams::{Change, DeadJob, ProducerConfig, Request, Work},
+    streams::{Change, DeadJob, Milestone, ProducerConfig, Request, Work},
 };
 
 use super::waiter_queue::WaiterQueue;
@@ -305,7 +305,7 @@ impl ProducerState {
     fn note_first_item(&self) {
         self.has_items.store(true, Ordering::Relaxed);
         let at = self.subscriptions.clock.mono();
-        self.note_beginning(Request::FirstItem { producer: self.id, at });
+        self.note_beginning(Request::Reached(Milestone::FirstItem(self.id), at));
     }
 
     fn note_beginning(&self, request: Request) {
