@@ -10,6 +10,7 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
+    content::Content,
     context::Cx,
     delta::{DeltaError, PartReader},
     estimate::{Estimate, Method},
@@ -70,6 +71,7 @@ pub(super) struct Channel {
     syncing: Option<Vector>,
     /// The storage ticket for which the peer's `SYNC` waits.
     sync_ticket: Option<u64>,
+    refresh: Refresh,
     /// True while the parts belong to the replica's staged catch-up.
     is_staging: bool,
     binding: [u8; 32],
@@ -88,6 +90,16 @@ enum Phase {
     /// The peer's first announcement is incomplete.
     Vector,
     Ready,
+}
+
+/// The requests for a current announcement (EVT-23). Each end has at most one in flight.
+#[derive(Debug, Default)]
+struct Refresh {
+    /// True if a `REFRESH` has to be sent, because any earlier one is too old.
+    is_due: bool,
+    is_in_flight: bool,
+    /// True if the peer waits for `REFRESHED`.
+    owes_answer: bool,
 }
 
 /// The reason for closing a channel.
@@ -155,6 +167,7 @@ impl Channel {
             sent_memory: None,
             syncing: None,
             sync_ticket: None,
+            refresh: Refresh::default(),
             is_staging: false,
             binding,
             ahead: SortedMap::new(),
@@ -240,6 +253,29 @@ impl Channel {
         }
     }
 
+    /// Asks for a current announcement. For an older version, the latest one has to do.
+    pub(super) fn request_refresh(&mut self) {
+        self.refresh.is_due = self.says(Flags::REFRESHES);
+    }
+
+    pub(super) const fn is_refreshing(&self) -> bool {
+        self.refresh.is_due || self.refresh.is_in_flight
+    }
+
+    /// EVT-23: answers the peer's `REFRESH`, and sends one if that is due.
+    pub(super) fn refresh(&mut self, content: &Content, cx: &mut Cx<'_>) {
+        let Self { refresh, sender, .. } = self;
+        if refresh.owes_answer && sender.announce(content, cx) && sender.has_room() {
+            refresh.owes_answer = false;
+            sender.send(frames::REFRESHED, Bytes::new(), cx);
+        }
+        if refresh.is_due && !refresh.is_in_flight && sender.has_room() {
+            refresh.is_due = false;
+            refresh.is_in_flight = true;
+            sender.send(frames::REFRESH, Bytes::new(), cx);
+        }
+    }
+
     /// Returns the reason if this end has already decided to refuse the peer.
     pub(super) fn refusal(&self) -> Option<Fault> {
         if let Phase::Refusing(fault) = &self.phase { Some(fault.clone()) } else { None }
@@ -306,6 +342,10 @@ impl Channel {
                 (Phase::Ready, frames::SYNCED) => {
                     let synced = self.syncing.take();
                     self.persisted = synced.ok_or_else(|| violation("it answered no request"))?;
+                }
+                (Phase::Vector | Phase::Ready, frames::REFRESH) => self.refresh.owes_answer = true,
+                (Phase::Ready, frames::REFRESHED) if self.refresh.is_in_flight => {
+                    self.refresh.is_in_flight = false;
                 }
                 (_, kind) => {
                     return Err(violation(format!("a frame of kind {kind} is out of order")));

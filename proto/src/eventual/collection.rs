@@ -304,15 +304,15 @@ impl Collection {
     }
 
     fn advance_join(&mut self, cx: &Cx<'_>) {
-        if self.join.advance(&self.members, &self.channels, self.replica.state.content().seen(), cx)
-        {
+        let seen = self.replica.state.content().seen();
+        if self.join.advance(&self.members, &mut self.channels, seen, cx) {
             self.review_at = Some(cx.now());
         }
     }
 
     /// Sends on each channel what is due and has room.
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let flags = Flags::NONE
+        let flags = Flags::REFRESHES
             .with(Flags::DURABLE, self.config.durable)
             .with(Flags::JOINED, self.join.has_ended() && !self.behind.is_behind())
             .with(Flags::LIMITED, self.memory.is_some())
@@ -324,9 +324,11 @@ impl Collection {
         let Replica { state, tail, store, .. } = &mut self.replica;
         for channel in self.channels.values_mut() {
             channel.forget_seen(state.content().seen());
+            let flags = flags.with(Flags::NEEDED, !channel.ours && self.join.needs(&channel.peer));
             channel.send_flags(flags, needs_substitute, cx);
             channel.send_memory(memory, cx);
             channel.sync(store.as_ref(), self.durable_wanted > 0, cx);
+            channel.refresh(state.content(), cx);
             channel.sender.pump(state, tail, cx);
             if channel.is_ready() {
                 channel.sender.report_backlog(state, tail, cx);

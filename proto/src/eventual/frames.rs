@@ -15,9 +15,11 @@
 //! | 58 `SYNCED` | both | nothing: all that the sender had when `SYNC` arrived is on its disk |
 //! | 59 `MEMORY` | both | the memory that the sender has left, if it has a limit |
 //! | 60 `BACKLOG` | both | a [`Backlog`] |
+//! | 61 `REFRESH` | both | nothing: asks for `REFRESHED` |
+//! | 62 `REFRESHED` | both | nothing: the sender has announced all that it had when `REFRESH` arrived |
 //!
 //! The kinds from 54 need the ability `EVENTUAL_RESUME`, and 59 needs `MEMORY_ROOM`. Kind 60 goes
-//! only to a peer whose flags ask for it.
+//! only to a peer whose flags ask for it, and 61 only to one whose flags offer it.
 
 use alloc::vec::Vec;
 
@@ -43,6 +45,8 @@ pub(super) const SYNC: u8 = 57;
 pub(super) const SYNCED: u8 = 58;
 pub(super) const MEMORY: u8 = 59;
 pub(super) const BACKLOG: u8 = 60;
+pub(super) const REFRESH: u8 = 61;
+pub(super) const REFRESHED: u8 = 62;
 
 /// Returns the maximum payload size of a channel's first frame (WIRE-03).
 pub(crate) const fn first_limit(kind: u8) -> Option<u32> {
@@ -58,7 +62,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
         MEMORY => Some(31),
         BACKLOG => Some(41),
         FLAGS | CATCH_UP => Some(1),
-        PULL | DONE | SYNC | SYNCED => Some(0),
+        PULL | DONE | SYNC | SYNCED | REFRESH | REFRESHED => Some(0),
         _ => None,
     }
 }
@@ -110,6 +114,10 @@ impl Flags {
     pub(super) const LIMITED: Self = Self(16);
     /// The sender lacks writes that did not fit in its memory, and wants a `BACKLOG` after each change.
     pub(super) const BEHIND: Self = Self(32);
+    /// The sender answers `REFRESH` (EVT-23).
+    pub(super) const REFRESHES: Self = Self(64);
+    /// The sender's join needs this channel, so the receiver does not close it as a spare one.
+    pub(super) const NEEDED: Self = Self(128);
 
     pub(super) const fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
@@ -118,7 +126,7 @@ impl Flags {
     /// MEM-17: returns the flags for a peer without the ability `EVENTUAL_BACKLOG`, which finds a
     /// substitute only for a neighbour that is closing.
     pub(super) const fn for_older_version(self, needs_substitute: bool) -> Self {
-        Self(self.0 & !(Self::LIMITED.0 | Self::BEHIND.0))
+        Self(self.0 & !(Self::LIMITED.0 | Self::BEHIND.0 | Self::REFRESHES.0 | Self::NEEDED.0))
             .with(Self::LEAVING, needs_substitute && self.has(Self::BEHIND))
     }
 

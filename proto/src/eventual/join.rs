@@ -29,6 +29,8 @@ pub(super) struct Join {
     awaited: SortedMap<PeerId, Wait>,
     /// True once the replica has had all of a neighbour that has data and has joined.
     confirmed: bool,
+    /// True if a member may have passed its writes to one that was heard before it.
+    must_ask_again: bool,
     /// True once a join has ended, or has found no member.
     has_ended: bool,
     deadline: Option<Instant>,
@@ -48,13 +50,13 @@ enum Phase {
 /// The wait for one member.
 #[derive(Debug, Default)]
 struct Wait {
-    /// Its first announcement, so that a busy member cannot postpone the end, and the channel.
+    /// Its first announcement or its answer, so that writes cannot postpone the end, and the channel.
     goal: Option<(Vector, ChannelId)>,
     /// Since when it has been without a connection, refused, or not a member.
     absent_since: Option<Instant>,
     is_overdue: bool,
-    /// True if it has left or lost writes, which it may have passed to a neighbour.
-    has_left: bool,
+    /// True if it was asked again, and has not answered.
+    is_asked: bool,
 }
 
 impl Join {
@@ -72,7 +74,15 @@ impl Join {
 
     /// Returns the members to connect to.
     pub(super) fn awaited(&self) -> impl Iterator<Item = PeerId> {
-        self.awaited.keys().copied()
+        let heard = self.to_ask_again().filter(|peer| !self.awaited.contains_key(peer));
+        self.awaited.keys().copied().chain(heard)
+    }
+
+    /// Returns true if the join would have to replace a channel that this member closed.
+    pub(super) fn needs(&self, peer: &PeerId) -> bool {
+        self.phase == Phase::Alone
+            || self.awaited.contains_key(peer)
+            || self.knows_few() && self.known.contains(peer)
     }
 
     /// Queues a member, if the search is running.
@@ -86,13 +96,13 @@ impl Join {
     pub(super) fn advance(
         &mut self,
         members: &Members,
-        channels: &Channels,
+        channels: &mut Channels,
         seen: &Vector,
         cx: &Cx<'_>,
     ) -> bool {
         self.deadline = None;
         if !channels.values().any(|channel| channel.is_ready()) {
-            self.on_alone(members, cx);
+            self.on_alone(members, seen, cx);
             return false;
         }
         match self.phase {
@@ -103,27 +113,28 @@ impl Join {
             }
             Phase::Searching(_) | Phase::Waiting => {}
         }
-        let before: Vec<_> = self.awaited().collect();
+        let before: Vec<_> = self.awaited.keys().copied().collect();
         // Ending one wait can start or shorten others.
         let mut changed = true;
         while changed {
             self.deadline = None;
             changed = self.end_search(cx) | self.start_waits();
             changed |= self.end_waits(members, channels, seen, cx);
+            changed = changed || self.ask_again(members, channels, cx);
         }
         if self.phase == Phase::Waiting && self.pending() == 0 {
             *self = Self { phase: Phase::Joined, has_ended: true, ..Self::default() };
         }
-        !self.awaited().eq(before)
+        self.is_joined() || !self.awaited.keys().copied().eq(before)
     }
 
-    fn on_alone(&mut self, members: &Members, cx: &Cx<'_>) {
+    fn on_alone(&mut self, members: &Members, seen: &Vector, cx: &Cx<'_>) {
         self.has_ended |= members.len() == 0 && !cx.shared.search.is_running(cx.now());
         if core::mem::take(&mut self.phase) != Phase::Alone {
             // Only the members that are known to have more are remembered.
-            self.awaited.retain(|_, wait| wait.goal.is_some());
+            self.awaited.retain(|_, wait| wait.has_more_than(seen));
             self.awaited.values_mut().for_each(|wait| wait.absent_since = None);
-            self.known = self.awaited().collect();
+            self.known = self.awaited.keys().copied().collect();
             self.queue.clear();
             self.confirmed = false;
         }
@@ -173,45 +184,80 @@ impl Join {
         seen: &Vector,
         cx: &Cx<'_>,
     ) -> bool {
-        let (now, count, mut ask_again) = (cx.now(), self.awaited.len(), false);
+        let (now, count) = (cx.now(), self.awaited.len());
+        let pending = self.pending();
         self.awaited.retain(|peer, wait| {
             let channel = channels.get(peer).filter(|channel| channel.is_ready());
             if let Some(channel) = channel {
-                wait.on_announcement(&channel.has, channel.sender.channel);
+                self.must_ask_again |= wait.on_announcement(channel);
             }
-            if wait.goal.as_ref().is_some_and(|(goal, _)| seen.covers(goal)) {
-                ask_again |= wait.has_left;
+            if !wait.is_asked && wait.goal.as_ref().is_some_and(|(goal, _)| seen.covers(goal)) {
                 return false;
             }
-            wait.has_left |= channel.is_none() && members.get(peer).is_none();
-            // A member that is loading has a connection, but accepts no channel yet.
-            let admitted = members.get(peer).is_some_and(|member| !member.is_refused());
-            let present = channel.is_some() || admitted && cx.shared.links.contains_key(peer);
+            let present = channel.is_some() || is_connected(peer, members, cx);
             wait.absent_since = if present { None } else { wait.absent_since.or(Some(now)) };
             let patience = match wait.goal {
                 _ if self.confirmed => limits::EVENTUAL_ABSENT_CONFIRMED,
-                Some(_) if members.knows(peer) => limits::EVENTUAL_ABSENT_WITH_DATA,
+                Some(_) if members.knows(peer) && wait.has_more_than(seen) => {
+                    limits::EVENTUAL_ABSENT_WITH_DATA
+                }
                 _ => limits::EVENTUAL_ABSENT,
             };
             let until = wait.absent_since.map(|since| since + patience);
             let is_overdue = until.is_some_and(|at| at <= now);
-            ask_again |= is_overdue && !wait.is_overdue;
+            self.must_ask_again |= is_overdue && !wait.is_overdue;
             wait.is_overdue = is_overdue;
             self.deadline = earliest([self.deadline, until.filter(|_| !is_overdue)]);
             true
         });
-        let ended = self.awaited.len() != count;
+        let ended = self.awaited.len() != count || self.pending() < pending;
         let neighbours = || channels.values().filter(|channel| channel.is_ready());
         let confirms = |channel: &Channel| {
             channel.says(Flags::JOINED) && !channel.has.is_empty() && seen.covers(&channel.has)
         };
         let is_confirmed = !self.confirmed && neighbours().any(|channel| confirms(channel));
         self.confirmed |= is_confirmed;
-        if ask_again {
-            // An absent member may have passed its writes to a neighbour that was already heard.
-            neighbours().for_each(|it| self.awaited.entry(it.peer).or_default().goal = None);
+        ended || is_confirmed
+    }
+
+    /// Asks for current announcements once all members are heard or given up. Returns true if it did.
+    ///
+    /// A member that answers on the same channel has not restarted in between. If all do, the
+    /// answers cover all that they had at one instant, so no handover can slip between them.
+    fn ask_again(&mut self, members: &Members, channels: &mut Channels, cx: &Cx<'_>) -> bool {
+        let is_heard = |wait: &Wait| wait.is_overdue || wait.goal.is_some() && !wait.is_asked;
+        if !self.must_ask_again || !self.awaited.values().all(is_heard) {
+            return false;
         }
-        ended || ask_again || is_confirmed
+        self.must_ask_again = false;
+        let mut peers = self.known.iter().chain(self.awaited.keys()).chain(channels.keys());
+        if peers.next().is_none_or(|only| peers.all(|peer| peer == only)) {
+            return false;
+        }
+        for channel in channels.values_mut().filter(|channel| channel.is_ready()) {
+            // Among many members, the opener may be closing the channel, which would cost a round.
+            if self.knows_few() || channel.ours || channel.was_told(Flags::NEEDED) {
+                channel.request_refresh();
+            }
+            let wait = self.awaited.entry(channel.peer).or_default();
+            wait.goal = Some((channel.has.clone(), channel.sender.channel));
+            wait.is_asked = true;
+        }
+        // A member that was heard may be between two channels.
+        let connected = self.to_ask_again().filter(|peer| is_connected(peer, members, cx));
+        for peer in connected.collect::<Vec<_>>() {
+            self.awaited.entry(peer).or_default().is_asked = true;
+        }
+        true
+    }
+
+    /// Returns the members that are asked again even if they are outside the mesh.
+    fn to_ask_again(&self) -> impl Iterator<Item = PeerId> {
+        self.known.iter().copied().take_while(|_| self.knows_few())
+    }
+
+    fn knows_few(&self) -> bool {
+        self.known.len() <= limits::EVENTUAL_JOIN_MEMBERS
     }
 
     fn pending(&self) -> usize {
@@ -220,12 +266,34 @@ impl Join {
 }
 
 impl Wait {
-    fn on_announcement(&mut self, has: &Vector, channel: ChannelId) {
-        match &mut self.goal {
-            Some((_, of)) if *of == channel => {}
-            Some((goal, of)) if has.covers(goal) => *of = channel,
-            // This is the first, or the member has restarted and lost writes.
-            goal => self.has_left |= goal.replace((has.clone(), channel)).is_some(),
-        }
+    fn has_more_than(&self, seen: &Vector) -> bool {
+        self.goal.as_ref().is_some_and(|(goal, _)| !seen.covers(goal))
     }
+
+    /// Updates the goal. Returns true if the member may have handed over writes and lost them.
+    fn on_announcement(&mut self, channel: &Channel) -> bool {
+        let id = channel.sender.channel;
+        match &mut self.goal {
+            Some((goal, of)) if *of == id => {
+                if self.is_asked && !channel.is_refreshing() {
+                    goal.clone_from(&channel.has);
+                    self.is_asked = false;
+                }
+            }
+            Some((goal, of)) if !self.is_asked && channel.has.covers(goal) => *of = id,
+            // A first announcement does not show whether the member has just restarted.
+            goal => {
+                *goal = Some((channel.has.clone(), id));
+                self.is_asked = false;
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Returns true for an admitted member with a connection. While it loads, it accepts no channel.
+fn is_connected(peer: &PeerId, members: &Members, cx: &Cx<'_>) -> bool {
+    members.get(peer).is_some_and(|member| !member.is_refused())
+        && cx.shared.links.contains_key(peer)
 }

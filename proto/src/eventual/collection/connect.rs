@@ -175,8 +175,9 @@ impl Collection {
         self.members.choose(contact, &demand, cx);
         let spare =
             self.channels.values().filter(|it| it.ours && !self.members.is_chosen(&it.peer));
-        let (busy, spare): (Vec<_>, Vec<_>) =
-            spare.partition(|it| it.pull.is_some() || it.sender.is_answering());
+        let (busy, spare): (Vec<_>, Vec<_>) = spare.partition(|it| {
+            it.pull.is_some() || it.sender.is_answering() || it.says(Flags::NEEDED)
+        });
         let retry = (!busy.is_empty()).then(|| now + limits::EVENTUAL_SUBSTITUTE);
         for peer in spare.into_iter().map(|channel| channel.peer).collect::<Vec<_>>() {
             self.end_channel(&peer, Some(CloseCode::SUCCESS), cx);

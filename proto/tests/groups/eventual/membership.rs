@@ -123,6 +123,84 @@ fn evt_23_a_member_that_returns_empty_has_left_its_writes_with_a_neighbour() {
 }
 
 #[test]
+fn evt_23_a_member_may_hand_over_and_return_unnoticed() {
+    for is_old in [false, true] {
+        let mut cluster = apart(3);
+        if is_old {
+            let old = Abilities::OURS.without(Abilities::EVENTUAL_RESUME);
+            cluster.edit(2, |draft| draft.set_abilities(old));
+        }
+        let dot = cluster.write(0, insert("a", "1"));
+        cluster.link(1, 2);
+        cluster.run(SECOND / 10);
+        cluster.link(0, 2);
+        cluster.run_only(SECOND, |to| to != 1);
+        cluster.run_only(SECOND / 10, |to| to == 1);
+        assert!(cluster.status(1).neighbours[0].has.contains(dot));
+        cluster.restart(0, Disk::default());
+        cluster.link(0, 1);
+        cluster.run_only(SECOND, |to| to != 2);
+        assert!(!joined(&cluster, 1), "is old: {is_old}");
+        cluster.run(SECOND / 10);
+        assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
+    }
+}
+
+#[test]
+fn evt_23_an_announcement_from_before_a_handover_does_not_end_a_join() {
+    let mut cluster = apart(3);
+    cluster.write(0, insert("a", "1"));
+    cluster.link(1, 2);
+    // No time passes, so the neighbour holds back its second announcement (EVT-14).
+    while cluster.deliver(|_| true).is_some() {}
+    cluster.link(0, 2);
+    while cluster.deliver(|_| true).is_some() {}
+    assert_eq!([1, 2].map(|at| cluster.content(at).len()), [0, 1]);
+    cluster.edit(0, |draft| draft.remove_group(&ID));
+    cluster.edit(0, |draft| draft.add_group(ID));
+    cluster.restart(0, Disk::default());
+    cluster.link(0, 1);
+    while !joined(&cluster, 1) {
+        cluster.deliver(|_| true).expect("the join waits for no timer");
+    }
+    assert_eq!(cluster.content(1).len(), 1);
+}
+
+#[test]
+fn evt_23_a_handover_to_a_member_without_a_channel_is_awaited() {
+    for heir in 2..14 {
+        let mut cluster = apart(14);
+        cluster.write(0, insert("a", "1"));
+        (2..14).for_each(|at| cluster.link(1, at));
+        cluster.run(SECOND);
+        cluster.link(0, heir);
+        cluster.run_only(SECOND, |to| to != 1);
+        assert_eq!(cluster.content(heir).len(), 1);
+        cluster.restart(0, Disk::default());
+        cluster.cut(1, heir);
+        cluster.link(1, heir);
+        cluster.link(0, 1);
+        cluster.run_only(SECOND, |to| to != heir);
+        assert!(!joined(&cluster, 1), "heir: {heir}");
+        cluster.run(SECOND);
+        assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
+    }
+}
+
+#[test]
+fn evt_23_a_join_ends_under_continuous_writes() {
+    let mut cluster = apart(3);
+    pairs(3).for_each(|(a, b)| cluster.link(a, b));
+    for round in 0..10 {
+        for at in 0..3 {
+            cluster.write(at, large(round, 1));
+            cluster.run_only(limits::EVENTUAL_ANNOUNCE, |to| to == at);
+        }
+    }
+    assert!((0..3).all(|at| joined(&cluster, at)));
+}
+
+#[test]
 fn evt_23_a_new_member_of_a_large_collection_asks_beyond_its_mesh() {
     for holder in 1..12 {
         let mut cluster = apart(12);
