@@ -87,6 +87,24 @@ fn str_54_stalls_at_both_ends_keep_the_order_of_consumer_and_item() -> anyhow::R
 }
 
 #[test]
+fn str_54_a_stall_gives_a_local_consumer_no_earlier_item() -> anyhow::Result<()> {
+    let mut sim = Cluster::empty(1);
+    let [node, ..] = near_and_far(&mut sim);
+    let producer = node.streams().producer().lossy().build()?;
+    sim.pass(2 * SECOND);
+    sim.world().stall_node(HostId(0), 2 * SECOND);
+    let mut early = node.streams().consumer().with_own(true).build();
+    producer.try_send(0)?;
+    sim.pass(SECOND);
+    let mut late = node.streams().consumer().with_own(true).build();
+    sim.wait(producer.when().subscribed().minimum_of(2));
+    send(&mut sim, &producer, 1..2);
+    assert_eq!(received(&mut sim, &mut early), [0, 1]);
+    assert_eq!(received(&mut sim, &mut late), [1]);
+    Ok(())
+}
+
+#[test]
 fn str_54_a_ticket_counts_from_its_addition_while_the_event_loop_stalls() -> anyhow::Result<()> {
     for (steps, items, missed) in [
         (&["grant", "send"][..], vec![0, 1], 0),

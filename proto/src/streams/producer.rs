@@ -15,6 +15,7 @@ mod undelivered;
 mod window;
 
 use alloc::sync::Arc;
+use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -292,7 +293,12 @@ impl Producer {
         let (owner, state, terms) = (self.owner(), State::Connected, Some(consumer.terms));
         let (channel, peer) = (consumer.channel, consumer.entry.clone());
         if self.consumers.is_empty() && known.is_none() && self.total.is_none() {
-            self.beginnings.on_first_subscriber(Beginning::new(cx.now(), self.log.next()));
+            let mut beginning = Beginning::new(cx.now(), self.log.next());
+            if self.online && peer.id() == cx.env.catalog.local_id() {
+                // A local subscription overtakes the send queue, whose items may be of any age.
+                beginning.delay = Duration::MAX;
+            }
+            self.beginnings.on_first_subscriber(beginning);
         }
         self.consumers.insert(subscription, consumer);
         cx.shared.channels.assign(channel, Route::Producer(self.id, subscription));

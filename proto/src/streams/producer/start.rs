@@ -213,8 +213,8 @@ impl Producer {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Beginning {
     pub(super) at: Instant,
-    /// How much earlier the application acted.
-    delay: Duration,
+    /// How much earlier the application may have acted.
+    pub(super) delay: Duration,
     pub(super) first: u64,
 }
 
