@@ -43,6 +43,7 @@ use mosaik_proto::{
     Core, Outbox,
     internal::invariants::{Invariants, Pace},
     node::{self, NodeCore},
+    streams::Request,
     time::{Instant, earliest},
 };
 
@@ -169,6 +170,7 @@ impl EventLoop {
             Source::Producer(id) => {
                 let Some(mut turn) = self.streams.producer(id) else { return };
                 while let Some(event) = self.streams.next_of_producer(&mut turn, now) {
+                    self.advance_clock_to(&event);
                     self.step(event);
                 }
                 self.streams.run_corridors(self.clock.now.mono);
@@ -176,6 +178,7 @@ impl EventLoop {
             Source::Consumer(id) => {
                 let Some(mut turn) = self.streams.consumer(id) else { return };
                 while let Some(event) = self.streams.next_of_consumer(&mut turn) {
+                    self.advance_clock_to(&event);
                     self.step(event);
                 }
                 self.streams.run_corridors(self.clock.now.mono);
@@ -307,6 +310,17 @@ impl EventLoop {
             monitor.on_round(self.clock.now.mono, self.clock.uptime, || self.groups.on_resume());
         }
         more || turns == TURNS
+    }
+
+    /// Reads the clocks again if the event reports a call that another thread made during this round.
+    /// The core could not order calls that lie in its future (STR-54).
+    fn advance_clock_to(&mut self, event: &node::Event) {
+        if let node::Event::Streams(Request::Reached(_, at) | Request::Credentials { at, .. }) =
+            event
+            && *at > self.clock.now.mono
+        {
+            self.read_clocks();
+        }
     }
 
     /// Receives packets if the loop polls the transport directly. Returns `true` if more may be

@@ -64,8 +64,10 @@ impl Beginnings {
     }
 
     fn first_item(&self, now: Instant) -> Beginning {
-        let at = self.first_item_at.unwrap_or(now);
-        Beginning { at, delay: at.since(self.first_sent_at.unwrap_or(at)), first: 0 }
+        let offered_at = self.first_item_at.unwrap_or(now);
+        let sent_at = self.first_sent_at.unwrap_or(offered_at);
+        // The host may have read its clock just before another thread sent the item.
+        Beginning { at: offered_at.max(sent_at), delay: offered_at.since(sent_at), first: 0 }
     }
 
     fn add_credentials(&mut self, version: PeerEntryVersion, beginning: Beginning) {
