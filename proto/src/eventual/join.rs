@@ -224,6 +224,7 @@ impl Join {
     ///
     /// A member that answers on the same channel has not restarted in between. If all do, the
     /// answers cover all that they had at one instant, so no handover can slip between them.
+    /// Above `EVENTUAL_JOIN_MEMBERS`, only the neighbours are asked.
     fn ask_again(&mut self, members: &Members, channels: &mut Channels, cx: &Cx<'_>) -> bool {
         let is_heard = |wait: &Wait| wait.is_overdue || wait.goal.is_some() && !wait.is_asked;
         if !self.must_ask_again || !self.awaited.values().all(is_heard) {
