@@ -56,7 +56,7 @@ pub struct Image {
     confirmed: Vector,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Stored {
     Record(Bytes),
     Snapshot(Vec<Bytes>),
@@ -109,6 +109,15 @@ impl World {
     #[must_use]
     pub fn image(&self, host: HostId) -> Image {
         self.replicas.hosts.get(&host).map(|it| it.disk.clone()).unwrap_or_default()
+    }
+
+    /// Returns the writes that a replica has given to its disk, whether they are synced or not.
+    pub(super) fn stored_writes(&self, host: HostId) -> Vector {
+        let mut image = self.image(host);
+        for (_, stored) in &self.replicas.hosts[&host].pending {
+            image.store(stored.clone());
+        }
+        image.load().map(|state| state.content().seen().clone()).unwrap_or_default()
     }
 
     /// Replaces the disk of a replica at its next start. The image may be from any host.

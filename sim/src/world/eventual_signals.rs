@@ -91,7 +91,13 @@ impl World {
             |of: &Process| *of == process || all[&process].neighbours.contains(&self.peer(of.host));
         let sources = all.iter().filter(|(of, _)| is_source(of));
         let at_most = sources.flat_map(|(_, it)| it.seen.iter().chain(it.at_most.iter())).collect();
-        self.replicas.lives.all.entry(process).or_default().at_most = at_most;
+        let stored = self.stored_writes(process.host);
+        let life = self.replicas.lives.all.entry(process).or_default();
+        life.at_most = at_most;
+        if life.durable {
+            // The replica is gone, but its records show what it has merged in its last step.
+            stored.iter().for_each(|dot| life.seen.raise(dot));
+        }
     }
 
     /// Records what is on a host's disk now.
