@@ -103,6 +103,19 @@ fn disc_05_a_node_learns_of_its_later_incarnation_from_a_neighbour() {
     assert!(world.converged());
 }
 
+#[test]
+fn disc_05_a_node_learns_of_a_later_tombstone_from_a_neighbour() {
+    let mut world = world(&[0, 0, 0]);
+    world.run_for(Duration::from_secs(30));
+    let now = world.clock().wall;
+    let tombstone = LocalEntry::new(network(), key(2), now).depart(now);
+    let link = world.net.link(0, 1).expect("a link");
+    world.inject(0, link, frames::ITEMS, wire::encode(&(1u32, tombstone)));
+    assert!(!world.sees(0, 2));
+    world.run_for(Duration::from_secs(1));
+    assert!(world.converged());
+}
+
 /// DISC-04: conflicting clock reports cannot make a node re-sign its entry without limit.
 #[test]
 fn disc_45_clocks_that_never_agree_cost_little() {
