@@ -35,6 +35,8 @@ pub(super) struct Intake {
     verify: Verifier,
     /// Peers whose latest record was rejected, with the reason.
     refused: SortedMap<PeerId, (Refused, Instant)>,
+    /// When a peer was last added to those because its record was dated in the future.
+    skew_found_at: Instant,
     clash: VersionConflict,
 }
 
@@ -79,7 +81,12 @@ impl Intake {
             asked,
             pending: None,
         };
-        Self { verify: UnverifiedEntry::verify, refused: SortedMap::new(), clash }
+        Self {
+            verify: UnverifiedEntry::verify,
+            refused: SortedMap::new(),
+            skew_found_at: Instant::ZERO,
+            clash,
+        }
     }
 
     pub(super) const fn set_verifier(&mut self, verify: Verifier) {
@@ -89,6 +96,16 @@ impl Intake {
     /// Returns the number of distinct conflicting versions of this node's record that were seen.
     pub(super) const fn clashes(&self) -> u64 {
         self.clash.count
+    }
+
+    /// Returns until when eventual collections wait for records that were dated in the future. Those
+    /// arrive again once the clocks are compared (DISC-46).
+    pub(super) fn skewed_records_until(&self, now: Instant) -> Option<Instant> {
+        let until = self.skew_found_at + limits::EVENTUAL_ABSENT;
+        let is_expected = |(refused, at): &(Refused, Instant)| {
+            *refused == Refused::Drift && now.since(*at) < limits::EVENTUAL_ABSENT
+        };
+        (now < until && self.refused.values().any(is_expected)).then_some(until)
     }
 
     /// Adds a diagnostic finding for each peer whose record was rejected.
@@ -143,6 +160,9 @@ impl Intake {
         let told = self.refused.contains_key(&peer) || self.refused.len() >= limits::REFUSALS;
         if !told {
             tracing::info!(%peer, "ignoring this peer: {refused}");
+            if refused == Refused::Drift {
+                self.skew_found_at = now;
+            }
         }
         crate::support::refusals::remember(&mut self.refused, peer, refused, now);
     }

@@ -76,6 +76,8 @@ pub(super) struct Search {
     strays: BTreeSet<SocketAddr>,
     /// True while the dial loop has not tried the candidates that the search has found.
     awaits_candidates: bool,
+    /// Until when records are expected that were rejected because of clock skew.
+    records_until: Option<Instant>,
     /// The probes of the dial loop's attempts, until the next status carries them.
     probes: Vec<Probe>,
     obstacles: Obstacles,
@@ -116,7 +118,8 @@ pub struct SearchStatus {
     pub seeds: Option<MissingSeeds>,
     /// The ids of all known seeds, for as long as that lasts.
     pub awaited: Option<BTreeSet<PeerId>>,
-    /// While the record of any seed is missing: until when eventual collections wait for it.
+    /// Until when eventual collections wait for the missing record of a seed, or for one that was
+    /// rejected because of clock skew.
     pub seeds_until: Option<Instant>,
     /// What may hide a cluster from the search.
     pub obstacles: SearchObstacles,
@@ -136,6 +139,7 @@ impl Search {
             synced: BTreeSet::new(),
             strays: BTreeSet::new(),
             awaits_candidates: false,
+            records_until: None,
             probes: Vec::new(),
             obstacles: Obstacles::default(),
             last_failure: 0,
@@ -206,6 +210,10 @@ impl Search {
 
     pub(super) const fn await_candidates(&mut self, awaits: bool) {
         self.stale |= core::mem::replace(&mut self.awaits_candidates, awaits) != awaits;
+    }
+
+    pub(super) fn await_records(&mut self, until: Option<Instant>) {
+        self.stale |= core::mem::replace(&mut self.records_until, until) != until;
     }
 
     pub(super) fn probe(&mut self, addrs: &[Address]) {
@@ -349,8 +357,13 @@ impl Search {
             matches!(contact(peer), Contact::None)
                 || catalog.get(peer).is_none() && catalog.tombstone(peer).is_none()
         };
-        let dialling = self.seeds.lacks_any(cx.me, is_unknown) && !self.solo;
-        let seeds_until = dialling.then(|| self.started + limits::EVENTUAL_ABSENT);
+        // A connected seed has yet to supersede the tombstone of its former process (DISC-05).
+        let is_awaited = |peer: &PeerId| {
+            is_unknown(peer) || catalog.tombstone(peer).is_some() && cx.connections.is_linked(peer)
+        };
+        let dialling = self.seeds.lacks_any(cx.me, is_awaited) && !self.solo;
+        let seeds_until =
+            dialling.then(|| self.started + limits::EVENTUAL_ABSENT).max(self.records_until);
         let seeds = self.seeds.review(cx.me, connected, contact).filter(|_| !self.solo);
         let obstacles = self.obstacles.review(|peer| connected && !is_unknown(peer), now);
         let obstacles = if self.solo { SearchObstacles::NONE } else { obstacles };

@@ -289,7 +289,7 @@ pub enum Event {
     Search {
         /// True while address sources are read, or peers from them are dialled.
         looking: bool,
-        /// Until when seeds are awaited whose records are missing.
+        /// Until when the missing records of seeds and of peers with skewed clocks are awaited.
         seeds_until: Option<Instant>,
     },
     /// Closes all replicas. Ends with [`Action::Left`].

@@ -116,6 +116,22 @@ fn disc_05_a_node_learns_of_a_later_tombstone_from_a_neighbour() {
     assert!(world.converged());
 }
 
+#[test]
+fn evt_23_a_future_dated_record_is_awaited_for_a_limited_time() {
+    let mut world = world(&[0, 0]);
+    world.run_for(Duration::from_secs(30));
+    let link = world.net.link(0, 1).expect("a link");
+    let until = world.now + Duration::from_secs(5);
+    for (ahead, expected) in [(HOUR, Some(until)), (HOUR, Some(until)), (0, None)] {
+        let dated = UnixMillis(world.clock().wall.0.saturating_add_signed(ahead));
+        let record = LocalEntry::new(network(), key(2), dated).signed().to_unverified();
+        world.inject(0, link, frames::ITEMS, wire::encode(&(0u32, record)));
+        world.step(0, Input::ReviewSearch);
+        assert_eq!(world.nodes[0].seeds_until, expected);
+        world.run_for(Duration::from_secs(1));
+    }
+}
+
 /// DISC-04: conflicting clock reports cannot make a node re-sign its entry without limit.
 #[test]
 fn disc_45_clocks_that_never_agree_cost_little() {

@@ -62,6 +62,7 @@ pub(crate) struct Node {
     pub(crate) bytes: usize,
     pub(crate) probes: Vec<Probe>,
     pub(crate) is_looking: bool,
+    pub(crate) seeds_until: Option<Instant>,
 }
 
 /// The simulated nodes, their links, and the messages in flight.
@@ -148,6 +149,7 @@ impl World {
             bytes: 0,
             probes: Vec::new(),
             is_looking: false,
+            seeds_until: None,
         };
         if n < self.nodes.len() {
             self.nodes[n] = node;
@@ -354,6 +356,7 @@ impl World {
             Output::Seek => node.seeks.push(self.now),
             Output::Search(status) => {
                 node.is_looking = status.looking == Some(true);
+                node.seeds_until = status.seeds_until;
                 node.probes.extend(status.probes);
             }
             Output::Count(_) | Output::Role(..) | Output::SearchDue => {}

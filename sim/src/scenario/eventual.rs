@@ -328,4 +328,11 @@ mod tests {
         assert!((1..=3).map(run).all(|report| report.writes > 20));
         assert_eq!(run(4), run(4));
     }
+
+    #[test]
+    fn signals_are_true_while_members_with_wrong_clocks_are_replaced() {
+        for seed in [710_000_153, 710_000_633, 710_002_448, 710_001_833] {
+            Eventual::new(seed).run().unwrap();
+        }
+    }
 }

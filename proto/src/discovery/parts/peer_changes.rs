@@ -60,7 +60,9 @@ impl Parts {
         let peer = candidate.id();
         let kept = cx.connections.is_linked(&peer) || self.topology.is_configured(&peer, cx);
         let link = source.link();
-        let entry = self.intake.admit_entry(candidate, link, kept, &mut self.clocks, cx)?;
+        let admitted = self.intake.admit_entry(candidate, link, kept, &mut self.clocks, cx);
+        self.search.await_records(self.intake.skewed_records_until(cx.now.mono));
+        let entry = admitted?;
         let incarnation = entry.update_version().incarnation;
         let restarted =
             cx.catalog.rank(&peer).is_some_and(|(old, _)| old.incarnation < incarnation);
