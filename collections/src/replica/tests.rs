@@ -71,9 +71,12 @@ async fn detects_divergence<C: Content>(
     };
     let groups: Vec<_> = nodes.iter().zip([false, true, false]).map(join).collect();
     let mut notices = groups[1].notices();
+    // Until the first write there is one voter, whose state would win even if it is the faulty one.
+    groups[0].execute(command(0)).await.expect("the command commits");
+    groups[1].when().redundant().await;
     let count = limits::DIGEST_EVERY + 10;
     let written =
-        groups[0].execute_many((0..count).map(&command)).await.expect("the command commits");
+        groups[0].execute_many((1..count).map(&command)).await.expect("the command commits");
     for group in &groups {
         group.when().committed().reaches(*written.end()).await;
     }
