@@ -19,6 +19,8 @@ pub struct Versions {
     signed: SortedSet<(PeerId, PeerEntryVersion, Digest)>,
     seen: SortedMap<(Process, PeerId), PeerEntryVersion>,
     departed: BTreeMap<PeerId, PeerEntryVersion>,
+    /// The highest version of a leave message, which is not the last if a clock was set back.
+    highest_departure: BTreeMap<PeerId, PeerEntryVersion>,
     /// Pairs of a process and a peer that it removed because of a leave message.
     let_go: SortedSet<(Process, PeerId)>,
     /// Processes whose current step handles data from a peer.
@@ -43,15 +45,17 @@ impl Versions {
     /// Records that a peer signed a leave message with this version.
     pub fn departed(&mut self, peer: PeerId, version: PeerEntryVersion) {
         self.departed.insert(peer, version);
+        let highest = self.highest_departure.entry(peer).or_default();
+        *highest = version.max(*highest);
         // Any earlier removal of this peer belongs to an earlier departure.
         self.let_go.retain(|(_, other)| *other != peer);
     }
 
-    /// Returns true if the peer's leave message supersedes the entry that the process knows.
+    /// Returns true if a leave message of the peer supersedes the entry that the process knows.
     #[must_use]
     pub fn has_departed(&self, process: Process, peer: &PeerId) -> bool {
         let seen = self.seen.get(&(process, *peer)).copied().unwrap_or_default();
-        self.departed.get(peer).is_some_and(|last| seen <= *last)
+        self.highest_departure.get(peer).is_some_and(|highest| seen <= *highest)
     }
 
     /// Records that a process removed a peer. A removal caused by a message is final, since it
