@@ -388,6 +388,7 @@ impl World {
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);
             self.signals.action(self.now, process.host, &action);
+            self.note_last_announcement(process, &action);
             let checked = self.checkers.action(self.now, process, &action);
             self.check(checked);
             self.execute(process, action);

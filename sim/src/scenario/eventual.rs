@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn signals_are_true_while_members_with_wrong_clocks_are_replaced() {
-        for seed in [710_000_153, 710_000_633, 710_002_448, 710_001_833, 710_003_443] {
+        for seed in [710_000_153, 710_000_633, 710_002_448, 710_001_833, 710_003_443, 710_000_907] {
             Eventual::new(seed).run().unwrap();
         }
     }

@@ -7,7 +7,9 @@ use mosaik_proto::{
     eventual::{Dot, Status, Vector},
     ids::GroupId,
     internal::sorted::{SortedMap, SortedSet},
+    node::Action,
     time::Instant,
+    wire,
 };
 
 use super::World;
@@ -20,6 +22,8 @@ use crate::{
 pub(super) const ID: GroupId = Digest::from_bytes([0xe7; 32]);
 /// With more members than this, a joining replica relies on a neighbour for the others (EVT-23).
 const ASKED_MEMBERS: usize = 32;
+/// The kind of the frame that announces writes (EVT-14).
+const HAVE: u8 = 50;
 
 /// The history of all replicas of a world.
 #[derive(Debug, Default)]
@@ -97,6 +101,22 @@ impl World {
         if life.durable {
             // The replica is gone, but its records show what it has merged in its last step.
             stored.iter().for_each(|dot| life.seen.raise(dot));
+        }
+    }
+
+    /// Records what a replica in memory has merged in the step in which it closed. Only its
+    /// announcement shows that, and it counts only for writes that a neighbour could supply.
+    pub(super) fn note_last_announcement(&mut self, process: Process, action: &Action) {
+        if let Some(life) = self.replicas.lives.all.get_mut(&process)
+            && !life.durable
+            && !life.at_most.is_empty()
+            && let Action::Write { head, body, .. } = action
+            && head.as_slice().first() == Some(&HAVE)
+            && let Ok((rows, _)) = wire::decode::<(Vec<Dot>, Option<(u64, u64)>)>(body)
+        {
+            for dot in rows.into_iter().filter(|dot| life.at_most.contains(*dot)) {
+                life.seen.raise(dot);
+            }
         }
     }
 
