@@ -271,7 +271,7 @@ pub(super) fn supersede(peer: PeerId, cx: &mut Cx<'_>) {
     }
 }
 
-/// Sends a connected peer its own record or tombstone of a later incarnation. A peer
+/// Sends a connected peer its own tombstone, or a later incarnation of its record. A peer
 /// whose clock went back is unaware of that version and has to supersede it (DISC-05). More often
 /// the peer has restarted and the connection is dead, so this returns true if it needs a probe.
 pub(super) fn remind(peer: PeerId, from: Option<LinkId>, cx: &mut Cx<'_>) -> bool {

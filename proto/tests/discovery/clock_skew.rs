@@ -105,15 +105,19 @@ fn disc_05_a_node_learns_of_its_later_incarnation_from_a_neighbour() {
 
 #[test]
 fn disc_05_a_node_learns_of_a_later_tombstone_from_a_neighbour() {
-    let mut world = world(&[0, 0, 0]);
-    world.run_for(Duration::from_secs(30));
-    let now = world.clock().wall;
-    let tombstone = LocalEntry::new(network(), key(2), now).depart(now);
-    let link = world.net.link(0, 1).expect("a link");
-    world.inject(0, link, frames::ITEMS, wire::encode(&(1u32, tombstone)));
-    assert!(!world.sees(0, 2));
-    world.run_for(Duration::from_secs(1));
-    assert!(world.converged());
+    for is_same_incarnation in [false, true] {
+        let mut world = world(&[0, 0, 0]);
+        world.run_for(Duration::from_secs(30));
+        let now = world.clock().wall;
+        let later = LocalEntry::new(network(), key(2), now);
+        let former = if is_same_incarnation { &world.nodes[2].local } else { &later };
+        let tombstone = former.depart(now);
+        let link = world.net.link(0, 1).expect("a link");
+        world.inject(0, link, frames::ITEMS, wire::encode(&(1u32, tombstone)));
+        assert!(!world.sees(0, 2));
+        world.run_for(Duration::from_secs(1));
+        assert!(world.converged());
+    }
 }
 
 #[test]

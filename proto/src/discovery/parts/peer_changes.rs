@@ -98,15 +98,12 @@ impl Parts {
     ) -> Result<(), Refused> {
         self.intake.admit_tombstone(&tombstone, link, &mut self.clocks, cx)?;
         let peer = tombstone.peer();
-        let incarnation = tombstone.version().incarnation;
-        let is_later = cx.catalog.rank(&peer).is_some_and(|(old, _)| old.incarnation < incarnation);
         let was_visible = cx.catalog.merge_tombstone(cx.now.mono, tombstone)?;
         self.on_record_removed(peer, was_visible, cx);
         cx.arm(Timer::Tombstone(peer), limits::TOMBSTONE_LIFE);
         self.relay(peer, Some(link), cx);
-        if is_later {
-            merge::remind(peer, Some(link), cx);
-        }
+        // The tombstone may be that of a former process. A peer that is really leaving ignores it.
+        merge::remind(peer, Some(link), cx);
         Ok(())
     }
 
