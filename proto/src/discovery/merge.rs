@@ -35,7 +35,7 @@ pub(super) struct Intake {
     verify: Verifier,
     /// Peers whose latest record was rejected, with the reason.
     refused: SortedMap<PeerId, (Refused, Instant)>,
-    /// When a peer was last added to those because its record was dated in the future.
+    /// When the records of a peer last began to be dated in the future.
     skew_found_at: Instant,
     clash: VersionConflict,
 }
@@ -101,11 +101,14 @@ impl Intake {
     /// Returns until when eventual collections wait for records that were dated in the future. Those
     /// arrive again once the clocks are compared (DISC-46).
     pub(super) fn skewed_records_until(&self, now: Instant) -> Option<Instant> {
-        let until = self.skew_found_at + limits::EVENTUAL_ABSENT;
-        let is_expected = |(refused, at): &(Refused, Instant)| {
-            *refused == Refused::Drift && now.since(*at) < limits::EVENTUAL_ABSENT
-        };
-        (now < until && self.refused.values().any(is_expected)).then_some(until)
+        let until = self.skew_found_at + limits::EVENTUAL_SKEW;
+        (now < until && self.refused.keys().any(|peer| self.is_skewed(peer, now))).then_some(until)
+    }
+
+    fn is_skewed(&self, peer: &PeerId, now: Instant) -> bool {
+        self.refused.get(peer).is_some_and(|(refused, at)| {
+            *refused == Refused::Drift && now.since(*at) < limits::EVENTUAL_SKEW
+        })
     }
 
     /// Adds a diagnostic finding for each peer whose record was rejected.
@@ -160,9 +163,9 @@ impl Intake {
         let told = self.refused.contains_key(&peer) || self.refused.len() >= limits::REFUSALS;
         if !told {
             tracing::info!(%peer, "ignoring this peer: {refused}");
-            if refused == Refused::Drift {
-                self.skew_found_at = now;
-            }
+        }
+        if refused == Refused::Drift && !self.is_skewed(&peer, now) {
+            self.skew_found_at = now;
         }
         crate::support::refusals::remember(&mut self.refused, peer, refused, now);
     }

@@ -142,10 +142,12 @@ impl Join {
 
     /// Stops adding members once the search has ended. Returns true if it did.
     fn end_search(&mut self, cx: &Cx<'_>) -> bool {
-        let (Phase::Searching(since), search) = (self.phase, cx.shared.search) else {
+        let (Phase::Searching(since), mut search) = (self.phase, cx.shared.search) else {
             return false;
         };
         let now = cx.now();
+        // Each new peer with a wrong clock extends the node's wait, but must not hold up a join.
+        search.seeds_until = search.seeds_until.map(|at| at.min(since + limits::EVENTUAL_SKEW));
         let enough = self.confirmed.then(|| since + limits::EVENTUAL_ABSENT_CONFIRMED);
         if search.is_dialling_seeds(now) || search.looking && enough.is_none_or(|at| at > now) {
             let times = [enough, search.seeds_until].map(|at| at.filter(|at| *at > now));

@@ -61,6 +61,9 @@ pub(crate) const EVENTUAL_ABSENT: Duration = Duration::from_secs(5);
 pub(crate) const EVENTUAL_ABSENT_WITH_DATA: Duration = Duration::from_secs(60);
 /// The same for any member and for the search, once the replica has the content of a joined member.
 pub(crate) const EVENTUAL_ABSENT_CONFIRMED: Duration = Duration::from_secs(1);
+/// How long a joining replica waits for a record that was dated in the future. Clocks may be compared
+/// only after 5 s (DISC-45), and a sync follows.
+pub(crate) const EVENTUAL_SKEW: Duration = Duration::from_secs(7);
 /// The timeout of a channel's handshake.
 pub const EVENTUAL_HANDSHAKE: Duration = Duration::from_secs(10);
 /// How long a neighbour that discovery has lost is still dialled, so that a partition heals quickly.

@@ -125,14 +125,16 @@ fn evt_23_a_future_dated_record_is_awaited_for_a_limited_time() {
     let mut world = world(&[0, 0]);
     world.run_for(Duration::from_secs(30));
     let link = world.net.link(0, 1).expect("a link");
-    let until = world.now + Duration::from_secs(5);
-    for (ahead, expected) in [(HOUR, Some(until)), (HOUR, Some(until)), (0, None)] {
+    let start = world.now;
+    for (pause, ahead, until) in
+        [(0, HOUR, Some(7)), (1, HOUR, Some(7)), (59, HOUR, Some(67)), (1, 0, None)]
+    {
+        world.run_for(Duration::from_secs(pause));
         let dated = UnixMillis(world.clock().wall.0.saturating_add_signed(ahead));
         let record = LocalEntry::new(network(), key(2), dated).signed().to_unverified();
         world.inject(0, link, frames::ITEMS, wire::encode(&(0u32, record)));
         world.step(0, Input::ReviewSearch);
-        assert_eq!(world.nodes[0].seeds_until, expected);
-        world.run_for(Duration::from_secs(1));
+        assert_eq!(world.nodes[0].seeds_until, until.map(|it| start + Duration::from_secs(it)));
     }
 }
 

@@ -74,6 +74,18 @@ fn evt_23_empty_members_of_any_version_have_joined_when_the_search_ends() {
 }
 
 #[test]
+fn evt_23_ever_new_missing_records_do_not_hold_up_a_join() {
+    let mut cluster = apart(2);
+    cluster.link(0, 1);
+    for is_joined in [false, true] {
+        let seeds_until = Some(cluster.now + 7 * SECOND);
+        cluster.feed(0, Event::Search { looking: false, seeds_until });
+        cluster.run(4 * SECOND);
+        assert_eq!(joined(&cluster, 0), is_joined);
+    }
+}
+
+#[test]
 fn evt_23_announced_writes_are_awaited_through_an_outage() {
     let mut cluster = apart(3);
     cluster.write(0, large("a", 1 << 20));
