@@ -117,6 +117,7 @@ mod saved_peers;
 mod seed_confirmation;
 mod seeds;
 mod send_queue;
+mod skewed_records;
 mod stored_group;
 mod sync;
 mod timer;

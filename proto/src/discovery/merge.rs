@@ -10,6 +10,7 @@ use super::{
     frames::Item,
     rejection::Refused,
     repair,
+    skewed_records::SkewedRecords,
     timer::Timer,
     validate::{Candidate, Validator, Verifier},
 };
@@ -35,8 +36,7 @@ pub(super) struct Intake {
     verify: Verifier,
     /// Peers whose latest record was rejected, with the reason.
     refused: SortedMap<PeerId, (Refused, Instant)>,
-    /// When the records of a peer last began to be dated in the future.
-    skew_found_at: Instant,
+    skewed: SkewedRecords,
     clash: VersionConflict,
 }
 
@@ -84,7 +84,7 @@ impl Intake {
         Self {
             verify: UnverifiedEntry::verify,
             refused: SortedMap::new(),
-            skew_found_at: Instant::ZERO,
+            skewed: SkewedRecords::new(),
             clash,
         }
     }
@@ -98,17 +98,9 @@ impl Intake {
         self.clash.count
     }
 
-    /// Returns until when eventual collections wait for records that were dated in the future. Those
-    /// arrive again once the clocks are compared (DISC-46).
+    /// Returns until when eventual collections wait for records that were dated in the future.
     pub(super) fn skewed_records_until(&self, now: Instant) -> Option<Instant> {
-        let until = self.skew_found_at + limits::EVENTUAL_SKEW;
-        (now < until && self.refused.keys().any(|peer| self.is_skewed(peer, now))).then_some(until)
-    }
-
-    fn is_skewed(&self, peer: &PeerId, now: Instant) -> bool {
-        self.refused.get(peer).is_some_and(|(refused, at)| {
-            *refused == Refused::Drift && now.since(*at) < limits::EVENTUAL_SKEW
-        })
+        self.skewed.awaited_until(now)
     }
 
     /// Adds a diagnostic finding for each peer whose record was rejected.
@@ -128,12 +120,17 @@ impl Intake {
         cx: &mut Cx<'_>,
     ) -> Result<SignedPeerEntry, Refused> {
         let peer = candidate.id();
+        let version = candidate.version();
         let admitted = self.validator(kept, clocks, cx).entry(candidate);
         let entry = admitted.inspect_err(|refused| {
+            if *refused == Refused::Drift {
+                self.skewed.on_rejected(peer, version, cx.now.mono);
+            }
             self.note_rejected(peer, *refused, cx.now.mono);
             self.on_refused(*refused, link, clocks, cx);
         })?;
         self.refused.remove(&peer);
+        self.skewed.on_admitted(peer, version, cx.now.mono);
         Ok(entry)
     }
 
@@ -163,9 +160,6 @@ impl Intake {
         let told = self.refused.contains_key(&peer) || self.refused.len() >= limits::REFUSALS;
         if !told {
             tracing::info!(%peer, "ignoring this peer: {refused}");
-        }
-        if refused == Refused::Drift && !self.is_skewed(&peer, now) {
-            self.skew_found_at = now;
         }
         crate::support::refusals::remember(&mut self.refused, peer, refused, now);
     }

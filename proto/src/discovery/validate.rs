@@ -34,6 +34,13 @@ impl Candidate {
             Self::Signed(entry) => entry.id(),
         }
     }
+
+    pub(super) fn version(&self) -> PeerEntryVersion {
+        match self {
+            Self::Claimed(entry) => entry.claimed().update_version(),
+            Self::Signed(entry) => entry.update_version(),
+        }
+    }
 }
 
 /// Validates peer records and tombstones against the catalog and the current time.

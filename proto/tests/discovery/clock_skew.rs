@@ -1,7 +1,7 @@
 //! Tests discovery between hosts whose wall clocks are skewed.
 
 use mosaik_proto::{
-    discovery::{Config, Input, LocalEntry, frames},
+    discovery::{Config, Input, LocalEntry, PeerEntryVersion, frames},
     ids::Tag,
     time::UnixMillis,
     wire,
@@ -126,12 +126,21 @@ fn evt_23_a_future_dated_record_is_awaited_for_a_limited_time() {
     world.run_for(Duration::from_secs(30));
     let link = world.net.link(0, 1).expect("a link");
     let start = world.now;
-    for (pause, ahead, until) in
-        [(0, HOUR, Some(7)), (1, HOUR, Some(7)), (59, HOUR, Some(67)), (1, 0, None)]
-    {
+    let wall = world.clock().wall;
+    let mut peer = LocalEntry::new(network(), key(2), wall);
+    let older = peer.signed().to_unverified();
+    let mut dated = |ahead: i64| {
+        peer.raise(UnixMillis(wall.0.saturating_add_signed(ahead)), PeerEntryVersion::default());
+        peer.signed().to_unverified()
+    };
+    for (pause, record, until) in [
+        (0, dated(HOUR), Some(7)),
+        (1, dated(HOUR), Some(7)),
+        (59, dated(HOUR), Some(67)),
+        (1, older, Some(67)),
+        (1, dated(0), None),
+    ] {
         world.run_for(Duration::from_secs(pause));
-        let dated = UnixMillis(world.clock().wall.0.saturating_add_signed(ahead));
-        let record = LocalEntry::new(network(), key(2), dated).signed().to_unverified();
         world.inject(0, link, frames::ITEMS, wire::encode(&(0u32, record)));
         world.step(0, Input::ReviewSearch);
         assert_eq!(world.nodes[0].seeds_until, until.map(|it| start + Duration::from_secs(it)));
