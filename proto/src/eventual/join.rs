@@ -120,7 +120,7 @@ impl Join {
             self.deadline = None;
             changed = self.end_search(cx) | self.start_waits();
             changed |= self.end_waits(members, channels, seen, cx);
-            changed = changed || self.ask_again(members, channels, cx);
+            changed = changed || self.ask_again(members, channels);
         }
         if self.phase == Phase::Waiting && self.pending() == 0 {
             *self = Self { phase: Phase::Joined, has_ended: true, ..Self::default() };
@@ -196,7 +196,9 @@ impl Join {
             if !wait.is_asked && wait.goal.as_ref().is_some_and(|(goal, _)| seen.covers(goal)) {
                 return false;
             }
-            let present = channel.is_some() || is_connected(peer, members, cx);
+            // A member that is loading has a connection, but accepts no channel yet.
+            let is_connected = is_admitted(peer, members) && cx.shared.links.contains_key(peer);
+            let present = channel.is_some() || is_connected;
             wait.absent_since = if present { None } else { wait.absent_since.or(Some(now)) };
             let patience = match wait.goal {
                 _ if self.confirmed => limits::EVENTUAL_ABSENT_CONFIRMED,
@@ -227,7 +229,7 @@ impl Join {
     /// A member that answers on the same channel has not restarted in between. If all do, the
     /// answers cover all that they had at one instant, so no handover can slip between them.
     /// Above `EVENTUAL_JOIN_MEMBERS`, only the neighbours are asked.
-    fn ask_again(&mut self, members: &Members, channels: &mut Channels, cx: &Cx<'_>) -> bool {
+    fn ask_again(&mut self, members: &Members, channels: &mut Channels) -> bool {
         let is_heard = |wait: &Wait| wait.is_overdue || wait.goal.is_some() && !wait.is_asked;
         if !self.must_ask_again || !self.awaited.values().all(is_heard) {
             return false;
@@ -246,9 +248,9 @@ impl Join {
             wait.goal = Some((channel.has.clone(), channel.sender.channel));
             wait.is_asked = true;
         }
-        // A member that was heard may be between two channels.
-        let connected = self.to_ask_again().filter(|peer| is_connected(peer, members, cx));
-        for peer in connected.collect::<Vec<_>>() {
+        // A member that was heard may be between two channels or connections.
+        let admitted = self.to_ask_again().filter(|peer| is_admitted(peer, members));
+        for peer in admitted.collect::<Vec<_>>() {
             self.awaited.entry(peer).or_default().is_asked = true;
         }
         true
@@ -295,8 +297,6 @@ impl Wait {
     }
 }
 
-/// Returns true for an admitted member with a connection. While it loads, it accepts no channel.
-fn is_connected(peer: &PeerId, members: &Members, cx: &Cx<'_>) -> bool {
+fn is_admitted(peer: &PeerId, members: &Members) -> bool {
     members.get(peer).is_some_and(|member| !member.is_refused())
-        && cx.shared.links.contains_key(peer)
 }

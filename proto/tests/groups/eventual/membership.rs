@@ -200,6 +200,29 @@ fn evt_23_a_handover_to_a_member_without_a_channel_is_awaited() {
 }
 
 #[test]
+fn evt_23_a_handover_to_a_member_without_a_connection_is_awaited_for_a_limited_time() {
+    for returns in [true, false] {
+        let mut cluster = apart(4);
+        cluster.write(0, insert("a", "1"));
+        (2..4).for_each(|at| cluster.link(1, at));
+        cluster.run(SECOND / 10);
+        cluster.cut(1, 2);
+        cluster.link(0, 2);
+        cluster.run(SECOND);
+        assert_eq!(cluster.content(2).len(), 1);
+        cluster.restart(0, Disk::default());
+        cluster.link(0, 1);
+        cluster.run(SECOND);
+        assert!(!joined(&cluster, 1));
+        if returns {
+            cluster.link(1, 2);
+        }
+        cluster.run(5 * SECOND);
+        assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, usize::from(returns)));
+    }
+}
+
+#[test]
 fn evt_23_a_join_ends_under_continuous_writes() {
     let mut cluster = apart(3);
     pairs(3).for_each(|(a, b)| cluster.link(a, b));
