@@ -206,6 +206,10 @@ impl EventLoop {
     /// Handles node-wide input: requests, changes to the local entry, address lookups and shutdown.
     fn on_node_requests(&mut self) {
         let end = self.requests.take();
+        // The new entry precedes the report of its first ticket, and is dated by the clock.
+        if self.requests.queued().any(|event| reports_call_after(event, self.clock.now.mono)) {
+            self.read_clocks();
+        }
         while let Some(event) = self.requests.next().or_else(|| self.reach.next()) {
             self.step(event);
         }
@@ -315,10 +319,7 @@ impl EventLoop {
     /// Reads the clocks again if the event reports a call that another thread made during this round.
     /// The core could not order calls that lie in its future (STR-54).
     fn advance_clock_to(&mut self, event: &node::Event) {
-        if let node::Event::Streams(Request::Reached(_, at) | Request::Credentials { at, .. }) =
-            event
-            && *at > self.clock.now.mono
-        {
+        if reports_call_after(event, self.clock.now.mono) {
             self.read_clocks();
         }
     }
@@ -427,4 +428,12 @@ impl Future for EventLoop {
         cx.waker().wake_by_ref();
         Poll::Pending
     }
+}
+
+/// Returns true if the event reports a call that the application made after `now`.
+fn reports_call_after(event: &node::Event, now: Instant) -> bool {
+    matches!(
+        event,
+        node::Event::Streams(Request::Reached(_, at) | Request::Credentials { at, .. }) if *at > now
+    )
 }

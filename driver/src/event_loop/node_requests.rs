@@ -40,6 +40,10 @@ impl NodeRequests {
         }
     }
 
+    pub(super) fn queued(&self) -> impl Iterator<Item = &Event> {
+        self.events.iter()
+    }
+
     /// Returns the next queued event for the node.
     pub(super) fn next(&mut self) -> Option<Event> {
         self.events.pop_front()
