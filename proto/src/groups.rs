@@ -85,6 +85,7 @@ mod invariants;
 mod known_data;
 mod known_stores;
 mod leader_probes;
+mod lease_audiences;
 mod lifecycle;
 mod log_extent;
 mod member;
@@ -228,7 +229,7 @@ impl GroupsCore {
             group.member.bonds.set_schema(versioned);
         }
         self.groups.insert(id, group);
-        self.withhold_locks(env, out);
+        self.review_leases(env, out);
         self.with_group(env, id, out, |_, _| {});
     }
 
@@ -616,7 +617,7 @@ impl GroupsCore {
                 Timer::Probe(peer) => self.on_probe(env, peer, out),
                 Timer::ExpireStores => self.context(env, out).review_known_stores(),
                 Timer::SaveStores => self.context(env, out).save_known_stores(),
-                Timer::DeletedLeases => self.withhold_locks(env, out),
+                Timer::DeletedLeases => self.review_leases(env, out),
                 Timer::Tombstones(peer) => self.context(env, out).send_tombstones(peer),
             }
         }

@@ -213,6 +213,69 @@ fn a_non_voter_with_a_ticket_holds_the_lock_until_it_is_cut_off() {
 }
 
 #[test]
+fn grp_176_only_members_of_the_zone_learn_the_lease_of_a_deleted_lock() {
+    for restarts in [false, true] {
+        let mut hosts = start_hosts(22, 4, Role::Server);
+        let pass = Pass::new("locks");
+        let config = || config().in_zone(&tickets::Zone::new("members", pass));
+        let nodes = [0, 1, 2].map(|at| hosts.node_at(at));
+        pass.grant(&nodes);
+        let locks = nodes.map(|node| Lock::new_with_config(&node, "job", config()));
+        let holder = locks[0].clone().with_session_timeout(3_600 * SECOND);
+        let guard = hosts.wait(holder.lock()).expect("a quorum");
+        hosts.wait(holder.admin().redundant());
+        hosts.isolate(HostId(0));
+        hosts.wait(locks[2].delete()).expect("deleted");
+        drop(locks);
+        hosts.pass(SECOND);
+        if restarts {
+            for host in [HostId(1), HostId(2)] {
+                hosts.crash(host);
+                pass.grant([&hosts.start(host)]);
+            }
+        } else {
+            Pass::new("other").grant([&hosts.node_at(3)]);
+        }
+
+        let reader = <Lock>::reader_with_config(&hosts.node_at(3), "job", config());
+        hosts.pass(10 * SECOND);
+        assert!(!reader.is_locked(), "restarts: {restarts}");
+        pass.grant([&hosts.node_at(3)]);
+        hosts.wait_until(|| reader.is_locked());
+        assert!(!guard.is_lost());
+    }
+}
+
+/// GRP-176
+#[test]
+fn a_node_with_a_late_ticket_gets_no_deleted_lock_beside_its_holder() {
+    for is_zoned in [false, true] {
+        let mut hosts = start_hosts(23, 4, Role::Server);
+        let pass = Pass::new("locks");
+        let config = |founders| match CollectionConfig::default().with_founders(founders) {
+            config if is_zoned => config.in_zone(&tickets::Zone::new("members", pass)),
+            config => config.require_ticket(pass),
+        };
+        let nodes = [0, 1, 2].map(|at| hosts.node_at(at));
+        pass.grant(&nodes);
+        let locks = nodes.map(|node| Lock::new_with_config(&node, "job", config(3)));
+        let holder = locks[0].clone().with_session_timeout(3_600 * SECOND);
+        let guard = hosts.wait(holder.lock()).expect("a quorum");
+        hosts.wait(holder.admin().redundant());
+        hosts.isolate(HostId(0));
+        hosts.wait(locks[2].delete()).expect("deleted");
+
+        let late = Lock::new_with_config(&hosts.node_at(3), "job", config(1));
+        for has_ticket in [false, true] {
+            pass.grant(has_ticket.then_some(&hosts.node_at(3)));
+            let granted = hosts.within(900 * SECOND, late.lock());
+            assert!(!matches!(granted, Some(Ok(_))), "zone: {is_zoned}, ticket: {has_ticket}");
+        }
+        assert!(late.is_locked() && !guard.is_lost());
+    }
+}
+
+#[test]
 fn a_waiter_that_was_cut_off_queues_again() {
     let mut voters = Voters::new(14);
     let guard = voters.acquire(voters.leader());

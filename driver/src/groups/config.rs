@@ -38,6 +38,7 @@ pub struct GroupConfig {
     /// The types of the `require` predicates, which is all that closures can be compared by.
     pub(crate) predicate_types: Vec<TypeId>,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) is_zoned: bool,
     pub(crate) max_voters: usize,
     pub(crate) founders: Founders,
     pub(crate) durable: bool,

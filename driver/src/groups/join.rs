@@ -203,6 +203,7 @@ impl JoinOptions {
             timing: self.timing,
             predicate_types: self.predicate_types,
             validators: self.validators,
+            is_zoned: self.zone.is_some(),
             max_voters: self.max_voters,
             founders,
             name: self.name,

@@ -27,6 +27,8 @@ pub struct DeletedLease {
     remaining_ms: u32,
     /// True if the holder knows of its loss.
     is_released: bool,
+    /// True if its group was in a zone.
+    is_zoned: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,7 +46,7 @@ impl DeletedLease {
     #[must_use]
     pub fn new(key: &UniqueId, lock: UniqueId, token: u64, time: Duration) -> Self {
         let id = LeaseId { tag: DeletionClaim::tag_of(key), lock, token, is_of_client: false };
-        Self { id, remaining_ms: 0, is_released: false }.with_remaining(time)
+        Self { id, remaining_ms: 0, is_released: false, is_zoned: false }.with_remaining(time)
     }
 
     /// Marks the holder as a client, which can release the lease by its token.
@@ -52,6 +54,12 @@ impl DeletedLease {
     pub const fn of_client(mut self) -> Self {
         self.id.is_of_client = true;
         self
+    }
+
+    /// Marks a lease of a group in a zone, which is hidden from other peers (GRP-176).
+    #[must_use]
+    pub const fn of_zone(self) -> Self {
+        Self { is_zoned: true, ..self }
     }
 
     /// Returns the same lease with another remaining time.
@@ -86,6 +94,11 @@ impl DeletedLease {
     pub fn covers(&self, lock: UniqueId) -> bool {
         self.id.lock == lock || self.id.lock == ALL_LOCKS
     }
+
+    /// Returns the tag of its group, if that was in a zone.
+    pub(super) fn zoned_tag(&self) -> Option<[u8; 8]> {
+        self.is_zoned.then_some(self.id.tag)
+    }
 }
 
 /// The leases that one node has reported.
@@ -96,6 +109,7 @@ struct Reported(SortedMap<LeaseId, Kept>);
 struct Kept {
     until: Instant,
     is_released: bool,
+    is_zoned: bool,
 }
 
 /// The leases that this node honours, and those whose senders no group has admitted yet.
@@ -180,6 +194,16 @@ impl DeletedLeases {
         self.own.0.is_empty()
     }
 
+    /// Returns true if this node has a lease that not every peer may learn.
+    pub(super) fn has_zoned(&self) -> bool {
+        self.own.0.values().any(|kept| kept.is_zoned)
+    }
+
+    /// The same for the groups with this tag.
+    pub(super) fn has_zoned_of(&self, tag: [u8; 8]) -> bool {
+        self.own.of_group(tag).any(|(_, kept)| kept.is_zoned)
+    }
+
     pub(super) fn to_send(&self, now: Instant) -> Vec<DeletedLease> {
         self.own.0.iter().map(|(id, kept)| kept.lease(*id, now)).collect()
     }
@@ -194,7 +218,8 @@ impl DeletedLeases {
 impl Reported {
     fn add(&mut self, leases: &[DeletedLease], now: Instant) {
         for lease in leases {
-            let kept = Kept { until: now + lease.remaining(), is_released: lease.is_released };
+            let DeletedLease { is_released, is_zoned, .. } = *lease;
+            let kept = Kept { until: now + lease.remaining(), is_released, is_zoned };
             let all = LeaseId { lock: ALL_LOCKS, token: 0, is_of_client: false, ..lease.id };
             if self.0.len() < limits::DELETED_LEASES || self.0.contains_key(&lease.id) {
                 self.merge(lease.id, kept);
@@ -227,8 +252,8 @@ impl Reported {
 
 impl Kept {
     fn lease(self, id: LeaseId, now: Instant) -> DeletedLease {
-        DeletedLease { id, remaining_ms: 0, is_released: self.is_released }
-            .with_remaining(self.until.since(now))
+        let Self { until, is_released, is_zoned } = self;
+        DeletedLease { id, remaining_ms: 0, is_released, is_zoned }.with_remaining(until.since(now))
     }
 }
 

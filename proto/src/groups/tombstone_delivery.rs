@@ -7,19 +7,20 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    CoreOutput, DeletionClaim, Env, GroupsCore, Report, Tombstone,
+    CoreOutput, DeletedLease, DeletionClaim, Env, GroupsCore, Report, Tombstone,
     bonds::frames,
     context::{Cx, Timer},
     tombstones::{Delivery, names},
 };
 use crate::{
+    Digest,
     core::Outbox,
     discovery::Abilities,
     ids::{ChannelId, GroupId, PeerId},
     limits,
     links::DownReason,
     support::channels::Opened,
-    wire::CloseCode,
+    wire::{self, CloseCode},
 };
 
 /// The owner of the channels and connections on which tombstones are delivered.
@@ -110,22 +111,42 @@ impl Cx<'_> {
         let tombstones = &self.shared.tombstones;
         let mut delivery = tombstones.deliveries.get(&peer).copied().unwrap_or_default();
         if tombstones.leases.is_empty()
-            || delivery.leases == tombstones.leases.version
+            || delivery.leases == tombstones.leases.version && delivery.hidden_leases.is_none()
             || delivery.channel.is_some()
             || !self.supports_deletion(&peer)
             || !self.has_ability(&peer, Abilities::DELETED_LOCKS)
         {
             return;
         }
-        let leases = tombstones.leases.to_send(self.now());
         let Some(link) = self.shared.links.get(&peer).copied() else {
             return;
         };
-        delivery.leases = tombstones.leases.version;
-        let channel = self.open(link.link, (NO_GROUP, peer));
-        frames::put_leases(&leases, &mut |head, body| self.write(channel, head, body));
-        delivery.channel = Some(channel);
+        let version = tombstones.leases.version;
+        let mut leases = tombstones.leases.to_send(self.now());
+        let hidden = self.remove_hidden(&mut leases, &peer);
+        if delivery.leases == version && delivery.hidden_leases == hidden {
+            return;
+        }
+        delivery.leases = version;
+        delivery.hidden_leases = hidden;
+        if !leases.is_empty() {
+            let channel = self.open(link.link, (NO_GROUP, peer));
+            frames::put_leases(&leases, &mut |head, body| self.write(channel, head, body));
+            delivery.channel = Some(channel);
+        }
         self.shared.tombstones.deliveries.insert(peer, delivery);
+    }
+
+    /// GRP-176: removes the leases that a peer may not learn, and returns a hash of their tags.
+    fn remove_hidden(&mut self, leases: &mut Vec<DeletedLease>, peer: &PeerId) -> Option<Digest> {
+        let mut hidden: BTreeSet<_> = leases.iter().filter_map(DeletedLease::zoned_tag).collect();
+        if let Some(entry) = self.env.catalog.get(peer) {
+            let audiences = &self.shared.tombstones.audiences;
+            let resources = &mut self.shared.resources;
+            hidden.retain(|tag| !audiences.includes(*tag, entry, resources, self.env.now));
+        }
+        leases.retain(|lease| lease.zoned_tag().is_none_or(|tag| !hidden.contains(&tag)));
+        (!hidden.is_empty()).then(|| Digest::hash(&wire::encode(&hidden)))
     }
 
     /// Notes that the connection to a peer has ended, so that the next one gets all tombstones.

@@ -5,6 +5,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use super::{
     deleted_leases::DeletedLeases,
     index_floors::IndexFloors,
+    lease_audiences::LeaseAudiences,
     tombstone::{DeletionClaim, Tombstone},
 };
 use crate::{
@@ -26,6 +27,7 @@ pub(super) struct Tombstones {
     pub(super) deliveries: SortedMap<PeerId, Delivery>,
     pub(super) floors: IndexFloors,
     pub(super) leases: DeletedLeases,
+    pub(super) audiences: LeaseAudiences,
 }
 
 #[derive(Debug)]
@@ -46,6 +48,8 @@ pub(super) struct Delivery {
     pub(super) has_floors: bool,
     /// The version of this node's leases that was sent on the current connection.
     pub(super) leases: u64,
+    /// A hash of the tags of the groups whose leases were left out then (GRP-176).
+    pub(super) hidden_leases: Option<Digest>,
     /// The channel of a delivery that the peer has not acknowledged.
     pub(super) channel: Option<ChannelId>,
 }
@@ -58,6 +62,7 @@ impl Tombstones {
             deliveries: SortedMap::new(),
             floors: IndexFloors::new(),
             leases: DeletedLeases::new(),
+            audiences: LeaseAudiences::new(),
         }
     }
 

@@ -3,13 +3,16 @@
 use alloc::vec::Vec;
 
 use super::{
-    CoreOutput, DeletedLease, DeletionClaim, Env, GroupsCore, Report,
+    CoreOutput, DeletedLease, DeletionClaim, Env, GroupConfig, GroupsCore, Report,
     context::{Cx, Timer},
+    tombstones::Tombstones,
 };
 use crate::{
     core::Outbox,
-    ids::PeerId,
+    ids::{PeerId, UniqueId},
+    limits,
     support::channels::Opened,
+    time::{Instant, earliest},
     wire::{self, CloseCode},
 };
 
@@ -26,10 +29,22 @@ impl GroupsCore {
         }
         let released = self.shared.tombstones.leases.add_own(leases, env.now.mono);
         store(released, &mut self.shared.reports);
+        self.send_leases_to_all(env, out);
+        self.withhold_locks(env, out);
+    }
+
+    /// Applies the leases after time has passed or a group has opened. Either can admit further peers.
+    pub(super) fn review_leases(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
+        self.withhold_locks(env, out);
+        if self.shared.tombstones.leases.has_zoned() {
+            self.send_leases_to_all(env, out);
+        }
+    }
+
+    fn send_leases_to_all(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         for peer in self.shared.links.keys().copied().collect::<Vec<_>>() {
             self.context(env, out).send_tombstones(peer);
         }
-        self.withhold_locks(env, out);
     }
 
     /// Keeps a peer's leases, and acknowledges them by closing the channel.
@@ -73,8 +88,7 @@ impl GroupsCore {
     pub(super) fn withhold_locks(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         let cx = &mut Cx { env, me: self.me, shared: &mut self.shared, out };
         let now = cx.now();
-        let next = cx.shared.tombstones.leases.expire(now);
-        cx.set_timer(Timer::DeletedLeases, next);
+        let next = cx.expire_leases();
         for group in self.groups.values().take_while(|_| next.is_some()) {
             let bonds = &group.member.bonds;
             let tag = DeletionClaim::tag_of(&bonds.key());
@@ -84,6 +98,13 @@ impl GroupsCore {
                     store(news, &mut cx.shared.reports);
                 }
             }
+            if cx.shared.tombstones.leases.has_zoned_of(tag) {
+                cx.shared.tombstones.audiences.insert(tag, &group.member.config, now);
+            }
+        }
+        if next.is_some() {
+            // The adopted leases may need an earlier timer.
+            cx.expire_leases();
         }
         // Afterwards, because groups with one key share their leases.
         for (id, group) in &mut self.groups {
@@ -97,6 +118,32 @@ impl GroupsCore {
                 }
             }
         }
+    }
+}
+
+impl Cx<'_> {
+    /// Keeps the validators of a replica that is being deleted, for the leases that it may have.
+    pub(super) fn keep_lease_audience(&mut self, key: &UniqueId, config: &GroupConfig) {
+        if !config.validators.is_empty() {
+            let now = self.now();
+            self.shared.tombstones.audiences.insert(DeletionClaim::tag_of(key), config, now);
+            let review = self.shared.timers.at(&Timer::DeletedLeases);
+            let search_ends = Some(now + limits::DELETED_LEASE_SEARCH);
+            self.set_timer(Timer::DeletedLeases, earliest([review, search_ends]));
+        }
+    }
+
+    /// Drops the leases and validators that have ended, and returns when the next review is due.
+    fn expire_leases(&mut self) -> Option<Instant> {
+        let now = self.now();
+        let Tombstones { leases, audiences, .. } = &mut self.shared.tombstones;
+        let ends = leases.expire(now);
+        let search_ends = audiences.expire(|tag| leases.has_zoned_of(tag), now);
+        // A validator can change its verdict without an event (TKT-20).
+        let recheck = leases.has_zoned().then(|| now.next_multiple_of(limits::TICKET_LOOK));
+        let next = earliest([ends, search_ends, recheck]);
+        self.set_timer(Timer::DeletedLeases, next);
+        next
     }
 }
 

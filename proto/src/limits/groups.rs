@@ -167,6 +167,8 @@ pub(crate) const DELETED_LEASES: usize = 4_096;
 pub(crate) const DELETED_LEASES_OF_PEERS: usize = 32 * DELETED_LEASES;
 /// The longest time for which such a lease is kept. It exceeds the longest TTL of a client's lock.
 pub(crate) const DELETED_LEASE_MAX: Duration = Duration::from_secs(25 * 3_600);
+/// How long the validators of a deleted group are kept for leases that the driver has yet to report.
+pub(crate) const DELETED_LEASE_SEARCH: Duration = Duration::from_secs(60);
 /// The maximum claims of deletions that wait to be checked against a node's closed stores.
 pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 /// The maximum members of one group that a node connects to.

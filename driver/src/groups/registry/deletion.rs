@@ -225,7 +225,11 @@ impl Registry {
             store.resume();
         };
         let this = Arc::clone(self);
-        member.deleted_locks.search(member.me, *member.id(), tombstone.key, move |leases| {
+        let is_zoned = member.settings.is_zoned;
+        member.deleted_locks.search(member.me, *member.id(), tombstone.key, move |mut leases| {
+            if is_zoned {
+                leases = leases.into_iter().map(DeletedLease::of_zone).collect();
+            }
             this.deletions.report_leases(&leases, &this.shared);
             this.shared.background.run(move || persist(&leases));
         });

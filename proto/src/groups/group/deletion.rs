@@ -182,6 +182,7 @@ impl Deletion {
 
     fn report_replica(member: &LocalMember, is_current: bool, cx: &mut Cx<'_>) {
         if !member.commands.index().is_zero() {
+            cx.keep_lease_audience(&member.bonds.key(), &member.config);
             cx.shared.reports.push(Report::ReplicaDeleted { group: member.config.id, is_current });
         }
     }
