@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
     ("mosaik-fuzz-harness", &["mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
     ("mosaik-tests", &[]),
+    ("demo", &["mosaik"]),
     ("kv", &["mosaik"]),
     ("orderbook", &["mosaik"]),
     ("quickstart", &["mosaik"]),

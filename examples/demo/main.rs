@@ -1,0 +1,3 @@
+//! An exchange of several processes that survives the loss of its leader.
+
+fn main() {}

@@ -1,0 +1,1 @@
+//! Runs the demonstration, and checks its verdict on prepared data.
