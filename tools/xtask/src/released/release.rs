@@ -35,9 +35,9 @@ const LEADERBOARD: Example = ("leaderboard", "1. player 77  255 points");
 const LIMITER: Example = ("rate_limiter", "with a budget of 500 a second");
 const PIPELINE: Example = ("order_pipeline", "20 orders shipped for 5000 cents");
 
-pub(super) const EARLIER: [Release; 7] =
-    [V0_1_0, V0_1_1, V0_1_2, SNAPSHOT_60261C6, SNAPSHOT_8FA1E1E, V0_1_3, V0_1_4];
-pub(super) const LATEST: Release = V0_1_5;
+pub(super) const EARLIER: [Release; 8] =
+    [V0_1_0, V0_1_1, V0_1_2, SNAPSHOT_60261C6, SNAPSHOT_8FA1E1E, V0_1_3, V0_1_4, V0_1_5];
+pub(super) const LATEST: Release = V0_1_6;
 
 const V0_1_0: Release = Release {
     commit: "47ab34c98522974b52077c69c976fa4782007efc",
@@ -146,6 +146,9 @@ const V0_1_5: Release = Release {
     scenarios: &["upgrade", "split", "crowd", "private", "json", "tcp-links", "tcp-bulk", "pair"],
     ..V0_1_4
 };
+
+const V0_1_6: Release =
+    Release { commit: "f557effccd9e730b71cce883a6935fcfffdc7509", archives: &[], ..V0_1_5 };
 
 impl Release {
     /// All recorded commits, oldest first.
