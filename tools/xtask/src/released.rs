@@ -37,7 +37,7 @@ type Checked = Result<Vec<Finding>, Finding>;
 /// The targets of the workspace that the checks run or link to.
 const PROGRAMS: &str = "--bin mosaik --examples";
 
-/// Checks the interfaces and data of all releases, and the programs and nodes of the latest one.
+/// Checks the interfaces and data of all releases, and the nodes of the latest one.
 pub(crate) fn released(root: &Path) -> Vec<Finding> {
     with_build(root, PROGRAMS, |current| {
         // First, because it names the cause where a program only fails to build.
@@ -46,7 +46,7 @@ pub(crate) fn released(root: &Path) -> Vec<Finding> {
         found.extend(step("flags", || flags::check(current)));
         found.extend(step("HTTP routes", || routes::check(current)));
         found.extend(step("stored data", || data::check(current)));
-        found.extend(programs_and_nodes(current, &LATEST));
+        found.extend(nodes_of(current, &LATEST));
         found
     })
 }
@@ -56,10 +56,11 @@ pub(crate) fn api(root: &Path) -> Vec<Finding> {
     with_build(root, PROGRAMS, |current| step("public items", || api::check(current)))
 }
 
-/// Checks the programs and nodes of all releases but the latest.
+/// Checks the programs of all releases, and the nodes of all but the latest.
 pub(crate) fn old_releases(root: &Path) -> Vec<Finding> {
     with_build(root, PROGRAMS, |current| {
-        EARLIER.iter().flat_map(|release| programs_and_nodes(current, release)).collect()
+        let programs = Release::all().flat_map(|release| programs_of(current, release));
+        programs.chain(EARLIER.iter().flat_map(|release| nodes_of(current, release))).collect()
     })
 }
 
@@ -82,12 +83,15 @@ fn with_build(
     }
 }
 
-fn programs_and_nodes(current: &Current, release: &Release) -> Vec<Finding> {
+fn programs_of(current: &Current, release: &Release) -> Vec<Finding> {
     let name = release.name();
     let mut found = step(&format!("pages of {name}"), || pages::check(current, release));
     found.extend(step(&format!("examples of {name}"), || examples::check(current, release)));
-    found.extend(step(&format!("nodes of {name}"), || nodes::check(current, release)));
     found
+}
+
+fn nodes_of(current: &Current, release: &Release) -> Vec<Finding> {
+    step(&format!("nodes of {}", release.name()), || nodes::check(current, release))
 }
 
 fn step(name: &str, check: impl FnOnce() -> Checked) -> Vec<Finding> {
