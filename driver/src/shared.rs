@@ -15,7 +15,6 @@ pub(crate) mod zones;
 use std::{
     collections::{BTreeSet, VecDeque},
     fmt,
-    panic::{RefUnwindSafe, UnwindSafe},
     pin::pin,
     sync::{
         Arc, Mutex, Once, Weak,
@@ -92,24 +91,6 @@ impl fmt::Debug for NodeQuery {
         f.write_str("NodeQuery")
     }
 }
-
-/// Starts the search for peers, for handles that must not keep the node's state alive.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SearchTrigger(Weak<Shared>);
-
-impl SearchTrigger {
-    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
-        Self(Arc::downgrade(shared))
-    }
-
-    pub(crate) fn start(&self) {
-        self.0.upgrade().iter().for_each(|shared| shared.start_search());
-    }
-}
-
-// A trigger exposes no state, so public handles that hold one stay unwind safe.
-impl UnwindSafe for SearchTrigger {}
-impl RefUnwindSafe for SearchTrigger {}
 
 /// Learns of each change of the node's tags, tickets or location, on the thread that makes it.
 pub(crate) trait CredentialsObserver: Send + Sync {
@@ -515,7 +496,7 @@ impl Shared {
         });
     }
 
-    /// Searches the address books now, because the application waits for peers (DISC-51).
+    /// Searches the address books now, because the application has created a handle (DISC-51).
     pub(crate) fn start_search(&self) {
         self.queue.search_started.call_once(|| self.report_search(SearchEvent::Start));
     }

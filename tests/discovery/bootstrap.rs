@@ -1,6 +1,9 @@
 //! Tests bootstrap: automatic local discovery, and many nodes that join through one seed node.
 
-use std::time::{Duration, Instant};
+use std::{
+    any::Any,
+    time::{Duration, Instant},
+};
 
 use futures::future::join_all;
 use mosaik::*;
@@ -87,20 +90,46 @@ fn local_discovery_never_finds_nodes_that_opt_out_or_belong_to_another_network()
     assert!(all_discovered(&all));
 }
 
-/// By default, two nodes without peers start searching after eight seconds and find each other.
+/// By default, two nodes without peers and handles start searching after eight seconds.
 #[test]
-fn isolated_nodes_search_after_eight_seconds() {
+fn disc_51_nodes_without_handles_search_after_eight_seconds() {
     let mut sim = Cluster::empty(1);
     let start = sim.now();
     let [a, b] = sim.unconnected();
-    let producer = a.streams().produce::<Data1>();
-    let mut consumer = b.streams().consume::<Data1>();
     let met = || a.discovery().catalog().peers_count() + b.discovery().catalog().peers_count() == 2;
     sim.wait_until(met);
     let after = sim.now().since(start);
     assert!(after >= Duration::from_millis(7_700), "the nodes met after only {after:?}");
-    sim.wait(assert_delivers(&producer, &mut consumer, Data1("hello".into())));
 }
+
+/// No handle is ever polled.
+#[test]
+fn disc_51_creating_any_handle_starts_the_search() {
+    type Open = fn(&driver::Network) -> Box<dyn Any>;
+    let handles: [(&str, Open); 7] = [
+        ("producer", |node| Box::new(node.streams().produce::<u8>())),
+        ("consumer", |node| Box::new(node.streams().consume::<u8>())),
+        ("worker", |node| Box::new(Jobs::worker(node))),
+        ("handler", |node| Box::new(Echo::handler(node, |byte| async move { Ok(byte) }).unwrap())),
+        ("caller", |node| Box::new(Echo::caller(node))),
+        ("map", |node| Box::new(collections::Map::<u8, u8>::new(node, "map"))),
+        ("eventual map", |node| Box::new(collections::eventual::Map::<u8, u8>::new(node, "map"))),
+    ];
+    for (kind, open) in handles {
+        let mut sim = Cluster::empty(1);
+        let [a, b] = sim.unconnected();
+        let isolated = sim.node(no_auto_bootstrap());
+        let _handles = [open(&a), open(&b), open(&isolated)];
+        let peers = || [&a, &b, &isolated].map(|node| node.discovery().catalog().peers_count());
+        sim.pass(Duration::from_secs(1));
+        assert_eq!(peers(), [1, 1, 0], "{kind}");
+        sim.pass(Duration::from_secs(20));
+        assert_eq!(peers(), [1, 1, 0], "{kind}");
+    }
+}
+
+mosaik::stream!(Jobs = u8, "jobs");
+mosaik::function!(Echo = u8 -> Result<u8, String>, "echo");
 
 /// A node that has peers does not search for more.
 #[test]

@@ -124,11 +124,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// connection times out. A listed handler may be full, or may refuse this caller.
     #[must_use]
     pub fn handlers(&self) -> Vec<PeerEntry> {
-        let handlers = self.state.status.read(|status| status.handlers.clone());
-        if handlers.is_empty() {
-            self.open.registry.shared.start_search();
-        }
-        handlers
+        self.state.status.read(|status| status.handlers.clone())
     }
 
     /// Calls the function and resolves to its response.

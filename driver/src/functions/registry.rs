@@ -171,7 +171,7 @@ impl Registry {
         if served.contains_key(&function) {
             return Err(BuilderError::AlreadyExists);
         }
-        // A handler waits for calls. The inspection handler is not the program's own.
+        // The inspection handler is not the program's own.
         if function != mosaik_proto::inspect::FUNCTION {
             self.shared.start_search();
         }
@@ -248,6 +248,7 @@ impl Registry {
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, ZoneResource::Caller(caller));
         }
+        self.shared.start_search();
         self.outbox.post(Request::OpenCaller { caller, function, demands, ranking });
         state
     }
@@ -287,7 +288,6 @@ impl Registry {
             let failure = if key.is_some() { Failure::Lost } else { Failure::Unavailable };
             self.answer(call, Err(failure), Duration::ZERO);
         } else {
-            self.shared.start_search();
             self.outbox.post(match key {
                 Some(key) => Request::CallOnce { call, caller, argument, terms, key },
                 None => Request::Call { call, caller, argument, terms },

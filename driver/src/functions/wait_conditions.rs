@@ -7,7 +7,7 @@ use mosaik_proto::{discovery::PeerEntry, streams::Condition};
 
 pub use crate::streams::ChannelConditions as HandlerConditions;
 use crate::{
-    shared::{SearchTrigger, Shared},
+    shared::Shared,
     sync::{budget::Budget, peer_condition::Peers, watch::Watched},
 };
 
@@ -33,23 +33,19 @@ impl Peers for Watched<Status> {
 #[derive(Clone, Debug)]
 pub struct When {
     status: Arc<Watched<Status>>,
-    search: SearchTrigger,
     budget: Arc<Budget>,
 }
 
 impl When {
     pub(crate) fn new(status: Arc<Watched<Status>>, shared: &Arc<Shared>) -> Self {
-        Self { status, search: SearchTrigger::of(shared), budget: Arc::clone(&shared.budget) }
+        Self { status, budget: Arc::clone(&shared.budget) }
     }
 
     /// Resolves when the [available handlers](super::Caller::handlers) meet the caller's
     /// [`online_when`](super::caller::Builder::online_when); by default when there is one. Cancel safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, search, budget } = self.clone();
+        let Self { status, budget } = self.clone();
         async move {
-            if !status.read(|status| status.online) {
-                search.start();
-            }
             budget
                 .until(&status, |status, is_stalled| (status.online && !is_stalled).then_some(()))
                 .await;
@@ -58,7 +54,7 @@ impl When {
 
     /// Resolves when the available handlers do not meet the caller's `online_when`. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, budget, .. } = self.clone();
+        let Self { status, budget } = self.clone();
         async move {
             budget
                 .until(&status, |status, is_stalled| (!status.online || is_stalled).then_some(()))
@@ -69,23 +65,15 @@ impl When {
     /// Returns `true` if the available handlers meet the caller's `online_when`.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        let is_online = self.status.read(|status| status.online);
-        if !is_online {
-            self.search.start();
-        }
-        is_online && !self.budget.monitor().is_stalled()
+        self.status.read(|status| status.online) && !self.budget.monitor().is_stalled()
     }
 
     /// Returns a future that resolves when at least one handler is
     /// [available](super::Caller::handlers). The condition can be refined.
     #[must_use]
     pub fn available(&self) -> HandlerConditions {
-        HandlerConditions::new(
-            Condition::at_least(1),
-            Some(Arc::clone(&self.status) as _),
-            self.search.clone(),
-        )
-        .with_budget(&self.budget)
+        HandlerConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
+            .with_budget(&self.budget)
     }
 
     /// Returns a future that resolves when no handler is [available](super::Caller::handlers).

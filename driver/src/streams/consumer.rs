@@ -182,11 +182,6 @@ impl<D: Datum> Consumer<D> {
         &self.budget
     }
 
-    /// Starts the search for peers, because the application is waiting for an item.
-    pub(in crate::streams) fn start_search(&self) {
-        self.registry.shared.start_search();
-    }
-
     /// Returns the id of the stream.
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {
@@ -400,7 +395,6 @@ impl<D: Datum> Consumer<D> {
     /// Starts reading the next batch. Resolves to `false` if no more batches will arrive.
     #[inline(never)]
     fn poll_batch(&mut self, cx: Option<&mut Context<'_>>) -> Poll<bool> {
-        self.start_search();
         let next = match self.state.stage() {
             Some(_) => self.job.poll_next(&self.state, cx),
             None => self.state.next_batch(cx),

@@ -150,10 +150,6 @@ impl LoopHandler {
             return Some(Event::Streams(request));
         }
         if let Some(seal) = turn.state.take_seal() {
-            // A producer that never waits has not looked for its consumers yet.
-            if turn.state.accepted() > 0 {
-                self.registry.shared.start_search();
-            }
             return Some(Event::Streams(seal));
         }
         if std::mem::replace(&mut turn.checked_waiters, true) {

@@ -255,11 +255,7 @@ impl<D: Datum> Producer<D> {
     /// otherwise fails as `send` does. Each error contains the item.
     #[inline]
     pub fn try_send(&self, item: D) -> Result<(), Error<D>> {
-        let sent = self.push(item, false);
-        if let Err(Error::Offline(_)) = sent {
-            self.registry.shared.start_search();
-        }
-        sent
+        self.push(item, false)
     }
 
     #[inline]
@@ -297,11 +293,7 @@ impl<D: Datum> Producer<D> {
         });
         match alive {
             Poll::Ready(true) => self.state.queue.poll_capacity(room, reserve, cx),
-            Poll::Ready(false) => alive,
-            Poll::Pending => {
-                self.registry.shared.start_search();
-                alive
-            }
+            Poll::Ready(false) | Poll::Pending => alive,
         }
     }
 }

@@ -122,6 +122,7 @@ impl Registry {
         if shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {
             state.end();
         } else {
+            shared.start_search();
             shared.metrics.streams.producers.increment(1.0);
             lock(&self.opened).producers.insert(id, Arc::clone(&state));
             state.notify_loop();
@@ -222,6 +223,7 @@ impl Registry {
         if shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Stopped) {
             state.end();
         } else {
+            shared.start_search();
             lock(&self.opened).consumers.insert(id, Arc::clone(&state));
             if let Some(zone) = zone {
                 shared.enter_zone(zone, ZoneResource::Consumer(id));

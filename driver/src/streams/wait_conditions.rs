@@ -13,7 +13,7 @@ use mosaik_proto::{discovery::PeerEntry, ids::Tag, streams::Condition};
 
 use super::subscriptions::Status;
 use crate::{
-    shared::{SearchTrigger, Shared, catch_panics::guard, one_or_many::OneOrMany},
+    shared::{Shared, catch_panics::guard, one_or_many::OneOrMany},
     sync::{
         budget::Budget,
         peer_condition::{ConditionWaiter, Peers},
@@ -27,13 +27,12 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct When {
     status: Arc<Watched<Status>>,
-    search: SearchTrigger,
     budget: Arc<Budget>,
 }
 
 impl When {
     pub(crate) fn new(status: Arc<Watched<Status>>, shared: &Arc<Shared>) -> Self {
-        Self { status, search: SearchTrigger::of(shared), budget: Arc::clone(&shared.budget) }
+        Self { status, budget: Arc::clone(&shared.budget) }
     }
 
     /// Resolves when the handle is online, at once if it is already; never if it has ended. Cancel
@@ -42,11 +41,8 @@ impl When {
     /// A handle is online while its [subscriptions](Self::subscribed) meet its `online_when`
     /// condition. By default a lossless producer needs one consumer, and other handles need no peer.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, search, budget } = self.clone();
+        let Self { status, budget } = self.clone();
         async move {
-            if !status.read(|status| status.online) {
-                search.start();
-            }
             budget
                 .until(&status, |status, is_stalled| (status.online && !is_stalled).then_some(()))
                 .await;
@@ -55,7 +51,7 @@ impl When {
 
     /// Resolves when the handle is offline, at once if it is already or has ended. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
-        let Self { status, budget, .. } = self.clone();
+        let Self { status, budget } = self.clone();
         async move {
             budget
                 .until(&status, |status, is_stalled| (!status.online || is_stalled).then_some(()))
@@ -66,11 +62,7 @@ impl When {
     /// True if the handle is online now.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        let is_online = self.status.read(|status| status.online);
-        if !is_online {
-            self.search.start();
-        }
-        is_online && !self.budget.monitor().is_stalled()
+        self.status.read(|status| status.online) && !self.budget.monitor().is_stalled()
     }
 
     /// Returns a future that resolves when at least one peer is subscribed. The condition can be
@@ -80,12 +72,8 @@ impl When {
     /// crashed or is unreachable therefore counts until its connection times out, after about 5 s.
     #[must_use]
     pub fn subscribed(&self) -> ChannelConditions {
-        ChannelConditions::new(
-            Condition::at_least(1),
-            Some(Arc::clone(&self.status) as _),
-            self.search.clone(),
-        )
-        .with_budget(&self.budget)
+        ChannelConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
+            .with_budget(&self.budget)
     }
 
     /// The opposite of [`subscribed`](Self::subscribed).
@@ -118,7 +106,6 @@ pub struct ChannelConditions {
     /// The source of the current peers. It is `None` in `online_when`, where the core evaluates the
     /// condition.
     peers: Option<Arc<dyn Peers>>,
-    search: SearchTrigger,
     met: ConditionWaiter,
     budget: Option<Arc<Budget>>,
     /// Waits for the end of a stall.
@@ -129,22 +116,11 @@ impl ChannelConditions {
     /// Passes the default condition, at least one peer, to the application's closure and returns
     /// the result.
     pub(crate) fn evaluate(make: impl FnOnce(Self) -> Self) -> Condition {
-        make(Self::new(Condition::at_least(1), None, SearchTrigger::default())).into_condition()
+        make(Self::new(Condition::at_least(1), None)).into_condition()
     }
 
-    pub(crate) fn new(
-        condition: Condition,
-        peers: Option<Arc<dyn Peers>>,
-        search: SearchTrigger,
-    ) -> Self {
-        Self {
-            condition,
-            peers,
-            search,
-            met: ConditionWaiter::default(),
-            budget: None,
-            resumed: None,
-        }
+    pub(crate) fn new(condition: Condition, peers: Option<Arc<dyn Peers>>) -> Self {
+        Self { condition, peers, met: ConditionWaiter::default(), budget: None, resumed: None }
     }
 
     pub(crate) fn with_budget(self, budget: &Arc<Budget>) -> Self {
@@ -189,11 +165,7 @@ impl ChannelConditions {
     /// Evaluates the condition now.
     #[must_use]
     pub fn is_condition_met(&self) -> bool {
-        let holds = self.holds();
-        if !holds {
-            self.search.start();
-        }
-        holds && !self.budget.as_ref().is_some_and(|budget| budget.monitor().is_stalled())
+        self.holds() && !self.budget.as_ref().is_some_and(|budget| budget.monitor().is_stalled())
     }
 
     fn holds(&self) -> bool {
@@ -206,7 +178,7 @@ impl Future for ChannelConditions {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let Self { condition, peers, search, met, budget, resumed } = &mut *self;
+        let Self { condition, peers, met, budget, resumed } = &mut *self;
         let Some(peers) = peers else { return Poll::Pending };
         if budget.as_ref().is_some_and(|budget| budget.monitor().poll_stalled(resumed, cx)) {
             return Poll::Pending;
@@ -214,17 +186,13 @@ impl Future for ChannelConditions {
         if let Some(budget) = budget.as_ref().filter(|_| !met.is_waiting()) {
             ready!(budget.poll(cx));
         }
-        let poll = met.poll(cx, || peers.listen(), || condition.is_met(peers.entries().iter()));
-        if poll.is_pending() {
-            search.start();
-        }
-        poll
+        met.poll(cx, || peers.listen(), || condition.is_met(peers.entries().iter()))
     }
 }
 
 impl Clone for ChannelConditions {
     fn clone(&self) -> Self {
-        let new = Self::new(self.condition.clone(), self.peers.clone(), self.search.clone());
+        let new = Self::new(self.condition.clone(), self.peers.clone());
         Self { budget: self.budget.clone(), ..new }
     }
 }

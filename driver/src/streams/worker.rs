@@ -118,7 +118,6 @@ impl<D: Datum> Worker<D> {
             let Poll::Ready(next) =
                 state.job_queue().next(cx.as_deref_mut(), || state.notify_loop())
             else {
-                self.consumer.start_search();
                 return self.consumer.budget().track(Poll::Pending);
             };
             let Some((claim, peer, item)) = next else {
