@@ -1,8 +1,8 @@
 //! Parsers for command-line values, and readers for the files that they name.
 
-mod addresses;
 mod audience;
 mod credentials;
+mod dht;
 mod list_variables;
 mod own_tickets;
 mod secret;
@@ -15,13 +15,17 @@ use std::{
 };
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+pub(crate) use mosaik::__private::driver::values::{
+    Listen, default_founders, is_blank, is_void, listen, listen_addr_or, listen_addrs,
+    metrics_addr, name, seed, seeds, with_port,
+};
 
 pub(crate) use self::{
-    addresses::{dht, listen_addr, listen_addr_or, seed, seeds, with_port},
     audience::{AudienceArg, administrators, audience, members},
     credentials::{
         SecretEncoding, algorithm, issuer, node_key, signing_key, ticket, tickets, verifying_keys,
     },
+    dht::dht,
     list_variables::with_lists_split,
     own_tickets::OwnTickets,
     secret::SecretOption,
@@ -72,15 +76,4 @@ pub(crate) fn text(bytes: Vec<u8>) -> Option<String> {
     };
     let (pairs, []) = bytes.as_chunks() else { return None };
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
-}
-
-/// Returns true for white space and the byte-order mark.
-pub(crate) fn is_blank(character: char) -> bool {
-    character.is_whitespace() || character == '\u{feff}'
-}
-
-/// Parses a non-empty name, without surrounding whitespace or a byte-order mark.
-pub(crate) fn name(text: &str) -> Result<String, &'static str> {
-    let name = text.trim_start_matches('\u{feff}').trim();
-    if name.is_empty() { Err("the value must not be empty") } else { Ok(name.to_owned()) }
 }

@@ -4,7 +4,7 @@
 use std::{
     error::Error,
     io::{self, Write},
-    net::{Ipv6Addr, SocketAddr, UdpSocket},
+    net::SocketAddr,
     path::PathBuf,
     pin::pin,
     process::ExitCode,
@@ -25,7 +25,9 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 use crate::{
     connect::Claim,
-    format, input, open_files,
+    format,
+    input::{self, Listen, listen, listen_addrs, metrics_addr},
+    open_files,
     process::{self, Failure, Fallible, Outcome},
     restriction::{Empty, Restriction as _},
     ticket,
@@ -33,8 +35,6 @@ use crate::{
 
 /// The crates whose name alone is accepted as a log filter.
 const LOGGING_CRATES: [&str; 5] = ["mosaik", "quinn", "rustls", "mdns_sd", "mainline"];
-/// The port of `--metrics` if only an IP address is given.
-const METRICS_PORT: u16 = 9400;
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -355,38 +355,6 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     })
 }
 
-/// A value of `--listen` or `--listen-tcp`.
-#[derive(Clone)]
-pub(crate) struct Listen {
-    pub(crate) addr: SocketAddr,
-    /// True if only a port was given, which stands for both address families.
-    port_only: bool,
-}
-
-pub(crate) fn listen(text: &str) -> Result<Listen, &'static str> {
-    let text = &input::name(text)?;
-    let port_only = text.strip_prefix(':').unwrap_or(text).parse::<u16>().is_ok();
-    Ok(Listen { addr: input::listen_addr(text)?, port_only })
-}
-
-/// Returns the addresses to bind. A port alone also binds IPv6, if the host supports it and no IPv6
-/// address was given.
-fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
-    let ipv6 = listen.iter().all(|it| it.addr.is_ipv4())
-        && UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
-    let ports = listen.iter().filter(|it| it.port_only && ipv6).map(|it| it.addr.port());
-    listen
-        .iter()
-        .map(|it| it.addr)
-        .chain(ports.map(|port| (Ipv6Addr::UNSPECIFIED, port).into()))
-        .collect()
-}
-
-fn metrics_addr(text: &str) -> Result<SocketAddr, &'static str> {
-    let addr = input::listen_addr_or(text, METRICS_PORT).ok().filter(|addr| addr.port() != 0);
-    addr.ok_or("expected a port or an IP address, such as 9400 or 127.0.0.1:9400")
-}
-
 fn external_addr(text: &str) -> Result<Address, &'static str> {
     let addr = input::name(text)?.parse::<Address>().ok();
     let is_dialable = |addr: SocketAddr| addr.port() != 0 && !addr.ip().is_unspecified();
@@ -433,18 +401,5 @@ mod tests {
     fn a_node_without_addresses_is_not_offered_as_a_seed() {
         assert!(advice(&[]).contains("--listen-tcp"));
         assert!(advice(&["id@10.0.0.1:1".into()]).ends_with("or from:\n  id@10.0.0.1:1"));
-    }
-
-    #[test]
-    fn a_port_alone_listens_on_both_address_families() {
-        let addrs = |texts: &[&str]| {
-            let given: Vec<_> = texts.iter().map(|text| listen(text).expect("valid")).collect();
-            listen_addrs(&given).iter().map(SocketAddr::to_string).collect::<Vec<_>>()
-        };
-        let families = 1 + usize::from(UdpSocket::bind("[::]:0").is_ok());
-        assert_eq!(addrs(&["4400"]), ["0.0.0.0:4400", "[::]:4400"][..families]);
-        assert_eq!(addrs(&["127.0.0.1", "0.0.0.0:1"]), ["127.0.0.1:4400", "0.0.0.0:1"]);
-        assert_eq!(addrs(&["0.0.0.0:4400"]), ["0.0.0.0:4400"]);
-        assert_eq!(addrs(&["4400", "[::1]:4400"]), ["0.0.0.0:4400", "[::1]:4400"]);
     }
 }

@@ -116,7 +116,7 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
             ([], None) => "127.0.0.1:0",
             _ => "4400",
         };
-        serve.node.reach.listen.push(node::listen(address)?);
+        serve.node.reach.listen.push(input::listen(address)?);
     }
     let is_exposed = exposure::check(&serve.node, serve.gateway.http, has_listen)?;
     node::start_log(&serve.node)?;
@@ -172,7 +172,7 @@ impl Serve {
     /// Adds the settings of this command to those of a node.
     fn configure(&self, builder: NetworkBuilder, is_exposed: bool) -> NetworkBuilder {
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
-        let founders = self.founders.map_or_else(|| default_founders(seeds), usize::from);
+        let founders = self.founders.map_or_else(|| input::default_founders(seeds), usize::from);
         let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
         if self.autopilot {
             builder = builder.with_autopilot();
@@ -194,11 +194,6 @@ impl Serve {
         }
         builder.with_mdns(false).with_port_mapping(false).with_relay_mode(RelayMode::Off)
     }
-}
-
-/// One seed may be a name for all members, which at first lists only this one.
-fn default_founders(seeds: usize) -> usize {
-    if seeds == 0 { 1 } else { (seeds / 2 + 1).max(2) }
 }
 
 /// Serves the store until the node has stopped. After `mosaik delete`, it serves an empty one.
@@ -226,10 +221,5 @@ mod tests {
         let limits =
             ["64MiB", "67108864", "Off", "512", "0", "much"].map(|it| memory_limit(it).ok());
         assert_eq!(limits, [Some(64 << 20), Some(64 << 20), Some(u64::MAX), None, None, None]);
-    }
-
-    #[test]
-    fn the_founders_are_a_majority_whether_or_not_a_member_lists_itself() {
-        assert_eq!([0, 1, 2, 3, 4, 5].map(default_founders), [1, 2, 2, 2, 3, 3]);
     }
 }

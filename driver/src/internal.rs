@@ -145,3 +145,8 @@ pub mod store_removal {
 pub mod tombstone_file {
     pub use crate::data_dir::tombstone_file::load;
 }
+
+/// The parsers for a node's settings, which the CLI's options share with the environment.
+pub mod values {
+    pub use crate::network::environment::values::*;
+}

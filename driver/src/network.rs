@@ -8,6 +8,7 @@ pub(crate) mod builder;
 pub(crate) mod config;
 pub(crate) mod confinement;
 mod diagnose;
+pub(crate) mod environment;
 pub(crate) mod error;
 mod failure_domain;
 pub mod inspect;

@@ -6,7 +6,7 @@ use clap::{Arg, parser::ValueSource};
 
 use super::{SECRET, Selected, Variables};
 use crate::{
-    input::is_blank,
+    input::is_void,
     restriction::{Empty, STRICT},
 };
 
@@ -65,9 +65,4 @@ struct Found {
     cause: String,
     /// The rest of the warning's sentence.
     effect: String,
-}
-
-/// Returns true for what `"$A,$B"` or `'$A'` leaves if the variables are unset.
-fn is_void(value: &str) -> bool {
-    value.chars().all(|c| is_blank(c) || matches!(c, ',' | '"' | '\''))
 }

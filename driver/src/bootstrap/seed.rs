@@ -15,7 +15,7 @@ use mosaik_proto::{
 use crate::shared::one_or_many::{OneOrMany, Variant};
 
 /// The port of a seed that is listed without one, which is that of `mosaik node`.
-const DEFAULT_PORT: u16 = 4400;
+pub(crate) const DEFAULT_PORT: u16 = 4400;
 
 /// A bootstrap peer: a peer id with optional addresses, or a host name and port.
 #[derive(Clone, Debug, PartialEq, Eq)]
