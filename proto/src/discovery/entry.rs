@@ -121,6 +121,15 @@ impl PeerEntry {
         &self.0.tags
     }
 
+    /// Returns true if the peer advertises this tag, as in `|peer| peer.has_tag("api")`.
+    ///
+    /// Each peer chooses its own tags, so they select peers but prove nothing. Use a ticket for
+    /// access control.
+    #[must_use]
+    pub fn has_tag(&self, tag: impl Into<Tag>) -> bool {
+        self.0.tags.contains(&tag.into())
+    }
+
     /// Returns the location that the peer declares, if any.
     #[must_use]
     pub fn location(&self) -> Option<Location> {
