@@ -17,7 +17,7 @@ use std::{
 use clap::builder::{PathBufValueParser, TypedValueParser};
 pub(crate) use mosaik::__private::driver::values::{
     Listen, default_founders, is_blank, is_void, listen, listen_addr_or, listen_addrs,
-    metrics_addr, name, seed, seeds, with_port,
+    metrics_addr, name, reject_dash, seed, seeds, with_port,
 };
 
 pub(crate) use self::{
@@ -55,16 +55,6 @@ pub(crate) fn read(file: &Path) -> Fallible<Vec<u8>> {
 /// Returns the parser for a path that the command may create, and that cannot be a stream.
 pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| reject_dash(&path).map(|()| path))
-}
-
-/// Fails for `-`, which would become a file of that name where the user expects a stream.
-pub(crate) fn reject_dash(path: &Path) -> Result<(), &'static str> {
-    if path == Path::new("-") {
-        return Err(
-            "`-` does not mean standard input or output here; pass a path, such as ./- for that name",
-        );
-    }
-    Ok(())
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.

@@ -1,6 +1,6 @@
 //! Checks a node's access settings at startup, and enforces strict access (LINK-30).
 
-use std::env;
+use std::{env, ffi::OsString};
 
 use mosaik_proto::inspect::GUEST;
 
@@ -12,10 +12,8 @@ const STRICT_VARIABLE: &str = "MOSAIK_STRICT";
 
 /// Settles whether the node is strict, and loads its secrets.
 pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
-    // Any value but `off` enables it, so that a typing error never weakens a node.
-    let value = env::var_os(STRICT_VARIABLE).filter(|_| !config.secrets.ignore_env);
-    let is_empty = value.as_ref().is_some_and(|value| value.is_empty());
-    config.strict |= value.is_some() && !is_empty && !is_switched_off(STRICT_VARIABLE);
+    config.strict = is_strict(config);
+    let is_empty = strict_variable(config).is_some_and(|value| value.is_empty());
     if is_empty && !config.strict {
         tracing::warn!(
             "{STRICT_VARIABLE} is empty, so the node is not strict; set it to on or off"
@@ -27,6 +25,17 @@ pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
         config.policy.require_secret(secrets);
     }
     Ok(())
+}
+
+/// Returns true if the program or the environment makes the node strict.
+pub(super) fn is_strict(config: &Config) -> bool {
+    // Any value but `off` enables it, so that a typing error never weakens a node.
+    let is_set = strict_variable(config).is_some_and(|value| !value.is_empty());
+    config.strict || is_set && !is_switched_off(STRICT_VARIABLE)
+}
+
+fn strict_variable(config: &Config) -> Option<OsString> {
+    env::var_os(STRICT_VARIABLE).filter(|_| !config.secrets.ignore_env)
 }
 
 /// Refuses a strict node that admits any peer, and warns if other hosts can reach such a node.

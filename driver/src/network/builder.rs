@@ -15,8 +15,8 @@ use mosaik_proto::{
 use mosaik_storage::internal::Background;
 
 use super::{
-    addresses::Addresses, config::Config, error::Error, failure_domain, inspect::Inspection,
-    launch::Launch, network_on::NetworkOn,
+    addresses::Addresses, config::Config, environment::Environment, error::Error, failure_domain,
+    inspect::Inspection, launch::Launch, network_on::NetworkOn,
 };
 use crate::{
     bootstrap::{address_book::Books, seed::Seeds},
@@ -32,6 +32,8 @@ pub struct NetworkBuilder<L> {
     launch: L,
     /// True once `with_admission` has set a predicate.
     has_admission: bool,
+    /// What `with_env` has left for `build` to apply or refuse.
+    environment: Option<Environment>,
 }
 
 impl<L: Launch> NetworkBuilder<L> {
@@ -41,6 +43,7 @@ impl<L: Launch> NetworkBuilder<L> {
             config: Config::new(crate::telemetry::id_names::declare(network)),
             launch: L::default(),
             has_admission: false,
+            environment: None,
         }
     }
 
@@ -53,6 +56,62 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Sets the id of the network to join.
     pub fn with_network_id(mut self, network: impl Into<NetworkId>) -> Self {
         self.config.network = crate::telemetry::id_names::declare(network);
+        self
+    }
+
+    /// Configures the node from the environment variables of `mosaik serve`, so that one binary
+    /// runs on every host, and the same variables work for the CLI.
+    ///
+    /// | variable | example | method |
+    /// |---|---|---|
+    /// | `MOSAIK_BOOTSTRAP` | `a,b,c:4401` | [`with_bootstrap`](Self::with_bootstrap) |
+    /// | `MOSAIK_LISTEN` | `4400`, `10.0.0.7:4400` | [`with_addresses`](Self::with_addresses) |
+    /// | `MOSAIK_LISTEN_TCP` | `4400` | [`with_tcp_address`](Self::with_tcp_address) |
+    /// | `MOSAIK_DATA_DIR` | `/var/lib/app` | [`with_data_dir`](Self::with_data_dir) |
+    /// | `MOSAIK_TAG` | `api,eu` | [`with_tags`](Self::with_tags) |
+    /// | `MOSAIK_NAME` | `api-1` | [`Inspection::named`] |
+    /// | `MOSAIK_FAILURE_DOMAIN` | `zone-a` | [`with_failure_domain`](Self::with_failure_domain) |
+    /// | `MOSAIK_AUTOPILOT` | `on` | [`with_autopilot`](Self::with_autopilot) |
+    /// | `MOSAIK_EXISTING` | `on` | [`with_existing_network`](Self::with_existing_network) |
+    /// | `MOSAIK_METRICS` | `127.0.0.1:9400` | `with_prometheus_addr`, with the feature `prometheus` |
+    /// | `MOSAIK_SERVE_FOUNDERS` | `2` | [`with_founders`](Self::with_founders) |
+    ///
+    /// A variable replaces an earlier call of its method, and a later call acts as if the variable
+    /// had been the first. Seeds and tags are added, and `MOSAIK_NAME` applies in any order. An empty
+    /// variable counts as unset. Only the first call of this method has an effect, and none in the
+    /// simulator.
+    ///
+    /// With `MOSAIK_BOOTSTRAP`, two defaults change, as in `mosaik serve`: the node listens on UDP
+    /// port 4400, and its founders are a majority of those seeds, and at least 2. For a second node
+    /// on the same host, set another port, or `MOSAIK_LISTEN=0` for a free one.
+    ///
+    /// Every node reads `MOSAIK_SECRET`, `MOSAIK_SECRET_FILE`, `MOSAIK_STRICT`, `MOSAIK_INSPECTION`,
+    /// `MOSAIK_MDNS` and `MOSAIK_PORT_MAPPING`, also without this call. Unlike `mosaik serve`, a
+    /// node without a secret only warns that it is open, unless it is
+    /// [strict](Self::with_strict_access). Other settings, such as `MOSAIK_KEY` or a different
+    /// `MOSAIK_NETWORK`, are ignored with a warning.
+    ///
+    /// # Errors
+    /// [`build`](Self::build) fails with [`Error::Environment`] if a value is invalid, or if a
+    /// variable restricts access in `mosaik serve` and would not do so here. Those are
+    /// `MOSAIK_REQUIRE_TICKET` and its rules, `MOSAIK_DENY`, `MOSAIK_MEMBERS`, `MOSAIK_RIGHTS`, the
+    /// readers, writers and creators, and a secret beside the program's own.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// // MOSAIK_BOOTSTRAP=a,b,c MOSAIK_SECRET_FILE=network.secret MOSAIK_TAG=api my-app
+    /// let builder = mosaik::Network::builder("my-app").with_data_dir("data").with_autopilot();
+    /// let network = builder.with_env().build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias("from_env", "environment"))]
+    pub fn with_env(mut self) -> Self {
+        if L::READS_ENVIRONMENT && self.environment.is_none() {
+            let environment = self.environment.insert(Environment::of_process());
+            environment.apply(&mut self.config, L::BINDS_REAL_PORTS);
+        }
         self
     }
 
@@ -349,16 +408,13 @@ impl<L: Launch> NetworkBuilder<L> {
     /// data is lost, restore a backup, or call [`recover`](crate::groups::Admin::recover) to start empty.
     ///
     /// Without it, empty hosts that are a majority of the seeds cannot tell a partition or an outdated
-    /// DNS answer from a first deployment.
+    /// DNS answer from a first deployment. [`with_env`](Self::with_env) sets it from `MOSAIK_EXISTING`.
     ///
     /// # Examples
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut builder = mosaik::Network::builder("my-app").with_autopilot();
-    /// if std::env::var("MOSAIK_EXISTING").is_ok_and(|value| value == "on") {
-    ///     builder = builder.with_existing_network();
-    /// }
-    /// let network = builder.build().await?;
+    /// let builder = mosaik::Network::builder("my-app").with_autopilot();
+    /// let network = builder.with_existing_network().build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -656,7 +712,10 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn build(self) -> Result<NetworkOn<L>, Error> {
+    pub async fn build(mut self) -> Result<NetworkOn<L>, Error> {
+        if let Some(environment) = self.environment {
+            environment.finish(&mut self.config)?;
+        }
         if self.config.identity.data_dir.is_some() {
             self.launch.prepare_data_dir();
         }

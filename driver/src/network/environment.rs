@@ -1,3 +1,238 @@
-//! Settings from the environment.
+//! Configures a node from the variables of `mosaik serve` (NODE-07).
+//!
+//! `restrictions` refuses the variables that limit access and that a library node does not apply.
 
+mod restrictions;
+#[cfg(test)]
+mod tests;
 pub(crate) mod values;
+
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::{OsStr, OsString},
+    path::PathBuf,
+};
+
+use mosaik_host::internal::fs;
+use mosaik_proto::{ids::Tag, raft::Founders};
+
+use self::values::is_blank;
+use super::{config::Config, error::Error, failure_domain, inspect::Inspection};
+use crate::bootstrap::seed::{DEFAULT_PORT, Seeds as _};
+
+const PREFIX: &str = "MOSAIK_";
+/// The starts of the names that every node reads, or that concern only clients, the log, the HTTP
+/// gateway or Kubernetes. They are not reported as ignored.
+const READ_ELSEWHERE: [&str; 15] = [
+    "MOSAIK_STRICT",
+    "MOSAIK_MDNS",
+    "MOSAIK_PORT",
+    "MOSAIK_RUNTIME_DIR",
+    "MOSAIK_MALLOC_TRIM",
+    "MOSAIK_SMOL_THREADS",
+    "MOSAIK_LOG",
+    "MOSAIK_TIMEOUT",
+    "MOSAIK_GUEST_",
+    "MOSAIK_LOCK_",
+    "MOSAIK_HTTP_",
+    "MOSAIK_TLS_",
+    "MOSAIK_SERVE_TOKEN_FILE",
+    "MOSAIK_SERVICE_",
+    "MOSAIK_REQUIRE_ALL",
+];
+
+/// The `MOSAIK_*` variables that have not been applied yet.
+#[derive(Clone, Default)]
+pub(super) struct Environment {
+    variables: BTreeMap<String, OsString>,
+    /// The names of the applied variables. Values are never logged, since some are secret.
+    applied: Vec<&'static str>,
+    /// The node's name and the texts of its tags, which outlast a later `with_inspection`.
+    name: Option<String>,
+    labels: Vec<String>,
+    /// One sentence for each variable that fails the start.
+    problems: Vec<String>,
+}
+
+impl Environment {
+    pub(super) fn of_process() -> Self {
+        Self::new(env::vars_os())
+    }
+
+    fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
+        let ours = variables.into_iter().filter_map(|(name, value)| {
+            // Windows ignores the case of a name.
+            let name = if cfg!(windows) { name.to_ascii_uppercase() } else { name };
+            let name = name.into_string().ok()?;
+            values::canonical(&name).starts_with(PREFIX).then_some((name, value))
+        });
+        Self { variables: ours.collect(), ..Self::default() }
+    }
+
+    /// Applies the settings that later calls of the builder may replace. A node in the
+    /// application's own loop has a socket already, and so no default port.
+    pub(super) fn apply(&mut self, config: &mut Config, binds_ports: bool) {
+        let seeds = self.apply_seeds(config);
+        self.apply_addresses(config, binds_ports && seeds > 0);
+        self.apply_membership(config, seeds);
+        self.apply_identity(config);
+        self.apply_metrics(config);
+    }
+
+    /// Applies what depends on the final configuration, and accounts for all other variables.
+    pub(super) fn finish(mut self, config: &mut Config) -> Result<(), Error> {
+        self.apply_secrets(config);
+        self.refuse_restrictions(config);
+        if !self.problems.is_empty() {
+            return Err(Error::Environment(self.problems.join("; ")));
+        }
+        tracing::info!(variables = self.applied.join(","), "applied the environment");
+        for name in self.ignored(config) {
+            tracing::warn!(
+                "{} is ignored; `NetworkBuilder::with_env` lists the variables that a program reads",
+                name.escape_debug()
+            );
+        }
+        if self.name.is_some() || !self.labels.is_empty() {
+            let inspection = config.identity.inspection.take().unwrap_or_else(Inspection::from_env);
+            let inspection = self.name.into_iter().fold(inspection, Inspection::named);
+            config.identity.inspection = Some(inspection.with_labels(self.labels));
+        }
+        Ok(())
+    }
+
+    /// Returns the number of seeds.
+    fn apply_seeds(&mut self, config: &mut Config) -> usize {
+        const NAME: &str = "MOSAIK_BOOTSTRAP";
+        if self.variables.get(NAME).is_some_and(|value| cleaned(value).is_empty()) {
+            tracing::warn!("{NAME} is empty, so it adds no seed; set a value, or remove it");
+        }
+        let seeds = values::seeds(&self.list(NAME, values::seed));
+        config.extras.bootstrap.extend(seeds.iter().into_seeds());
+        seeds.len()
+    }
+
+    fn apply_addresses(&mut self, config: &mut Config, needs_known_port: bool) {
+        let mut udp = self.list("MOSAIK_LISTEN", values::listen);
+        if udp.is_empty() && config.addrs.is_empty() && needs_known_port {
+            udp.extend(values::listen(&DEFAULT_PORT.to_string()));
+        }
+        if !udp.is_empty() {
+            config.addrs = values::listen_addrs(&udp).into_iter().collect();
+        }
+        let tcp = self.list("MOSAIK_LISTEN_TCP", values::listen);
+        if !tcp.is_empty() {
+            config.reach.tcp = values::listen_addrs(&tcp).into_iter().collect();
+        }
+    }
+
+    fn apply_membership(&mut self, config: &mut Config, seeds: usize) {
+        match self.value("MOSAIK_SERVE_FOUNDERS", values::founders) {
+            Some(count) => config.founders = Founders::Count(count.into()),
+            None if seeds > 0 && config.founders == Founders::Anybody => {
+                config.founders = Founders::Count(values::default_founders(seeds));
+            }
+            None => {}
+        }
+        let options = &mut config.member_options;
+        if let Some(is_on) = self.value("MOSAIK_AUTOPILOT", values::switch) {
+            options.autopilot = is_on;
+        }
+        if let Some(is_on) = self.value("MOSAIK_EXISTING", values::switch) {
+            options.existing_network = is_on;
+        }
+        if let Some(name) = self.value("MOSAIK_FAILURE_DOMAIN", values::name) {
+            options.failure_domain = failure_domain::id(&name);
+        }
+    }
+
+    fn apply_identity(&mut self, config: &mut Config) {
+        const DATA_DIR: &str = "MOSAIK_DATA_DIR";
+        if let Some(dir) = self.path(DATA_DIR) {
+            match values::reject_dash(&dir) {
+                Ok(()) => config.identity.data_dir = Some(dir),
+                Err(cause) => self.invalid(DATA_DIR, "-", cause),
+            }
+        }
+        let tags = self.list("MOSAIK_TAG", values::name);
+        config.extras.tags.extend(tags.iter().map(Tag::from));
+        self.labels.extend(tags);
+        self.name = self.value("MOSAIK_NAME", values::name);
+    }
+
+    fn apply_metrics(&mut self, config: &mut Config) {
+        let Some(addr) = self.value("MOSAIK_METRICS", values::metrics_addr) else { return };
+        #[cfg(feature = "prometheus")]
+        {
+            config.prometheus = Some(addr);
+        }
+        #[cfg(not(feature = "prometheus"))]
+        {
+            _ = (config, addr);
+            let text =
+                "MOSAIK_METRICS is set, but this program lacks mosaik's feature `prometheus`";
+            self.problems.push(text.into());
+        }
+    }
+
+    /// Returns the names of the remaining variables that were probably meant for this node.
+    fn ignored<'a>(&'a self, config: &'a Config) -> impl Iterator<Item = &'a str> {
+        let has_effect = |name: &str, value: &str| match name {
+            // The program names its network, and the CLI beside it needs the same name.
+            "MOSAIK_NETWORK" => config.network == mosaik_proto::NetworkId::from(value),
+            "MOSAIK_INSPECTION" => config.identity.inspection.is_none(),
+            _ => READ_ELSEWHERE.iter().any(|start| name.starts_with(start)),
+        };
+        let remaining = self.variables.iter().map(|(name, value)| (name.as_str(), cleaned(value)));
+        remaining
+            .filter(move |(name, value)| !value.is_empty() && !has_effect(name, value))
+            .map(|(name, _)| name)
+    }
+
+    /// Removes a variable, and returns its value unless it is blank. Templates of services and
+    /// containers often define unused variables as empty.
+    fn take(&mut self, name: &'static str) -> Option<OsString> {
+        let value = self.variables.remove(name).filter(|value| !cleaned(value).is_empty())?;
+        self.applied.push(name);
+        Some(value)
+    }
+
+    fn path(&mut self, name: &'static str) -> Option<PathBuf> {
+        let value = self.take(name)?;
+        // A path that exists with its stray characters may hold data.
+        let is_literal = value.to_str().is_none() || fs::is_present(&value);
+        Some(if is_literal { value.into() } else { cleaned(&value).into() })
+    }
+
+    fn value<T>(&mut self, name: &'static str, parse: Parser<T>) -> Option<T> {
+        let text = self.text(name)?;
+        self.parse(name, &text, parse)
+    }
+
+    fn list<T>(&mut self, name: &'static str, parse: Parser<T>) -> Vec<T> {
+        let Some(text) = self.text(name) else { return Vec::new() };
+        text.split(',').filter_map(|item| self.parse(name, item, parse)).collect()
+    }
+
+    fn text(&mut self, name: &'static str) -> Option<String> {
+        let text = self.take(name)?.into_string();
+        text.map_err(|text| self.invalid(name, &cleaned(&text), "expected UTF-8")).ok()
+    }
+
+    fn parse<T>(&mut self, name: &str, text: &str, parse: Parser<T>) -> Option<T> {
+        let text = text.trim_matches(is_blank);
+        parse(text).map_err(|cause| self.invalid(name, text, cause)).ok()
+    }
+
+    fn invalid(&mut self, name: &str, text: &str, cause: &str) {
+        self.problems.push(format!("invalid value {text:?} for {name}: {cause}"));
+    }
+}
+
+type Parser<T> = fn(&str) -> Result<T, &'static str>;
+
+/// Returns a value without what a file of variables can add to it.
+fn cleaned(value: &OsStr) -> String {
+    value.to_string_lossy().trim_matches(is_blank).into()
+}

@@ -37,6 +37,10 @@ pub enum Error {
     /// `MOSAIK_SECRET` is set but invalid, or `MOSAIK_SECRET_FILE` is set but empty.
     #[error("invalid MOSAIK_SECRET or MOSAIK_SECRET_FILE (unset both for an open network): {0}")]
     SecretVariable(SecretError),
+    /// A variable that [`with_env`](crate::NetworkBuilder::with_env) reads is invalid, or is a
+    /// restriction that the node would not apply. Nothing was created or changed.
+    #[error("the node did not start because of its environment: {0}")]
+    Environment(String),
     /// The node is [strict](crate::NetworkBuilder::with_strict_access), and requires neither a
     /// secret nor a ticket.
     #[error(

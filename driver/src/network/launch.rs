@@ -10,6 +10,10 @@ pub trait Launch: Default {
     #[doc(hidden)]
     const BINDS_REAL_PORTS: bool = true;
 
+    /// False if the node is simulated, so that it must not depend on the process's variables.
+    #[doc(hidden)]
+    const READS_ENVIRONMENT: bool = true;
+
     /// Starts a node with this configuration.
     ///
     /// # Errors

@@ -45,6 +45,7 @@ pub struct Sim;
 
 impl Launch for Sim {
     const BINDS_REAL_PORTS: bool = false;
+    const READS_ENVIRONMENT: bool = false;
 
     fn launch(self, config: Config) -> Result<Running, Error> {
         Host::current().launch(config)

@@ -1,6 +1,9 @@
 //! Parsers for the settings that the environment and the CLI's options have in common.
 
-use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
+use std::{
+    net::{Ipv6Addr, SocketAddr, UdpSocket},
+    path::Path,
+};
 
 use mosaik_proto::PeerId;
 
@@ -23,6 +26,35 @@ pub fn name(text: &str) -> Result<String, &'static str> {
 /// Returns true for what `"$A,$B"` or `'$A'` leaves if the variables are unset.
 pub fn is_void(value: &str) -> bool {
     value.chars().all(|c| is_blank(c) || matches!(c, ',' | '"' | '\''))
+}
+
+/// Fails for `-`, which would become a file of that name where the user expects a stream.
+pub fn reject_dash(path: &Path) -> Result<(), &'static str> {
+    if path == Path::new("-") {
+        return Err(
+            "`-` does not mean standard input or output here; pass a path, such as ./- for that name",
+        );
+    }
+    Ok(())
+}
+
+/// Returns the variable that a name was meant to be.
+pub(super) fn canonical(name: &str) -> String {
+    name.trim_matches(is_blank).to_ascii_uppercase()
+}
+
+/// Parses `on` or `off`, with the synonyms that the CLI's parser accepts.
+pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "on" | "true" | "t" | "yes" | "y" | "1" => Ok(true),
+        "off" | "false" | "f" | "no" | "n" | "0" => Ok(false),
+        _ => Err("value was not a boolean; expected on or off"),
+    }
+}
+
+/// Parses the number of founders.
+pub(super) fn founders(text: &str) -> Result<u8, &'static str> {
+    text.parse().ok().filter(|count| *count > 0).ok_or("expected a number in 1..=255")
 }
 
 /// Parses the listen address of a node.
