@@ -9,7 +9,7 @@ use mosaik::{
     json::{Api, Audience},
     prelude::*,
 };
-use std::{env, io, net::SocketAddr};
+use std::{env, io};
 use tokio::signal;
 
 // Stored as `Cbor<Item>`, with the names of its fields, so that it can gain fields later.
@@ -47,40 +47,40 @@ async fn main() -> anyhow::Result<()> {
     let mut terminate = signal::windows::ctrl_close()?;
 
     let args: Vec<String> = env::args().skip(1).collect();
-    let network = match &args[..] {
-        [command, dir] if command == "serve" => join(dir).await?,
+    let dir = match &args[..] {
+        [command, dir] if command == "serve" => dir,
         _ => anyhow::bail!("usage: kv serve DIR"),
     };
+    // Seeds, addresses and metrics come from the variables such as MOSAIK_BOOTSTRAP.
+    let builder = Network::builder("kv").with_env().with_data_dir(dir).with_autopilot();
+    let builder = with_former_variables(builder)?;
+    let network = builder.build().await?;
     let stop = async {
         tokio::select! {
             _ = signal::ctrl_c() => {}
             _ = terminate.recv() => {}
         }
     };
-    if has_plain_items(&args[1]) {
+    if has_plain_items(dir) {
         return serve_plain_items(network, stop).await;
     }
     serve(network, stop).await
 }
 
-async fn join(dir: &str) -> anyhow::Result<Network> {
-    let mut builder = Network::builder("kv").with_data_dir(dir).with_autopilot();
-    if let Ok(seeds) = env::var("MOSAIK_BOOTSTRAP") {
-        // A seed needs a known port.
-        builder = builder.with_bootstrap(seeds).with_addresses(([0, 0, 0, 0], 4400));
-        // Only needed where DNS may omit some seeds, as on Kubernetes.
-        builder = builder.with_founders(2);
-    }
-    if let Ok(zone) = env::var("MOSAIK_FAILURE_DOMAIN") {
-        builder = builder.with_failure_domain(zone);
+/// Earlier versions of this example had two variables of their own, and refused empty seeds.
+fn with_former_variables(
+    mut builder: mosaik::NetworkBuilder,
+) -> anyhow::Result<mosaik::NetworkBuilder> {
+    if env::var("MOSAIK_BOOTSTRAP").is_ok_and(|seeds| seeds.trim().is_empty()) {
+        builder = builder.with_bootstrap("");
     }
     if let Ok(addr) = env::var("KV_LISTEN_TCP") {
         builder = builder.with_tcp_address(addr.parse()?);
     }
     if let Ok(addr) = env::var("KV_METRICS") {
-        builder = builder.with_prometheus_addr(addr.parse::<SocketAddr>()?);
+        builder = builder.with_prometheus_addr(addr.parse::<std::net::SocketAddr>()?);
     }
-    Ok(builder.build().await?)
+    Ok(builder)
 }
 
 /// Earlier versions of this example stored `Item` without `Cbor`, which is a different map. A server
