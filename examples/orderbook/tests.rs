@@ -1,4 +1,5 @@
 //! Runs the exchange in the simulator, and removes its leader while orders and fills are in flight.
+//! The last tests check the order book alone.
 
 mod book;
 mod exchange;
@@ -19,7 +20,7 @@ use mosaik_sim::{Cluster, HostId, Role};
 use mosaik_testkit::seeds;
 
 use self::{
-    book::{Depth, Order, Side},
+    book::{Book, Depth, Order, Side},
     exchange::{Exchange, Subscriber},
 };
 
@@ -246,4 +247,41 @@ fn the_guide_has_the_code_of_the_example() {
     let (_, code) = include_str!("exchange.rs").split_once("Order};").expect("the last import");
     let guide = include_str!("../../docs/guides/failover.md");
     assert!(guide.contains(&code.replace("pub(crate) ", "")));
+}
+
+/// Places the orders, and returns the book and each trade's quantity, price and seller.
+fn trades(lines: &[&str]) -> (Book, Vec<(u64, u64, String)>) {
+    let mut book = Book::default();
+    for (line, number) in lines.iter().zip(1..) {
+        book.place(orders::parse(line, number).unwrap().unwrap());
+    }
+    let trades = book.fills.iter();
+    let trades = trades.map(|fill| (fill.quantity, fill.price, fill.seller.clone())).collect();
+    (book, trades)
+}
+
+#[test]
+fn orders_match_by_price_and_then_by_time() {
+    let lines = ["a sell 5 @ 10.1", "b sell 5 @ 10.1", "c sell 5 @ 10.0", "d buy 12 @ 11"];
+    let (book, trades) = trades(&lines);
+    let expected = [(5, 1000, "c"), (5, 1010, "a"), (2, 1010, "b")];
+    assert_eq!(trades, expected.map(|(quantity, price, who)| (quantity, price, who.into())));
+    let (bids, asks) = (vec![], vec![(1010, 3)]);
+    assert_eq!(book.depth(), Depth { bids, asks });
+}
+
+#[test]
+fn limit_prices_hold_and_the_remainder_rests() {
+    let (book, trades) = trades(&["a buy 5 @ 9.99", "b sell 7 @ 10", "c buy 9 @ 10.00"]);
+    assert_eq!(trades, [(7, 1000, "b".into())]);
+    let bids = vec![(1000, 2), (999, 5)];
+    assert_eq!(book.depth(), Depth { bids, asks: vec![] });
+}
+
+#[test]
+fn malformed_orders_are_rejected() {
+    assert_eq!(orders::parse("  # nothing", 1), Ok(None));
+    for line in ["a buy 5", "a take 5 @ 1", "a buy x @ 1", "a buy 5 @ 1.234"] {
+        assert!(orders::parse(line, 1).is_err(), "{line}");
+    }
 }
