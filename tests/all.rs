@@ -1,6 +1,7 @@
 //! All integration tests of the `mosaik` crate, in one binary so that they are linked only once.
 //!
-//! `cargo test --test all collections::map` runs the tests whose path contains the filter.
+//! `cargo test --workspace --all-features --test all collections::map` runs the tests whose path
+//! contains the filter.
 //! `TEST_TRACE=on` or `trace` prints the nodes' logs, and `TIME_FACTOR=3` triples every timeout.
 
 mod common;

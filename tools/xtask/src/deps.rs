@@ -1,5 +1,7 @@
 //! `cargo xtask deps`: the rules for dependencies between our packages.
 
+mod shared_features;
+
 use std::path::Path;
 
 use crate::{
@@ -59,7 +61,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-testkit", &["mosaik-proto"]),
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
     ("mosaik-fuzz-harness", &["mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
+    ("mosaik-features", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-tests", &[]),
+    ("mosaik-quick-tests", &[]),
     ("demo", &["mosaik"]),
     ("kv", &["mosaik"]),
     ("orderbook", &["mosaik"]),
@@ -145,6 +149,7 @@ pub(crate) fn deps(root: &Path) -> Vec<Finding> {
         Err(finding) => return vec![finding],
     };
     let mut found = manifests(&graph);
+    found.extend(shared_features::check(root).unwrap_or_else(|finding| vec![finding]));
     let host: Vec<&str> =
         NOT_UNDER_PROTO.into_iter().filter(|name| !PROTO_OPTIONAL.contains(name)).collect();
     found.extend(below(root, "mosaik-proto", &[], &NOT_UNDER_PROTO, &[]));

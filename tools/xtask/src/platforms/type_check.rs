@@ -6,7 +6,7 @@ use super::cross::{Cross, MACOS, WINDOWS};
 use crate::finding::Finding;
 
 const TARGETS: [&str; 2] = [MACOS, WINDOWS];
-/// `--all-targets` omits the tests and benchmarks that run only by name, such as `quick`.
+/// `--all-targets` omits the tests and benchmarks that run only by name, such as `worlds`.
 const SELECTIONS: [&str; 2] = ["--all-targets", "--test * --bench *"];
 
 /// Runs `cargo check` with all features for each of [`TARGETS`].
