@@ -96,8 +96,7 @@ impl Sweep {
     fn print_failure(&self, seed: u64, failure: &Failure, plan: &Plan) {
         println!("seed {seed}: {failure}\nplan:\n{plan}");
         println!(
-            "    replay: cargo run --profile stress -p mosaik-sim -- product --for {} \
-             --seeds 1 --first {seed} --keep={}",
+            "    replay: cargo sim product --for {} --seeds 1 --first {seed} --keep={}",
             self.seconds,
             plan.kept_list()
         );

@@ -49,9 +49,7 @@ impl Seeds {
                 }
                 Err(failure) => {
                     println!("seed {seed}: {failure} [{faults}]");
-                    println!(
-                        "    replay: cargo run --profile stress -p mosaik-sim -- --trace {arguments} --seeds 1 --first {seed}"
-                    );
+                    println!("    replay: cargo sim --trace {arguments} --seeds 1 --first {seed}");
                     results.failed.push(failure);
                 }
             }

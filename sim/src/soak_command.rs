@@ -164,7 +164,8 @@ fn member(program: &Path, name: &str, members: usize, place: &Place<'_>) -> Comm
     command
 }
 
-/// Builds an example in the profile of this program, and returns its path.
+/// Returns the path of an example in the profile of this program. Under `cargo run` it is built
+/// here, whereas `cargo sim` has built it already.
 fn build(example: &str) -> Result<PathBuf, String> {
     let own = env::current_exe().map_err(|error| error.to_string())?;
     let folder = own.parent().ok_or("the executable has no parent directory")?;
@@ -172,9 +173,8 @@ fn build(example: &str) -> Result<PathBuf, String> {
     let program = program.with_extension(env::consts::EXE_EXTENSION);
     let (Some(cargo), Some(manifest)) = (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"))
     else {
-        return Err(
-            "cannot build the member program outside of `cargo run`; pass --member".to_owned()
-        );
+        let missing = "cannot build the member program outside of `cargo run`; pass --member";
+        return if program.exists() { Ok(program) } else { Err(missing.to_owned()) };
     };
     let mut command = Command::new(cargo);
     let root = Path::new(&manifest).join("../Cargo.toml");

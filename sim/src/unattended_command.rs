@@ -72,8 +72,8 @@ impl Sweep {
         };
         let keep = self.keep.as_ref().map(|_| format!(" --keep={}", plan.kept_list()));
         format!(
-            "{timeline}seed {seed}: {failure}\n{plan}    replay: cargo run --profile stress \
-             -p mosaik-sim -- unattended --verbose --seeds 1 --first {seed}{}\n",
+            "{timeline}seed {seed}: {failure}\n{plan}    replay: \
+             cargo sim unattended --verbose --seeds 1 --first {seed}{}\n",
             keep.unwrap_or_default()
         )
     }

@@ -1,8 +1,8 @@
 //! Randomly kills three durable writers and two readers of every kind of collection, and checks
 //! that the acknowledged results match a sequential execution.
 //!
-//! This test takes a few seconds. For a three-minute run, use `cargo run --release -p mosaik-sim --
-//! soak --collections --minutes 3`.
+//! This test takes a few seconds. For a three-minute run, use
+//! `cargo sim soak --collections --minutes 3`.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Durable members in processes of their own are killed and started again while clients use them:
 //! nothing that was acknowledged is lost, nothing is applied twice, and clients see one copy.
 //!
-//! This test takes a few seconds. For five minutes with 200 clients run `cargo run --release -p
-//! mosaik-sim -- soak`, and the same with `--cut one-way` and `--cut two-way`.
+//! This test takes a few seconds. For five minutes with 200 clients run `cargo sim soak`,
+//! and the same with `--cut one-way` and `--cut two-way`.
 
 #![cfg(unix)]
 

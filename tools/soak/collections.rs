@@ -1,5 +1,5 @@
 //! The child process of the collections soak test, which opens one collection of every kind:
-//! `cargo run --release -p mosaik-sim -- soak --collections`.
+//! `cargo sim soak --collections`.
 //!
 //! It follows the line protocol of `mosaik_sim::collections::soak` until it is killed or its
 //! standard input is closed.

@@ -1,4 +1,4 @@
-//! A durable group member, which `cargo run --release -p mosaik-sim -- soak` runs as a child process.
+//! A durable group member, which `cargo sim soak` runs as a child process.
 //!
 //! It reads requests from standard input and writes responses to standard output, one per line
 //! (`mosaik_sim::soak::protocol`), until it is killed or its input ends.

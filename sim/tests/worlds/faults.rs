@@ -1,4 +1,4 @@
-//! The fault world over some seeds. Many more: `cargo run --release -p mosaik-sim -- faults`.
+//! The fault world over some seeds. Many more: `cargo sim faults`.
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{sync::Mutex, time::Duration};

@@ -120,13 +120,19 @@ pub(crate) fn capture_within_env(
     })
 }
 
-/// A command without input, and without the variables that `cargo run` set for this package. Build
-/// scripts that watch those (ring's) would build again at every change between cargo and xtask.
+/// A command that runs in `root`, without input.
 fn command(root: &Path, program: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(program);
+    let mut command = without_package_variables(program);
     command.args(args).current_dir(root).stdin(Stdio::null());
     // The examples and released programs that the checks run must send nothing to the local network.
     command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
+    command
+}
+
+/// A command without the variables that `cargo run` set for this package. Build scripts that watch
+/// those (ring's) would build again at every change between cargo and xtask.
+pub(crate) fn without_package_variables(program: &str) -> Command {
+    let mut command = Command::new(program);
     let ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in env::vars_os() {
         if name.to_str().is_some_and(ours) {

@@ -40,14 +40,18 @@ pub(crate) fn licences(root: &Path) -> Vec<Finding> {
     cargo(root, "deny --locked --workspace check --hide-inclusion-graph licenses bans sources")
 }
 
-/// Checks that clippy has no warning.
+/// Checks that clippy has no warning for the libraries, programs, examples and tests.
 pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
-    let mut found = cargo(root, &format!("clippy {ALL} --all-targets -- -D warnings"));
-    // `--all-targets` leaves out the test binaries that `cargo test` does not run.
-    found.extend(cargo(
-        root,
-        &format!("clippy {ALL} --test worlds --test stress --test quick -- -D warnings"),
-    ));
+    let mut found =
+        cargo(root, &format!("clippy {ALL} --lib --bins --examples --tests -- -D warnings"));
+    // `--tests` leaves out the test binaries that `cargo test` does not run.
+    found.extend(cargo(root, &format!("clippy {ALL} --test worlds --test stress -- -D warnings")));
+    found
+}
+
+/// Checks that clippy has no warning for what [`clippy`] leaves out.
+pub(crate) fn remaining_lints(root: &Path) -> Vec<Finding> {
+    let mut found = cargo(root, &format!("clippy {ALL} --benches -- -D warnings"));
     // The programs that the manual installs, and those of the images in `deploy/`.
     found.extend(cargo(
         root,

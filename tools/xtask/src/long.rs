@@ -11,6 +11,7 @@ mod instructions;
 mod options;
 mod record;
 mod run;
+mod seeds;
 mod sweeps;
 mod table;
 
@@ -61,11 +62,16 @@ const MAY_SKIP_TESTS: [&str; 4] = ["tests", "stress", "old-releases", "release-t
 const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
 /// All parts, in their default order. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 20] = [
+pub(crate) const PARTS: [Part; 22] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
         check: Check::Steps(full_size::simulations),
+    },
+    Part {
+        name: "seeds",
+        about: "the simulator's fixed seeds that CI omits, most of which once found a bug",
+        check: Check::Steps(seeds::seeds),
     },
     Part {
         name: "tests",
@@ -89,7 +95,7 @@ pub(crate) const PARTS: [Part; 20] = [
     },
     Part {
         name: "old-releases",
-        about: "the nodes and programs of the releases before the latest",
+        about: "the programs of all releases, and the nodes of those before the latest",
         check: Check::Whole(released::old_releases),
     },
     Part {
@@ -101,6 +107,11 @@ pub(crate) const PARTS: [Part; 20] = [
         name: "nostd",
         about: "build the protocol cores alone, and for targets without `std`",
         check: Check::Whole(nostd::nostd),
+    },
+    Part {
+        name: "lints",
+        about: "run clippy on the benchmarks, and on the deployed programs with their own features",
+        check: Check::Whole(compile::remaining_lints),
     },
     Part {
         name: "smol-only",

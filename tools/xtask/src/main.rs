@@ -45,7 +45,7 @@ const CHECKS: [Task; 10] = [
     ("tidy", "check imports, links, spec coverage and mutant patches", tidy_up),
     ("deps", "check the dependency rules between packages", deps::deps),
     ("licences", "check the licences and sources of all dependencies", compile::licences),
-    ("clippy", "run clippy, denying warnings", compile::clippy),
+    ("clippy", "run clippy on all but the benchmarks, denying warnings", compile::clippy),
     ("doc", "build the docs, denying warnings", compile::doc),
     ("test", "run all tests with all features, on optimized libraries", compile::test),
     ("examples", "build the examples, and run those that exit", compile::examples),
@@ -66,6 +66,10 @@ const TOOLS: [Task; 3] = [
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    // The simulator has its own `--help`.
+    if let ["simulate", arguments @ ..] = &words[..] {
+        return sim::launch(&root(), arguments);
+    }
     if words.iter().any(|word| ["-h", "--help", "help"].contains(word)) {
         print!("{}", usage());
         return ExitCode::SUCCESS;
@@ -109,6 +113,10 @@ Checks; `verify` runs all of them:
 {checks}
 Other tasks:
 {tools}
+cargo xtask simulate [ARGUMENT]...
+
+  runs the simulator from the build of `test`. `cargo sim` is short for it
+
 cargo xtask long [--minutes N] [--seed N] [PART]...
 
   --minutes N    continue with the parts that ran longest ago, and start no step after N minutes;

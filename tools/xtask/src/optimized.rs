@@ -22,7 +22,6 @@ const COPY: &str = "mutants/sources";
 /// Always the same packages, so that cargo resolves the same features and rebuilds nothing.
 const PACKAGES: &str = "--locked --profile stress -p mosaik-proto -p mosaik-sim -p mosaik-tests";
 const FORMAT: &str = "--message-format json-render-diagnostics";
-/// A run that takes longer counts as hung.
 const LIMIT: Duration = Duration::from_hours(1);
 
 /// A finished build.
@@ -31,6 +30,8 @@ pub(crate) struct Build {
     sources: PathBuf,
     /// Cargo's messages, one JSON object per line.
     messages: String,
+    /// A run that takes longer counts as hung.
+    limit: Duration,
 }
 
 impl Build {
@@ -49,13 +50,18 @@ impl Build {
         let messages = cargo(format!("test --no-run {PACKAGES} {targets} {FORMAT}"))?;
         // The soak tests start this program. `cargo test` would build it as a test instead.
         cargo(format!("build {PACKAGES} --example soak_relay"))?;
-        Ok(Self { sources, messages })
+        Ok(Self { sources, messages, limit: LIMIT })
     }
 
     /// Builds targets without the bugs, on the crates that `cargo xtask test` has built already.
     pub(crate) fn with_test_profile(root: &Path, targets: &str) -> Result<Self, Finding> {
         let messages = test_build::messages(root, &format!("{targets} --example soak_relay"))?;
-        Ok(Self { sources: root.to_owned(), messages })
+        Ok(Self { sources: root.to_owned(), messages, limit: LIMIT })
+    }
+
+    /// Gives each run twice the time, for work that is sized for the faster build of [`Self::new`].
+    pub(crate) fn with_double_limit(self) -> Self {
+        Self { limit: 2 * self.limit, ..self }
     }
 
     /// Runs a binary or test and prints its output; a finding if it fails or hangs.
@@ -70,7 +76,7 @@ impl Build {
         args: &[&str],
         env: &[(&str, &str)],
     ) -> Result<String, Finding> {
-        command::capture_within_env(&self.sources, &self.program(name)?, args, env, LIMIT)
+        command::capture_within_env(&self.sources, &self.program(name)?, args, env, self.limit)
     }
 
     /// The path of the binary or test with this name.
@@ -107,7 +113,7 @@ mod tests {
         let library = artifact("mosaik_proto", "null");
         let (raft, groups) = (artifact("raft", "\"/t/raft-1\""), artifact("groups", "\"/t/g-2\""));
         let messages = format!("{library}{raft}{groups}{{\"reason\":\"build-finished\"}}\n");
-        let build = Build { sources: PathBuf::new(), messages };
+        let build = Build { sources: PathBuf::new(), messages, limit: LIMIT };
         assert_eq!(build.program("raft").as_deref(), Ok("/t/raft-1"));
         assert_eq!(build.program("groups").as_deref(), Ok("/t/g-2"));
         assert!(build.program("mosaik_proto").is_err());

@@ -1,5 +1,5 @@
-//! The build that the tests, examples, released programs and fixed seeds share: the whole workspace
-//! in the `test` profile, with its largest libraries optimized.
+//! The build that the tests, examples, released programs and the simulator share: the whole
+//! workspace in the `test` profile, with its largest libraries optimized.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::{command, finding::Finding};
 /// dependencies are built once for tests, examples and benches.
 pub(crate) const ALL: &str = "--locked --workspace --all-features";
 /// `.ci/run` names this script too. Cargo keeps a separate build for each wrapper.
-const WRAPPER: &str = "tools/xtask/optimize-libraries";
+pub(crate) const WRAPPER: &str = "tools/xtask/optimize-libraries";
 
 /// Runs a cargo subcommand on this build, with its output visible.
 pub(crate) fn cargo(
@@ -30,6 +30,14 @@ pub(crate) fn messages(root: &Path, targets: &str) -> Result<String, Finding> {
     println!("$ cargo {args}");
     let args: Vec<_> = args.split(' ').collect();
     command::capture_with(root, "cargo", &args, &[("RUSTC_WORKSPACE_WRAPPER", &wrapper(root))])
+}
+
+/// Builds these targets, and prints nothing. A finding has the compiler's errors.
+pub(crate) fn build_quietly(root: &Path, targets: &str) -> Result<(), Finding> {
+    let args = format!("build --quiet --profile test {ALL} {targets}");
+    let args: Vec<_> = args.split(' ').collect();
+    command::capture_with(root, "cargo", &args, &[("RUSTC_WORKSPACE_WRAPPER", &wrapper(root))])
+        .map(drop)
 }
 
 /// The script needs a POSIX shell. To cargo, an empty name means no wrapper.

@@ -3,7 +3,12 @@
 use std::{num::NonZero, thread, time::Instant};
 
 use super::Run;
-use crate::{finding::Finding, optimized::Build, sim, test_build};
+use crate::{
+    finding::Finding,
+    optimized::Build,
+    sim,
+    test_build::{self, ALL, WRAPPER},
+};
 
 /// Runs the unit and integration tests of all packages.
 pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
@@ -19,7 +24,7 @@ pub(super) fn tests(run: &Run<'_>) -> Vec<Finding> {
 
 /// Runs the tests in `sim/tests/worlds`, each in its own process so that the budget can end the run.
 pub(super) fn simulations(run: &Run<'_>) -> Vec<Finding> {
-    let build = match Build::new(run.root, sim::TARGETS) {
+    let build = match run.simulator() {
         Ok(build) => build,
         Err(findings) => return findings,
     };
@@ -40,9 +45,13 @@ fn simulate(run: &Run<'_>, build: &Build, test: &str) -> Option<Finding> {
     let verdict = if result.is_ok() { "ok" } else { "FAILED" };
     println!("test {test} ... {verdict}, {:.1} s", begin.elapsed().as_secs_f32());
     let failure = result.err()?;
+    let cargo = if run.is_short() {
+        format!("RUSTC_WORKSPACE_WRAPPER=$PWD/{WRAPPER} cargo test {ALL}")
+    } else {
+        "cargo test --profile stress -p mosaik-sim".to_owned()
+    };
     let replay = format!(
-        "TEST_SIZE=full FIRST_SEED={first_seed} cargo test --profile stress -p mosaik-sim {} \
-         -- --include-ignored {test}",
+        "TEST_SIZE=full FIRST_SEED={first_seed} {cargo} {} -- --include-ignored {test}",
         sim::TARGETS
     );
     Some(Finding::new(test, format!("{failure}\n    replay: {replay}")))

@@ -9,7 +9,7 @@ use super::{
     options::Options,
     record::{self, Entry, Outcome, Record, WHOLE},
 };
-use crate::{finding::Finding, skip};
+use crate::{finding::Finding, optimized::Build, sim, skip};
 
 /// One run of a part.
 #[derive(Debug)]
@@ -50,6 +50,21 @@ impl<'a> Run<'a> {
             Check::Whole(check) => check(self.root),
             Check::Steps(check) | Check::Search(check) => check(self),
         })
+    }
+
+    /// True if the run has a time budget, which a build of its own would use up.
+    pub(super) fn is_short(&self) -> bool {
+        self.options.time.is_some()
+    }
+
+    /// Builds the simulator and its tests. A short run shares CI's build, which runs more slowly.
+    pub(super) fn simulator(&self) -> Result<Build, Vec<Finding>> {
+        if self.is_short() {
+            let shared = Build::with_test_profile(self.root, sim::TARGETS);
+            shared.map(Build::with_double_limit).map_err(|finding| vec![finding])
+        } else {
+            Build::new(self.root, sim::TARGETS)
+        }
     }
 
     /// Runs the steps that are due, while the budget admits them. `check` gets an index into

@@ -3,7 +3,6 @@
 use super::{Run, record::Outcome};
 use crate::{
     finding::Finding,
-    optimized::Build,
     sim::{self, SWEEPS, Sweep},
 };
 
@@ -13,14 +12,17 @@ const ROUNDS: u64 = 4;
 
 /// Runs each scenario's full count of seeds, or with a budget to fill as many as fit.
 pub(super) fn sweeps(run: &Run<'_>) -> Vec<Finding> {
-    let build = match Build::new(run.root, sim::TARGETS) {
+    let build = match run.simulator() {
         Ok(build) => build,
         Err(findings) => return findings,
     };
     let run_round = |sweep: &Sweep, round: u64| {
         let first = |round: u64| u64::from(run.first_seed) + (sweep.full * round).div_ceil(ROUNDS);
         let seeds = first(round)..first(round + 1);
-        if seeds.is_empty() { Vec::new() } else { Vec::from_iter(sweep.run(&build, seeds)) }
+        if seeds.is_empty() {
+            return Vec::new();
+        }
+        Vec::from_iter(sim::run_seeds(&build, sweep.arguments, seeds))
     };
     // Only the first round is required.
     let names = SWEEPS.map(|sweep| sweep.arguments);
