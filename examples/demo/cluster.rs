@@ -10,25 +10,27 @@ use std::{
     ops::Index,
     path::PathBuf,
     process::{Child, Command, Stdio},
-    thread::{self, JoinHandle},
+    thread,
     time::{Duration, SystemTime},
 };
 
 use mosaik::{PeerId, UniqueId};
+use orderbook::book::Fill;
 use tokio::{
-    sync::mpsc::{self, UnboundedReceiver, UnboundedSender},
+    sync::mpsc::{self, Receiver, Sender},
     time::{Instant, timeout_at},
 };
 
 use crate::{
     Result,
-    book::Fill,
     node::{Receipt, Report, Request},
     verdict::Replica,
 };
 
 /// The limit of each wait. It only detects a hang.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The capacity of the queue of reports. It is read only during a wait, and must not slow the nodes.
+const OUTPUT_LINES_MAX: usize = 10_000;
 /// How many lines of each node's log a failure shows.
 const LOG_LINES: usize = 30;
 
@@ -37,8 +39,8 @@ pub(crate) struct Cluster {
     dir: PathBuf,
     secret: String,
     nodes: BTreeMap<&'static str, Node>,
-    on_output: UnboundedSender<Output>,
-    output: UnboundedReceiver<Output>,
+    on_output: Sender<Output>,
+    output: Receiver<Output>,
     started: Instant,
 }
 
@@ -48,7 +50,7 @@ impl Cluster {
             env::temp_dir().join(format!("mosaik-demo-{:.12}", UniqueId::random().to_string()));
         fs::create_dir(&dir)
             .map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
-        let (on_output, output) = mpsc::unbounded_channel();
+        let (on_output, output) = mpsc::channel(OUTPUT_LINES_MAX);
         let secret = UniqueId::random().to_string();
         Ok(Self { dir, secret, nodes: BTreeMap::new(), on_output, output, started: Instant::now() })
     }
@@ -78,22 +80,21 @@ impl Cluster {
 
         let log = File::options().create(true).append(true).open(self.log(name))?;
         command.arg("node").stderr(log);
-        let process = Process::start(name, &mut command, self.on_output.clone())?;
+        let process = Process::start(&mut command, self.on_output.clone())?;
         self.nodes.insert(name, Node { process: Some(process), ..Node::default() });
         Ok(())
     }
 
     /// Kills a node, and returns its process id.
     pub(crate) fn kill(&mut self, name: &str) -> Result<u32> {
-        Ok(self.node(name).process.take().ok_or("the node is not running")?.child.id())
+        Ok(self.node(name).process.take().ok_or("the node is not running")?.0.id())
     }
 
     /// Sends a request, and waits until the node has carried it out.
     pub(crate) async fn ask(&mut self, name: &str, request: Request) -> Result {
         let node = self.node(name);
         node.is_done = false;
-        let input =
-            node.process.as_mut().and_then(|it| it.child.stdin.as_mut()).ok_or("no pipe")?;
+        let input = node.process.as_mut().and_then(|it| it.0.stdin.as_mut()).ok_or("no pipe")?;
         let line = serde_json::to_string(&request)?;
         writeln!(input, "{line}").map_err(|_| format!("{name} has ended unexpectedly"))?;
         self.wait(format!("{name} to answer {request:?}"), |it| it[name].is_done.then_some(()))
@@ -111,12 +112,12 @@ impl Cluster {
             if let Some(found) = find(self) {
                 return Ok(found);
             }
-            let Ok(Some((name, line))) = timeout_at(deadline, self.output.recv()).await else {
+            let Ok(Some((pid, line))) = timeout_at(deadline, self.output.recv()).await else {
                 break;
             };
-            let node = self.node(name);
-            // A killed process is expected to end, possibly in the middle of a line.
-            if node.process.is_some() {
+            // What a killed process has still written is ignored.
+            let is_sender = |node: &Node| node.process.as_ref().is_some_and(|it| it.0.id() == pid);
+            if let Some((name, node)) = self.nodes.iter_mut().find(|(_, node)| is_sender(node)) {
                 let line = line
                     .ok_or_else(|| format!("{name} ended unexpectedly in the wait for {what}"))?;
                 node.record(serde_json::from_str(&line)?);
@@ -217,37 +218,29 @@ impl Node {
 }
 
 /// A child process. Dropping it ends it without warning: by SIGKILL, or its equivalent on Windows.
-struct Process {
-    child: Child,
-    reader: Option<JoinHandle<()>>,
-}
+struct Process(Child);
 
 impl Process {
-    fn start(
-        name: &'static str,
-        command: &mut Command,
-        on_output: UnboundedSender<Output>,
-    ) -> Result<Self> {
+    fn start(command: &mut Command, on_output: Sender<Output>) -> Result<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let pid = child.id();
         let lines = BufReader::new(child.stdout.take().ok_or("no pipe")?).lines();
-        let reader = thread::spawn(move || {
+        thread::spawn(move || {
             for line in lines.map_while(io::Result::ok) {
-                _ = on_output.send((name, Some(line)));
+                _ = on_output.blocking_send((pid, Some(line)));
             }
-            _ = on_output.send((name, None));
+            _ = on_output.blocking_send((pid, None));
         });
-        Ok(Self { child, reader: Some(reader) })
+        Ok(Self(child))
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        _ = self.child.kill();
-        _ = self.child.wait();
-        // Late output would be mistaken for that of the next process with this name.
-        _ = self.reader.take().map(JoinHandle::join);
+        _ = self.0.kill();
+        _ = self.0.wait();
     }
 }
 
-/// The name of a node, and a line of its standard output or `None` for the end.
-type Output = (&'static str, Option<String>);
+/// The id of a process, and a line of its standard output or `None` for the end.
+type Output = (u32, Option<String>);

@@ -18,11 +18,7 @@
 //! - This file is the sequence of events, and `cluster.rs` starts, observes and kills the processes.
 //! - `verdict.rs` computes the last line of the output.
 
-#[path = "../orderbook/book.rs"]
-mod book;
 mod cluster;
-#[path = "../orderbook/exchange.rs"]
-mod exchange;
 mod node;
 mod verdict;
 

@@ -11,15 +11,14 @@ use std::{
 };
 
 use mosaik::{groups::SyncError, prelude::*};
+use orderbook::{
+    book::{Fill, Order, Side},
+    exchange::{self, Exchange, Subscriber},
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::{self, Receiver};
 
-use crate::{
-    Result,
-    book::{Fill, Order, Side},
-    exchange::{self, Exchange, Subscriber},
-    verdict::Replica,
-};
+use crate::{Result, verdict::Replica};
 
 pub(crate) const ORDER_INTERVAL: Duration = Duration::from_millis(40);
 /// Slows a trader down if the matchers cannot keep up, for example on a slow disk.

@@ -1,17 +1,13 @@
 //! Runs the demonstration, and checks its verdict on prepared data.
 
-#[path = "../orderbook/book.rs"]
-mod book;
 mod verdict;
 
 use std::{collections::BTreeSet, fs, process::Command};
 
 use mosaik_testkit::{CommandOutput, TempDir};
+use orderbook::book::{Book, Order, Side};
 
-use self::{
-    book::{Book, Order, Side},
-    verdict::{Replica, Verdict},
-};
+use self::verdict::{Replica, Verdict};
 
 /// The demonstration, with all of its files in `dir`.
 fn demo(dir: &TempDir) -> Command {

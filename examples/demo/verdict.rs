@@ -5,9 +5,8 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use orderbook::book::{Book, Fill, Order, Side};
 use serde::{Deserialize, Serialize};
-
-use crate::book::{Book, Fill, Order, Side};
 
 /// The result of the comparison. Where the replicas differ, the worst one counts.
 #[derive(Debug, PartialEq)]

@@ -6,41 +6,41 @@ use serde::{Deserialize, Serialize};
 
 /// Whether an order buys or sells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Side {
+pub enum Side {
     Buy,
     Sell,
 }
 
 /// A limit order from a trader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub struct Order {
     /// The trader's name.
-    pub(crate) trader: String,
+    pub trader: String,
     /// A number that increases with each order of a trader. The exchange uses it to drop duplicates.
-    pub(crate) number: u64,
-    pub(crate) side: Side,
-    pub(crate) quantity: u64,
+    pub number: u64,
+    pub side: Side,
+    pub quantity: u64,
     /// The limit price, in cents.
-    pub(crate) price: u64,
+    pub price: u64,
 }
 
 /// A trade between a buy order and a sell order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fill {
+pub struct Fill {
     /// The sequence number of the trade, starting at 1.
-    pub(crate) number: u64,
-    pub(crate) buyer: String,
-    pub(crate) seller: String,
-    pub(crate) quantity: u64,
+    pub number: u64,
+    pub buyer: String,
+    pub seller: String,
+    pub quantity: u64,
     /// The price of the resting order, in cents.
-    pub(crate) price: u64,
+    pub price: u64,
 }
 
 /// The price and total quantity of each level of resting orders, best first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Depth {
-    pub(crate) bids: Vec<(u64, u64)>,
-    pub(crate) asks: Vec<(u64, u64)>,
+pub struct Depth {
+    pub bids: Vec<(u64, u64)>,
+    pub asks: Vec<(u64, u64)>,
 }
 
 /// A resting order, with its unfilled quantity.
@@ -52,15 +52,15 @@ struct RestingOrder {
 
 /// The order book. Resting orders are sorted by price, and then by time of arrival.
 #[derive(Debug, Default)]
-pub(crate) struct Book {
+pub struct Book {
     bids: BTreeMap<u64, VecDeque<RestingOrder>>,
     asks: BTreeMap<u64, VecDeque<RestingOrder>>,
-    pub(crate) fills: Vec<Fill>,
+    pub fills: Vec<Fill>,
 }
 
 impl Book {
     /// Matches an order against resting orders, and adds any remainder to the book.
-    pub(crate) fn place(&mut self, order: Order) {
+    pub fn place(&mut self, order: Order) {
         let mut left = order.quantity;
         while left > 0
             && let Some((price, rest)) = self.best_against(&order)
@@ -110,7 +110,7 @@ impl Book {
         self.fills.push(Fill { number, buyer, seller, quantity, price });
     }
 
-    pub(crate) fn depth(&self) -> Depth {
+    pub fn depth(&self) -> Depth {
         let sum = |(price, level): (&u64, &VecDeque<RestingOrder>)| {
             (*price, level.iter().map(|rest| rest.quantity).sum())
         };

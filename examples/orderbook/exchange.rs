@@ -16,16 +16,16 @@ use crate::book::{Book, Fill, Order};
 
 /// The replicated state.
 #[derive(Default)]
-pub(crate) struct Exchange {
-    pub(crate) book: Book,
+pub struct Exchange {
+    pub book: Book,
     /// The trader and number of each order in the book.
-    pub(crate) placed: BTreeSet<(String, u64)>,
+    pub placed: BTreeSet<(String, u64)>,
     /// The number of fills that the subscribers have received.
     published: usize,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Command {
+pub enum Command {
     Place(Order),
     Published(usize),
 }
@@ -63,18 +63,18 @@ fn has_tag(tag: &'static str) -> impl Fn(&PeerInfo) -> bool {
 }
 
 /// Opens a trader's stream, which keeps each order until a matcher confirms it, however late.
-pub(crate) fn trade(network: &Network) -> Result<Producer<Order>, producer::BuilderError<Order>> {
+pub fn trade(network: &Network) -> Result<Producer<Order>, producer::BuilderError<Order>> {
     network.streams().producer().require(has_tag("matcher")).disconnect_lagging(false).build()
 }
 
 /// Joins the matchers. Two founders are a majority of three.
-pub(crate) fn join(network: &Network) -> Group<Exchange> {
+pub fn join(network: &Network) -> Group<Exchange> {
     let members = network.groups().with_key(GroupKey::from_secret("the matchers"));
     members.with_state_machine(Exchange::default()).with_founders(2).join()
 }
 
 /// Runs a matcher until its node shuts down.
-pub(crate) async fn serve(network: &Network, group: &Group<Exchange>) -> Result<(), Error> {
+pub async fn serve(network: &Network, group: &Group<Exchange>) -> Result<(), Error> {
     loop {
         tokio::select! {
             biased;
@@ -122,20 +122,20 @@ async fn publish(network: &Network, group: &Group<Exchange>) -> Result<(), produ
 }
 
 /// Follows the leader, and returns fills in order and without repeats.
-pub(crate) struct Subscriber {
+pub struct Subscriber {
     fills: Consumer<Fill>,
-    pub(crate) last: u64,
+    pub last: u64,
     /// The number of fills before `last` that this subscriber did not get.
-    pub(crate) missed: u64,
+    pub missed: u64,
 }
 
 impl Subscriber {
-    pub(crate) fn new(network: &Network) -> Self {
+    pub fn new(network: &Network) -> Self {
         let fills = network.streams().consumer().require(has_tag("leader")).build();
         Self { fills, last: 0, missed: 0 }
     }
 
-    pub(crate) async fn next(&mut self) -> Option<Fill> {
+    pub async fn next(&mut self) -> Option<Fill> {
         loop {
             let fill = self.fills.next().await?;
             if fill.number > self.last {

@@ -14,10 +14,6 @@
 //!    └───────── Fill ──────────┘
 //! ```
 
-mod book;
-mod exchange;
-mod orders;
-
 use std::{
     error::Error,
     io::{self, BufRead},
@@ -26,12 +22,12 @@ use std::{
 };
 
 use mosaik::{Inspection, discovery::Config, futures, groups::QueryError, prelude::*};
-use tokio::task::JoinHandle;
-
-use self::{
+use orderbook::{
     book::{Depth, Fill, Order, Side},
-    exchange::{Exchange, Subscriber},
+    exchange::{self, Exchange, Subscriber},
+    orders,
 };
+use tokio::task::JoinHandle;
 
 const MATCHERS: usize = 3;
 

@@ -3,7 +3,7 @@
 use crate::book::{Order, Side};
 
 /// Parses a line; `Ok(None)` if it holds no order. `number` becomes the order's number.
-pub(crate) fn parse(line: &str, number: u64) -> Result<Option<Order>, String> {
+pub fn parse(line: &str, number: u64) -> Result<Option<Order>, String> {
     let line = line.split('#').next().unwrap_or_default().trim();
     if line.is_empty() {
         return Ok(None);
@@ -33,6 +33,6 @@ fn cents(price: &str) -> Option<u64> {
 }
 
 /// Formats a price in cents as a decimal number, such as `10.25`.
-pub(crate) fn price(cents: u64) -> String {
+pub fn price(cents: u64) -> String {
     format!("{}.{:02}", cents / 100, cents % 100)
 }

@@ -1,11 +1,6 @@
 //! Runs the exchange in the simulator, and removes its leader while orders and fills are in flight.
 //! The last tests check the order book alone.
 
-mod book;
-mod exchange;
-#[allow(dead_code, reason = "only `main` prints prices")]
-mod orders;
-
 use std::{
     collections::BTreeMap,
     error::Error,
@@ -18,10 +13,10 @@ use futures::{FutureExt as _, future::join};
 use mosaik::prelude::*;
 use mosaik_sim::{Cluster, HostId, Role};
 use mosaik_testkit::seeds;
-
-use self::{
+use orderbook::{
     book::{Book, Depth, Order, Side},
-    exchange::{Exchange, Subscriber},
+    exchange::{self, Exchange, Subscriber},
+    orders,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -246,14 +241,14 @@ fn a_duplicate_order_counts_once() {
 fn the_guide_has_the_code_of_the_example() {
     let (_, code) = include_str!("exchange.rs").split_once("Order};").expect("the last import");
     let guide = include_str!("../../docs/guides/failover.md");
-    assert!(guide.contains(&code.replace("pub(crate) ", "")));
+    assert!(guide.contains(&code.replace("pub ", "")));
 }
 
 /// Places the orders, and returns the book and each trade's quantity, price and seller.
 fn trades(lines: &[&str]) -> (Book, Vec<(u64, u64, String)>) {
     let mut book = Book::default();
     for (line, number) in lines.iter().zip(1..) {
-        book.place(orders::parse(line, number).unwrap().unwrap());
+        book.place(orders::parse(line, number).expect("valid").expect("an order"));
     }
     let trades = book.fills.iter();
     let trades = trades.map(|fill| (fill.quantity, fill.price, fill.seller.clone())).collect();

@@ -64,7 +64,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-features", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-tests", &[]),
     ("mosaik-quick-tests", &[]),
-    ("demo", &["mosaik"]),
+    ("demo", &["mosaik", "orderbook"]),
     ("kv", &["mosaik"]),
     ("orderbook", &["mosaik"]),
     ("quickstart", &["mosaik"]),
