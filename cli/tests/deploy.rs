@@ -3,6 +3,7 @@
 #![cfg(target_os = "linux")]
 
 mod console;
+mod environment;
 mod host;
 mod kubernetes;
 mod manifest;
