@@ -383,7 +383,7 @@ macro_rules! unique_id {
 /// stream!(
 ///     /// One number a second.
 ///     pub Ticks = u64, "ticks",
-///     producer require: |peer| peer.tags().contains(&"clock".into()),
+///     producer require: |peer| peer.has_tag("clock"),
 ///     max_consumers: 100,
 /// );
 ///

@@ -90,7 +90,6 @@ fn data_replicates_on_one_host() {
     let Some(lan) = host::lan(1) else { return };
     let home = TempDir::new();
     let host = start(&lan, 0, &home);
-    host.run("mkdir -p target/debug && ln -s $(command -v kv) target/debug/");
     let mut first = None::<Process>;
     let mut second = open_shell(&host);
     let mut version = 0_u64;
@@ -103,10 +102,10 @@ fn data_replicates_on_one_host() {
                 assert!(program.exited().success());
             }
             ("1", command) => {
-                let script = format!("exec {}", command.replace("cargo run --", "kv"))
+                let script = format!("exec {command}")
                     .replace(&SHOWN_VERSION.to_string(), &version.to_string());
                 let program = Process::start(command, &mut host.command(&script));
-                if command.starts_with("cargo") {
+                if command.starts_with("kv serve") {
                     program.wait_for_log("group is online");
                 }
                 first = Some(program);
