@@ -11,8 +11,7 @@ use mosaik_sim::Cluster;
 use mosaik_testkit::{eventually, reserved_addr, size::pick, soon};
 
 use crate::common::{
-    AnyNetwork, Data1, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,
-    streams::assert_delivers,
+    AnyNetwork, discover_all, no_auto_bootstrap, node, nodes, simulated_nodes::Nodes,
 };
 
 fn local() -> discovery::ConfigBuilder {
@@ -109,8 +108,10 @@ fn disc_51_creating_any_handle_starts_the_search() {
     let handles: [(&str, Open); 7] = [
         ("producer", |node| Box::new(node.streams().produce::<u8>())),
         ("consumer", |node| Box::new(node.streams().consume::<u8>())),
-        ("worker", |node| Box::new(Jobs::worker(node))),
-        ("handler", |node| Box::new(Echo::handler(node, |byte| async move { Ok(byte) }).unwrap())),
+        ("worker", |node| Box::new(Jobs::worker(node, "workers"))),
+        ("handler", |node| {
+            Box::new(Echo::handler(node, |byte, _| async move { Ok(byte) }).unwrap())
+        }),
         ("caller", |node| Box::new(Echo::caller(node))),
         ("map", |node| Box::new(collections::Map::<u8, u8>::new(node, "map"))),
         ("eventual map", |node| Box::new(collections::eventual::Map::<u8, u8>::new(node, "map"))),
