@@ -84,10 +84,13 @@ impl Ledger {
         if view.is_in_charge() && view.lineage.is_some_and(|lineage| !lineages.was_led(lineage)) {
             // A diskless member may have handed its fork to a durable one since the last observation.
             let has_forked = |founder: &Member| {
-                orders.contains(&Order::Recover(founder.host))
-                    && !founder.is_durable
-                    && view.parent.is_some()
-                    && [view.parent, view.lineage].contains(&founder.view.lineage)
+                let is_in_fork = founder.view.lineage == view.lineage;
+                let is_its_fork = match view.parent {
+                    Some(_) => is_in_fork || founder.view.lineage == view.parent,
+                    // A member that has joined the fork need not know its parent.
+                    None => is_in_fork && founder.view.parent.is_some(),
+                };
+                orders.contains(&Order::Recover(founder.host)) && !founder.is_durable && is_its_fork
             };
             let is_ordered = orders.contains(&Order::Recover(host))
                 || members.on(host).is_durable && members.running().any(has_forked);
