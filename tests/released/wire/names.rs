@@ -34,7 +34,11 @@ pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failu
     });
     ask(&next, &map, "txn", &transaction.to_string()).await?;
     ask(&next, &lock, "unlock", &json!({ "token": claim["token"] }).to_string()).await?;
+    #[cfg(feature = "deleted-locks")]
+    delete_held_lock(&own, &next, &lock).await?;
     next.drop_name(&lock).await?;
+    #[cfg(feature = "request-ids")]
+    repeat_write(&own, &next, &map, round).await?;
     let mut entries = own.request(&map, "list", r#"{"prefix":"round/"}"#).await?;
     for earlier in 0..=round {
         let entry: Value = serde_json::from_str(&entries.next().await.ok_or("no entry")??)?;
@@ -52,4 +56,26 @@ pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failu
             return Ok(());
         }
     }
+}
+
+/// LOCK-08: a lock that one member deletes and creates again stays taken on the other.
+#[cfg(feature = "deleted-locks")]
+async fn delete_held_lock(own: &Client, next: &Client, lock: &str) -> Result<(), Failure> {
+    let claim = ask(next, lock, "lock", r#"{"ttl_ms":3600000}"#).await?;
+    next.drop_name(lock).await?;
+    assert!(next.create(Kind::Lock, lock).await?);
+    let refused = own.request_one(lock, "lock", "{}").await;
+    assert_eq!(refused.map_err(|error| error.kind()), Err(mosaik::json::ErrorKind::Conflict));
+    ask(own, lock, "unlock", &json!({ "token": claim["token"] }).to_string()).await?;
+    Ok(())
+}
+
+/// JSON-39: one member answers the repetition of a write that the other has recorded.
+#[cfg(feature = "request-ids")]
+async fn repeat_write(own: &Client, next: &Client, map: &str, round: u8) -> Result<(), Failure> {
+    let key = format!("{map}/{round}");
+    let put = json!({ "key": key, "value": round, "if_absent": true }).to_string();
+    let first = ask(&next.with_idempotency_key(&key), map, "put", &put).await?;
+    assert_eq!(ask(&own.with_idempotency_key(&key), map, "put", &put).await?, first);
+    Ok(())
 }
