@@ -1,4 +1,5 @@
 //! A data directory of `mosaik serve` and its backup, with created names of each kind.
+//! Since 0.1.6, they have the record of a request id, and the lease on a deleted lock.
 //!
 //! ```text
 //! names write          built at the released commit: writes it into this directory
@@ -66,8 +67,20 @@ impl Names<'_> {
         // The TTL does not run while no member does.
         let claim = self.ask("lock", "lock", r#"{"ttl_ms":86400000}"#).await?;
         let results = json!({ "version": put["version"], "token": claim["token"] });
-        self.ask("map", "put", &json!({ "key": "results", "value": results }).to_string()).await?;
+        self.remember("results", results).await?;
+        #[cfg(feature = "request-ids")]
+        self.remember("response", self.put_once(1).await?.into()).await?;
+        #[cfg(feature = "deleted-locks")]
+        self.delete_held_lock().await?;
         Ok(())
+    }
+
+    #[cfg(feature = "deleted-locks")]
+    async fn delete_held_lock(&self) -> Result {
+        self.client.create(Kind::Lock, &self.name("deleted")).await?;
+        let claim = self.ask("deleted", "lock", r#"{"ttl_ms":86400000}"#).await?;
+        self.client.drop_name(&self.name("deleted")).await?;
+        self.remember("revoked", claim["token"].clone()).await
     }
 
     async fn check(&self) -> Result {
@@ -93,7 +106,52 @@ impl Names<'_> {
         self.ask("lock", "unlock", &json!({ "token": results["token"] }).to_string()).await?;
         self.ask("queue", "pause", "{}").await?;
         self.ask("topic", "pub", r#"{"value":1}"#).await?;
+        // Archives before 0.1.6 have neither.
+        if let Some(response) = self.recall("response").await? {
+            self.check_request_id(&response).await?;
+        }
+        if let Some(token) = self.recall("revoked").await? {
+            self.check_deleted_lock(&token).await?;
+        }
         Ok(())
+    }
+
+    /// COL-43: without the record of its id, the repetition would be a conflict.
+    async fn check_request_id(&self, response: &Value) -> Result {
+        assert_eq!(self.put_once(1).await?, *response);
+        assert_eq!(self.put_once(2).await.map_err(|error| error.kind()), Err(ErrorKind::Invalid));
+        Ok(())
+    }
+
+    /// LOCK-08: the holder of the deleted lock has the first claim on the next one.
+    async fn check_deleted_lock(&self, token: &Value) -> Result {
+        let name = self.name("deleted");
+        assert!(self.client.create(Kind::Lock, &name).await?);
+        let refused = self.client.request_one(&name, "lock", "{}").await;
+        assert_eq!(refused.map_err(|error| error.kind()), Err(ErrorKind::Conflict));
+        self.ask("deleted", "unlock", &json!({ "token": token }).to_string()).await?;
+        self.ask("deleted", "lock", "{}").await?;
+        Ok(())
+    }
+
+    /// Writes an entry if it is absent, always with the same idempotency key.
+    async fn put_once(&self, value: u8) -> std::result::Result<String, mosaik::json::Error> {
+        let arguments = json!({ "key": "once", "value": value, "if_absent": true }).to_string();
+        let client = self.client.with_idempotency_key(self.prefix);
+        client.request_one(&self.name("map"), "put", &arguments).await
+    }
+
+    async fn remember(&self, key: &str, value: Value) -> Result {
+        self.ask("map", "put", &json!({ "key": key, "value": value }).to_string()).await.map(drop)
+    }
+
+    async fn recall(&self, key: &str) -> Result<Option<Value>> {
+        let arguments = json!({ "key": key }).to_string();
+        match self.client.request_one(&self.name("map"), "get", &arguments).await {
+            Ok(line) => Ok(Some(serde_json::from_str::<Value>(&line)?["value"].take())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn name(&self, name: &str) -> String {

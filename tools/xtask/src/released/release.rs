@@ -147,8 +147,31 @@ const V0_1_5: Release = Release {
     ..V0_1_4
 };
 
-const V0_1_6: Release =
-    Release { commit: "f557effccd9e730b71cce883a6935fcfffdc7509", archives: &[], ..V0_1_5 };
+const V0_1_6: Release = Release {
+    commit: "f557effccd9e730b71cce883a6935fcfffdc7509",
+    // Without `memory`: its replicas no longer remove values to make room.
+    archives: V0_1_4.archives,
+    features: &[
+        "services",
+        "replicas",
+        "queues",
+        "json",
+        "tcp",
+        "sessions",
+        "names",
+        "administration",
+        "locations",
+        "autopilot",
+        "imports",
+        "memory",
+        "pair",
+        "request-ids",
+        "deleted-locks",
+        "known-stores",
+        "schemas",
+    ],
+    ..V0_1_5
+};
 
 impl Release {
     /// All recorded commits, oldest first.
