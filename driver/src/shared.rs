@@ -496,7 +496,7 @@ impl Shared {
         });
     }
 
-    /// Searches the address books now, because the application has created a handle (DISC-51).
+    /// Searches the address books now, because a handle of the application needs peers (DISC-51).
     pub(crate) fn start_search(&self) {
         self.queue.search_started.call_once(|| self.report_search(SearchEvent::Start));
     }

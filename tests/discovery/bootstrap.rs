@@ -101,7 +101,7 @@ fn disc_51_nodes_without_handles_search_after_eight_seconds() {
     assert!(after >= Duration::from_millis(7_700), "the nodes met after only {after:?}");
 }
 
-/// No handle is ever polled.
+/// No handle is ever polled, except for the caller, for which no peer can be waiting.
 #[test]
 fn disc_51_creating_any_handle_starts_the_search() {
     type Open = fn(&driver::Network) -> Box<dyn Any>;
@@ -112,7 +112,7 @@ fn disc_51_creating_any_handle_starts_the_search() {
         ("handler", |node| {
             Box::new(Echo::handler(node, |byte, _| async move { Ok(byte) }).unwrap())
         }),
-        ("caller", |node| Box::new(Echo::caller(node))),
+        ("caller", |node| Box::new(Echo::caller(node).when().available())),
         ("map", |node| Box::new(collections::Map::<u8, u8>::new(node, "map"))),
         ("eventual map", |node| Box::new(collections::eventual::Map::<u8, u8>::new(node, "map"))),
     ];

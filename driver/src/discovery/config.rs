@@ -104,8 +104,8 @@ impl ConfigBuilder {
     }
 
     /// Sets whether the node searches for local peers at startup. Otherwise it searches once the
-    /// application creates a handle of a stream, function, group or collection, or after 8 s without
-    /// peers. By default, only a node with a data directory searches at startup.
+    /// application creates a handle, or after 8 s without peers. A caller counts once it is used.
+    /// By default, only a node with a data directory searches at startup.
     #[must_use]
     pub const fn with_local_discovery(mut self, yes: bool) -> Self {
         self.core.local_discovery = yes;

@@ -124,7 +124,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// connection times out. A listed handler may be full, or may refuse this caller.
     #[must_use]
     pub fn handlers(&self) -> Vec<PeerEntry> {
-        self.state.status.read(|status| status.handlers.clone())
+        let handlers = self.state.status.read(|status| status.handlers.clone());
+        if handlers.is_empty() {
+            self.open.registry.shared.start_search();
+        }
+        handlers
     }
 
     /// Calls the function and resolves to its response.

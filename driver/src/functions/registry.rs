@@ -248,7 +248,6 @@ impl Registry {
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, ZoneResource::Caller(caller));
         }
-        self.shared.start_search();
         self.outbox.post(Request::OpenCaller { caller, function, demands, ranking });
         state
     }
@@ -288,6 +287,7 @@ impl Registry {
             let failure = if key.is_some() { Failure::Lost } else { Failure::Unavailable };
             self.answer(call, Err(failure), Duration::ZERO);
         } else {
+            self.shared.start_search();
             self.outbox.post(match key {
                 Some(key) => Request::CallOnce { call, caller, argument, terms, key },
                 None => Request::Call { call, caller, argument, terms },
