@@ -71,7 +71,7 @@ fn top_shows_the_name_and_the_tags_of_the_environment() {
     node.wait_for_log("group is online");
 
     let mut top = Command::new(CLI);
-    clear_env(&mut top).env("MOSAIK_RUNTIME_DIR", runtime.path()).args(["top", "--json"]);
+    clear_env(&mut top).env("MOSAIK_RUNTIME_DIR", runtime.path()).args(["top", "--json", "--once"]);
     top.envs([("MOSAIK_MDNS", "off"), ("MOSAIK_PORT_MAPPING", "off")]);
     let shown = CommandOutput::of(&mut top).success();
     for text in ["\"till-7\"", "\"checkout\"", "\"europe\""] {
