@@ -97,7 +97,6 @@ mod rejection;
 mod repeated_search;
 mod restore;
 mod root_cause;
-pub(crate) mod schema;
 mod seed_confirmations;
 mod snapshots;
 mod split_brain;
@@ -136,7 +135,6 @@ pub use self::{
     },
     rejection::Rejection,
     restore::Restore,
-    schema::{Mismatch, Schema, Shape},
     snapshots::{
         header::head_length,
         snapshot_digest::SnapshotDigest,
@@ -151,6 +149,7 @@ use self::{
     group::Group,
     leader_probes::ProbeAction,
 };
+pub use crate::schema::{Mismatch, Schema, Shape};
 use crate::{
     core::{Core, Outbox},
     discovery::SearchObstacles,

@@ -69,6 +69,7 @@ pub mod raft;
 pub mod reach;
 pub mod rng;
 mod safety;
+mod schema;
 pub mod streams;
 mod support;
 mod tcp;
