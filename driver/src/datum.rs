@@ -3,6 +3,7 @@
 mod cbor;
 mod field_hash;
 mod forward_macros;
+mod layout;
 mod ordered;
 mod schema_probe;
 mod serializer_wrapper;
@@ -14,12 +15,14 @@ use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     groups::Schema,
     ids::{StreamId, TypeMark},
+    internal::Layout,
     streams::StreamType,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::cbor::Cbor;
 use self::field_hash::fields;
+pub(crate) use self::layout::layout_of;
 
 /// A type whose values can be sent between nodes.
 ///
@@ -64,6 +67,13 @@ pub trait Datum: Sized + Send + 'static {
     /// Adds the structure of the type to a schema, as far as it is known.
     #[doc(hidden)]
     fn describe(_root: &str, _schema: &mut Schema) {}
+
+    /// Returns the structure of the type by position, as far as it is known.
+    #[doc(hidden)]
+    #[must_use]
+    fn layout(_root: &str) -> Layout {
+        Layout::default()
+    }
 
     /// Encodes a value.
     ///
@@ -172,6 +182,10 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     fn describe(root: &str, schema: &mut Schema) {
         schema_probe::describe::<T>(root, schema);
+    }
+
+    fn layout(root: &str) -> Layout {
+        layout::derive(root, |route| schema_probe::run::<T>(route, None))
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {

@@ -24,6 +24,7 @@ pub use crate::{
     safety::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
+    schema::layout::{Layout, Misreading},
     streams::records::same_credentials,
     wire::{
         codec::encoded_len,

@@ -1,5 +1,7 @@
 //! The structure of the types that a group stores, and when two versions of them are compatible.
 
+pub(crate) mod layout;
+
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::fmt;
 

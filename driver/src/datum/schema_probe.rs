@@ -3,7 +3,12 @@
 //! Each run descends one path and stops at its end, so a field that rejects placeholder values does
 //! not hide the fields after it.
 
-use std::{any::type_name, collections::VecDeque};
+use std::{
+    any::type_name,
+    collections::VecDeque,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    mem,
+};
 
 use mosaik_proto::groups::{Schema, Shape};
 use serde::{
@@ -23,7 +28,7 @@ use crate::panic_scope::PanicScope::TypeProbe;
 /// The maximum nesting depth that is described.
 const DEPTH: usize = 16;
 /// The maximum number of field paths that are described for one type.
-const PATHS: usize = 1_024;
+pub(super) const PATHS: usize = 1_024;
 
 /// The newtype name by which [`Cbor`](super::Cbor) announces itself to a probe.
 pub(super) const CBOR: &str = "mosaik::Cbor";
@@ -37,7 +42,8 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
     let mut pending = VecDeque::from([(root.to_owned(), Vec::new(), Vec::new())]);
     for _ in 0..PATHS {
         let Some((path, route, mut outer)) = pending.pop_front() else { return };
-        let Some(Found { mut shape, children, visitor, decodes }) = run::<T>(&route, None) else {
+        let Some(Found { mut shape, children, visitor, decodes, .. }) = run::<T>(&route, None)
+        else {
             continue;
         };
         if decodes && let Shape::Fields { names, required } = &mut shape {
@@ -62,22 +68,34 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
     }
 }
 
-fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
+pub(super) fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
     let mut found = None;
     // A run always ends in an error. A panic leaves its path undescribed.
     let _ = TypeProbe.catch(|| {
-        T::deserialize(Probe { route, found: &mut found, depth: 0, cbor: false, omitted }).is_ok()
+        T::deserialize(Probe {
+            route,
+            found: &mut found,
+            depth: 0,
+            cbor: false,
+            omitted,
+            key: None,
+        })
+        .is_ok()
     });
     found
 }
 
 /// The deserializer call that a type made at the field that is being probed.
-struct Found {
-    shape: Shape,
+pub(super) struct Found {
+    pub(super) shape: Shape,
     /// The name of each field, element or variant, as a segment of a schema path.
-    children: Vec<String>,
+    pub(super) children: Vec<String>,
     /// The name of the visitor, which identifies the type that made the call.
-    visitor: &'static str,
+    pub(super) visitor: &'static str,
+    /// True for a struct with named fields.
+    pub(super) is_struct: bool,
+    /// Identifies the last field or variant on the route. Its aliases have the same key.
+    pub(super) key: Option<u64>,
     /// True if a struct in CBOR decoded from placeholders for all fields but the omitted one.
     decodes: bool,
 }
@@ -91,9 +109,11 @@ struct Probe<'a> {
     cbor: bool,
     /// The field to leave out of a struct in CBOR at the end of the route.
     omitted: Option<usize>,
+    /// See [`Found::key`].
+    key: Option<u64>,
 }
 
-impl Probe<'_> {
+impl<'a> Probe<'a> {
     /// Records the deserializer call if this is the field being probed. Otherwise returns the index
     /// of the child to descend into, and the probe for it.
     fn enter<V>(
@@ -102,11 +122,16 @@ impl Probe<'_> {
     ) -> Result<(usize, Self), Stop> {
         let Some((index, route)) = self.route.split_first() else {
             let (shape, children) = request();
-            *self.found =
-                Some(Found { shape, children, visitor: type_name::<V>(), decodes: false });
+            self.record(shape, children, type_name::<V>());
             return Err(Stop);
         };
         Ok((*index, Self { route, ..self }.deeper()?))
+    }
+
+    fn record(self, shape: Shape, children: Vec<String>, visitor: &'static str) -> &'a mut Found {
+        let is_struct = matches!(&shape, Shape::Other(text) if text.starts_with(STRUCT));
+        let key = self.key;
+        self.found.insert(Found { shape, children, visitor, is_struct, key, decodes: false })
     }
 
     fn deeper(self) -> Result<Self, Stop> {
@@ -128,6 +153,9 @@ impl Probe<'_> {
     }
 }
 
+const STRUCT: &str = "struct";
+/// A name that no variant has.
+const UNKNOWN: &str = "\0";
 /// CBOR encodes a unit variant as its name.
 const TEXT: &str = "string or enum";
 
@@ -221,11 +249,10 @@ impl<'de> Deserializer<'de> for Probe<'_> {
                 visitor.visit_map(PlaceholderFields(given.map(|(_, field)| *field))).is_ok();
             let names = fields.iter().map(|&field| field.into()).collect();
             let shape = Shape::Fields { names, required: Vec::new() };
-            *self.found =
-                Some(Found { shape, children: children(), visitor: type_name::<V>(), decodes });
+            self.record(shape, children(), type_name::<V>()).decodes = decodes;
             return Err(Stop);
         }
-        let shape = || Shape::Other(format!("struct {{ {} }}", fields.join(", ")));
+        let shape = || Shape::Other(format!("{STRUCT} {{ {} }}", fields.join(", ")));
         let (index, probe) = self.enter::<V>(|| (shape(), children()))?;
         visitor.visit_map(Named(fields.get(index).ok_or(Stop)?, Some(probe)))
     }
@@ -242,7 +269,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
             let shape = if cbor { Shape::Other(TEXT.into()) } else { Shape::Enum(names) };
             (shape, variants.iter().map(|variant| format!("::{variant}")).collect())
         })?;
-        visitor.visit_enum(Named(variants.get(index).ok_or(Stop)?, Some(probe)))
+        visitor.visit_enum(Named(variants.get(index).unwrap_or(&UNKNOWN), Some(probe)))
     }
 }
 
@@ -313,6 +340,20 @@ impl<'de, I: Iterator<Item = &'static str>> MapAccess<'de> for PlaceholderFields
 /// Yields only the struct field or enum variant that is being probed.
 struct Named<'a>(&'static str, Option<Probe<'a>>);
 
+impl Named<'_> {
+    /// Passes the name to the type, and notes which of its fields or variants that selects.
+    fn identify<'de, K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<K::Value, Stop> {
+        let value = seed.deserialize(self.0.into_deserializer())?;
+        // Only the identifiers of serde's derive are known to be enums with one variant per position.
+        let is_derived = type_name::<K::Value>().ends_with("::__Field");
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        if let Some(probe) = &mut self.1 {
+            probe.key = is_derived.then(|| hasher.hash_one(mem::discriminant(&value)));
+        }
+        Ok(value)
+    }
+}
+
 impl<'de> MapAccess<'de> for Named<'_> {
     type Error = Stop;
 
@@ -320,7 +361,7 @@ impl<'de> MapAccess<'de> for Named<'_> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, Stop> {
-        seed.deserialize(self.0.into_deserializer()).map(Some)
+        self.identify(seed).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
@@ -332,8 +373,11 @@ impl<'de, 'a> EnumAccess<'de> for Named<'a> {
     type Error = Stop;
     type Variant = Probe<'a>;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Probe<'a>), Stop> {
-        Ok((seed.deserialize(self.0.into_deserializer())?, self.1.ok_or(Stop)?))
+    fn variant_seed<V: DeserializeSeed<'de>>(
+        mut self,
+        seed: V,
+    ) -> Result<(V::Value, Probe<'a>), Stop> {
+        Ok((self.identify(seed)?, self.1.ok_or(Stop)?))
     }
 }
 
