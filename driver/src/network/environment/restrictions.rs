@@ -35,6 +35,9 @@ const RESTRICTIONS: [Restriction; 12] = [
     Restriction::new("MOSAIK_RIGHTS", "Api::rights", Empty::Refused),
 ];
 
+/// The restrictions that every node applies, if their names are exact.
+const OF_EVERY_NODE: [&str; 3] = ["MOSAIK_SECRET", "MOSAIK_SECRET_FILE", "MOSAIK_STRICT"];
+
 impl Restriction {
     const fn new(variable: &'static str, method: &'static str, empty: Empty) -> Self {
         Self { variable, method, empty }
@@ -75,7 +78,14 @@ impl Environment {
     pub(super) fn refuse_restrictions(&mut self, config: &Config) {
         // A name with a byte-order mark or in lower case was still meant to restrict.
         self.variables.retain(|name, value| {
+            let is_exact = *name == values::canonical(name);
             let name = values::canonical(name);
+            if !is_exact && OF_EVERY_NODE.contains(&&*name) {
+                self.problems.push(format!(
+                    "{name} would be ignored, because its name has a byte-order mark, white space \
+                     or lower case. Correct the name"
+                ));
+            }
             let Some(restriction) = RESTRICTIONS.iter().find(|it| it.variable == name) else {
                 return true;
             };

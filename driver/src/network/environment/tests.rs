@@ -127,6 +127,10 @@ fn node_07_a_restriction_that_is_not_applied_fails_the_start() {
         let error = configured(&[(name, "x")]).unwrap_err();
         assert!(error.contains(&format!("{} is set, but", values::canonical(name))), "{error}");
     }
+    for name in ["\u{feff}MOSAIK_SECRET_FILE", "MOSAIK_SECRET ", "mosaik_strict"] {
+        let error = configured(&[(name, "on")]).unwrap_err();
+        assert!(error.contains("would be ignored, because its name"), "{error}");
+    }
     assert!(configured(&[("MOSAIK_RIGHTS", "on")]).is_err());
     assert!(configured(&[("MOSAIK_ISSUER", "anybody")]).is_err());
     assert!(configured(&[("MOSAIK_RIGHTS", "off"), ("MOSAIK_SERVE_READERS", "anybody")]).is_ok());
