@@ -1,6 +1,6 @@
 //! Compares a program that calls `with_env` with `mosaik serve`, in the same environment.
 
-use std::process::Command;
+use std::{net::UdpSocket, process::Command};
 
 use mosaik_testkit::{CommandOutput, RuntimeDir, TempDir, example};
 
@@ -54,6 +54,14 @@ fn node_07_an_invalid_value_has_the_cause_that_serve_gives() {
         CommandOutput::of(&mut serve(example("kv"), &home, &env)).fails(1, &[variable, cause]);
         assert!(!home.join("data").exists());
     }
+}
+
+#[test]
+fn a_port_that_is_in_use_is_reported_with_its_variable() {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let addr = socket.local_addr().unwrap().to_string();
+    CommandOutput::of(&mut serve(example("kv"), &TempDir::new(), &[("MOSAIK_LISTEN", &addr)]))
+        .fails(1, &["could not be bound", "choose others with MOSAIK_LISTEN"]);
 }
 
 #[test]

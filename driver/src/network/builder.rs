@@ -1,6 +1,6 @@
 //! The builder that configures a node and starts it on an async runtime.
 
-use std::{fmt, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
+use std::{convert::identity, fmt, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
 use mosaik_proto::{
     NetworkId,
@@ -15,8 +15,14 @@ use mosaik_proto::{
 use mosaik_storage::internal::Background;
 
 use super::{
-    addresses::Addresses, config::Config, environment::Environment, error::Error, failure_domain,
-    inspect::Inspection, launch::Launch, network_on::NetworkOn,
+    addresses::Addresses,
+    config::Config,
+    environment::{self, Environment},
+    error::Error,
+    failure_domain,
+    inspect::Inspection,
+    launch::Launch,
+    network_on::NetworkOn,
 };
 use crate::{
     bootstrap::{address_book::Books, seed::Seeds},
@@ -77,9 +83,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// | `MOSAIK_SERVE_FOUNDERS` | `2` | [`with_founders`](Self::with_founders) |
     ///
     /// A variable replaces an earlier call of its method, and a later call acts as if the variable
-    /// had been the first. Seeds and tags are added, and `MOSAIK_NAME` applies in any order. An empty
-    /// variable counts as unset. Only the first call of this method has an effect, and none in the
-    /// simulator.
+    /// had been the first: `with_tcp_address` then adds an address. Seeds and tags are always added,
+    /// and `MOSAIK_NAME` applies in any order. An empty variable counts as unset. Only the first
+    /// call of this method has an effect, and none in the simulator.
     ///
     /// With `MOSAIK_BOOTSTRAP`, two defaults change, as in `mosaik serve`: the node listens on UDP
     /// port 4400, and its founders are a majority of those seeds, and at least 2. For a second node
@@ -713,6 +719,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # }
     /// ```
     pub async fn build(mut self) -> Result<NetworkOn<L>, Error> {
+        let advise = if self.environment.is_some() { environment::advise } else { identity };
         if let Some(environment) = self.environment {
             environment.finish(&mut self.config)?;
         }
@@ -722,7 +729,7 @@ impl<L: Launch> NetworkBuilder<L> {
         let background =
             if self.launch.has_threads() { Background::threads() } else { Background::inline() };
         let config = prepare(self.config, background, L::BINDS_REAL_PORTS).await?;
-        self.launch.launch(config).map(NetworkOn::new_running)
+        self.launch.launch(config).map(NetworkOn::new_running).map_err(advise)
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
     collections::BTreeMap,
     env,
     ffi::{OsStr, OsString},
+    io,
     path::PathBuf,
 };
 
@@ -87,7 +88,7 @@ impl Environment {
         if !self.problems.is_empty() {
             return Err(Error::Environment(self.problems.join("; ")));
         }
-        tracing::info!(variables = self.applied.join(","), "applied the environment");
+        tracing::info!(variables = self.applied.join(","), "read settings from the environment");
         for name in self.ignored(config) {
             tracing::warn!(
                 "{} is ignored; `NetworkBuilder::with_env` lists the variables that a program reads",
@@ -228,6 +229,14 @@ impl Environment {
     fn invalid(&mut self, name: &str, text: &str, cause: &str) {
         self.problems.push(format!("invalid value {text:?} for {name}: {cause}"));
     }
+}
+
+/// Names the variables that choose the addresses, since port 4400 may be a default that nobody set.
+pub(super) fn advise(error: Error) -> Error {
+    let Error::Bind(cause) = error else { return error };
+    let advice = "choose others with MOSAIK_LISTEN, which is 4400 by default if there are seeds, or \
+                  MOSAIK_LISTEN_TCP";
+    Error::Bind(io::Error::new(cause.kind(), format!("{cause}; {advice}")))
 }
 
 type Parser<T> = fn(&str) -> Result<T, &'static str>;
