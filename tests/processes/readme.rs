@@ -8,7 +8,7 @@ use std::{
     process::Command,
 };
 
-use mosaik_testkit::{Process, RuntimeDir, TempDir, example};
+use mosaik_testkit::{Process, RuntimeDir, TempDir, example, reserved_addr};
 
 use crate::support::files_below;
 
@@ -53,8 +53,8 @@ fn the_examples_are_what_the_readme_shows() {
     let readme =
         ["README.md", "docs/guides/streams.md", "docs/guides/groups.md"].map(read).concat();
     let mut shown = readme.split("```rust,no_run\n").skip(1);
-    for program in ["sensor", "measure", "show", "count"] {
-        let block = shown.next().expect("the pages have four programs");
+    for program in ["shop", "sensor", "measure", "show", "count"] {
+        let block = shown.next().expect("the pages have five programs");
         let (block, _) = block.split_once("```").expect("a program ends");
         assert_eq!(
             without_comments(&read(&format!("examples/{program}.rs"))),
@@ -63,6 +63,26 @@ fn the_examples_are_what_the_readme_shows() {
         );
     }
     assert_eq!(shown.next(), None, "a program without an example is never run");
+}
+
+#[test]
+fn each_copy_of_the_shop_writes_also_after_a_kill_of_all() {
+    let user = User::new();
+    let seeds = [(); 3].map(|()| reserved_addr().to_string());
+    let start = |index: usize| {
+        let mut command = Command::new(example("shop"));
+        command.env("MOSAIK_BOOTSTRAP", seeds.join(",")).env("MOSAIK_LISTEN", &seeds[index]);
+        command.env("MOSAIK_DATA_DIR", user.home.join(index.to_string()));
+        user.runtime.start("shop", &mut command)
+    };
+    for _ in 0..2 {
+        // The third copy starts after the others have written.
+        let mut copies = Vec::from([0, 1].map(start));
+        copies.iter().for_each(|copy| assert_eq!(copy.next_line(), "3 apples"));
+        copies.push(start(2));
+        assert_eq!(copies[2].next_line(), "3 apples");
+        copies.iter_mut().rev().for_each(Process::kill);
+    }
 }
 
 #[test]
