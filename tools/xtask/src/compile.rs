@@ -46,6 +46,9 @@ pub(crate) fn clippy(root: &Path) -> Vec<Finding> {
         cargo(root, &format!("clippy {ALL} --lib --bins --examples --tests -- -D warnings"));
     // `--tests` leaves out the test binaries that `cargo test` does not run.
     found.extend(cargo(root, &format!("clippy {ALL} --test worlds --test stress -- -D warnings")));
+    // The first command of the tutorial, which builds the CLI without the simulator.
+    let tutorial = "--locked --bin kv --bin mosaik --no-default-features";
+    found.extend(cargo(root, &format!("clippy {tutorial} -- -D warnings")));
     found
 }
 
