@@ -51,6 +51,7 @@ mod outcome;
 mod part_id;
 mod priority_queue;
 mod queue;
+mod reader_errors;
 mod replica;
 mod request_ids;
 mod selection;
