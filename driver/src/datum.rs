@@ -32,6 +32,13 @@ pub(crate) use self::layout::layout_of;
 /// implement this trait by hand for another encoding.
 ///
 /// Encoding and decoding run in the caller's task, not in the event loop.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be sent between nodes",
+    label = "needs `Serialize`, `Deserialize`, `Send` and `'static`",
+    note = "for a type of your own, add `#[derive(serde::Serialize, serde::Deserialize)]`, and borrow nothing",
+    note = "as the error of a function, use `String` or such a type, and convert other errors with \
+            `.map_err(|error| error.to_string())`"
+)]
 pub trait Datum: Sized + Send + 'static {
     /// The error returned when a value cannot be encoded.
     type EncodeError: std::error::Error + Send + Sync + 'static;
@@ -168,6 +175,7 @@ pub(crate) fn decode_as_slice<D: Datum>(buffer: &Bytes, encoding: &[u8]) -> Opti
     value
 }
 
+#[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     type EncodeError = postcard::Error;
     type DecodeError = postcard::Error;

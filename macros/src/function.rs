@@ -77,6 +77,17 @@ const KEYS: [(&str, &str, Option<Side>); 7] = [
     ("keyed_timeout", "with_keyed_timeout", Some(Side::Handler)),
 ];
 
+/// The starts of error types, and of aliases of `Result`, that can never be decoded.
+const UNSENDABLE: [&str; 7] = [
+    "anyhow::Result<",
+    "anyhow::Error",
+    "eyre::Result<",
+    "eyre::Report",
+    "std::io::Result<",
+    "std::io::Error",
+    "Box<dynstd::error::Error",
+];
+
 /// A parsed `function!`.
 pub(crate) struct Function {
     attributes: Vec<Attribute>,
@@ -90,6 +101,8 @@ pub(crate) struct Function {
     error: Type,
     id: Option<Id>,
     calls: Vec<Call>,
+    /// An error that is reported beside the generated code.
+    mistake: Option<syn::Error>,
 }
 
 /// What one option does to the builder of one side.
@@ -111,7 +124,14 @@ impl Parse for Function {
         input.parse::<Token![=]>()?;
         let request = input.parse()?;
         input.parse::<Token![->]>()?;
-        let (result, error) = returned(input.parse()?);
+        let written = input.parse()?;
+        let unsendable = unsendable(&written);
+        let (result, error) = match &unsendable {
+            // The rest of the program is checked as if the advice had been taken.
+            Some((result, _)) => (result.clone(), parse_quote!(::std::string::String)),
+            None => returned(written),
+        };
+        let mistake = unsendable.map(|(_, mistake)| mistake);
         let (mut id, mut calls, mut first) = (None, Vec::new(), true);
         while !input.is_empty() {
             input.parse::<Token![,]>()?;
@@ -129,7 +149,19 @@ impl Parse for Function {
             }
             first = false;
         }
-        Ok(Self { attributes, visibility, mode, name, generics, request, result, error, id, calls })
+        Ok(Self {
+            attributes,
+            visibility,
+            mode,
+            name,
+            generics,
+            request,
+            result,
+            error,
+            id,
+            calls,
+            mistake,
+        })
     }
 }
 
@@ -148,6 +180,27 @@ fn returned(written: Type) -> (Type, Type) {
         return (result.clone(), error.clone());
     }
     (written, parse_quote!(()))
+}
+
+/// Recognizes the common error types that have no encoding, and returns the success type with one
+/// error. Without it, the compiler would report each use of the type in the generated code.
+fn unsendable(written: &Type) -> Option<(Type, syn::Error)> {
+    let Type::Path(path) = written else { return None };
+    let last = path.path.segments.last().filter(|segment| segment.ident == "Result")?;
+    let PathArguments::AngleBracketed(arguments) = &last.arguments else { return None };
+    let (result, named) = match Vec::from_iter(&arguments.args)[..] {
+        [GenericArgument::Type(result)] => (result, quote!(#written)),
+        [GenericArgument::Type(result), GenericArgument::Type(error)] => (result, quote!(#error)),
+        _ => return None,
+    };
+    let named = named.to_string().replace(' ', "");
+    let is_known = |start: &&str| named.trim_start_matches("::").starts_with(start);
+    UNSENDABLE.iter().any(is_known).then(|| {
+        let why = "this error type cannot be sent to the caller. Declare `Result<T, String>`, and \
+                   convert errors with `.map_err(|error| error.to_string())`; or use an error type \
+                   that derives `Serialize` and `Deserialize`";
+        (result.clone(), syn::Error::new_spanned(written, why))
+    })
 }
 
 /// Whether the next tokens are `key :` or `side key :`.
@@ -197,7 +250,8 @@ pub(crate) fn expand(facade: &CratePath, declared: &Function) -> TokenStream {
         Side::Handler => handler(facade, declared),
         Side::Caller => caller(facade, declared),
     });
-    quote!(#structure #(#sides)*)
+    let mistake = declared.mistake.as_ref().map(syn::Error::to_compile_error);
+    quote!(#mistake #structure #(#sides)*)
 }
 
 /// Generates the `FunctionDef` expression, including the function's id.
