@@ -1,6 +1,7 @@
 //! The public API: types, bounds, ids and declarations.
 
 mod collections;
+mod compile_errors;
 mod function_faults;
 mod function_streams;
 mod functions;

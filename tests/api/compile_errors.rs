@@ -1,0 +1,71 @@
+//! Tests that the compiler's messages for common mistakes lead to the fix.
+
+use std::{env, fs, process::Command};
+
+use mosaik_testkit::CommandOutput;
+
+/// Type-checks a library against the latest build of `mosaik`, and returns the errors.
+fn errors(source: &str) -> String {
+    let test = env::current_exe().unwrap();
+    let deps = test.parent().unwrap();
+    let out = mosaik_testkit::TempDir::new();
+    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    rustc.args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings"]);
+    rustc.arg("--out-dir").arg(out.path()).arg(format!("-Ldependency={}", deps.display()));
+    for name in ["mosaik", "anyhow"] {
+        let is_build =
+            |file: &str| file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib");
+        let files = fs::read_dir(deps).unwrap().map(Result::unwrap);
+        let builds = files.filter(|file| file.file_name().to_str().is_some_and(is_build));
+        let latest = builds.max_by_key(|file| file.metadata().unwrap().modified().unwrap());
+        rustc.arg(format!("--extern={name}={}", latest.expect(name).path().display()));
+    }
+    CommandOutput::with_input(&mut rustc, format!("use mosaik::prelude::*;\n{source}")).err
+}
+
+#[test]
+fn a_write_on_a_reader_asks_for_a_writer() {
+    let errors = errors(
+        r#"fn write(network: &Network) {
+            Map::<u8, u8>::reader(network, "a").insert(1, 1);
+            <Counter>::reader(network, "b").add(1);
+            Queue::<u8>::reader(network, "c").push(1);
+            mosaik::collections::eventual::Set::<u8>::reader(network, "d").insert(1);
+        }"#,
+    );
+    assert_eq!(errors.matches("this handle is a reader").count(), 4, "{errors}");
+    assert!(errors.contains("`new` instead of `reader`"), "{errors}");
+}
+
+#[test]
+fn the_hints_for_readers_hide_no_method_of_a_program() {
+    let source = r#"
+        trait Forward { fn insert(&self, _: u8) {} }
+        impl Forward for Map<u8, u8, false> {}
+        fn write(reader: &Map<u8, u8, false>, writer: &Map<u8, u8>) {
+            reader.insert(1);
+            Map::insert(writer, 1, 1);
+        }"#;
+    assert_eq!(errors(source), "");
+}
+
+#[test]
+fn an_error_type_that_cannot_be_sent_asks_for_a_string() {
+    for returned in [
+        "anyhow::Result<u8>",
+        "std::io::Result<u8>",
+        "Result<u8, anyhow::Error>",
+        "Result<u8, Box<dyn std::error::Error + Send + Sync>>",
+    ] {
+        let errors = errors(&format!(
+            r#"function!(Half = u8 -> {returned}, "half");
+            fn serve(network: &Network) {{
+                let _handler = Half::handler(network, |n, _| async move {{ Ok(n / 2) }});
+            }}"#
+        ));
+        assert!(errors.contains("Result<T, String>"), "{errors}");
+        assert!(errors.contains("aborting due to 1 previous error"), "{errors}");
+    }
+    let errors = errors("struct Own; function!(Half = u8 -> Result<u8, Own>);");
+    assert!(errors.contains("`Own` cannot be sent") && errors.contains("`String`"), "{errors}");
+}
