@@ -6,8 +6,8 @@ use mosaik_testkit::CommandOutput;
 
 /// Type-checks a library against the latest build of `mosaik`, and returns the errors.
 fn errors(source: &str) -> String {
-    let test = env::current_exe().unwrap();
-    let deps = test.parent().unwrap();
+    let test = env::current_exe().expect("a path");
+    let deps = test.parent().expect("a directory");
     let out = mosaik_testkit::TempDir::new();
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     rustc.args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings"]);
@@ -15,9 +15,9 @@ fn errors(source: &str) -> String {
     for name in ["mosaik", "anyhow"] {
         let is_build =
             |file: &str| file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib");
-        let files = fs::read_dir(deps).unwrap().map(Result::unwrap);
+        let files = fs::read_dir(deps).expect("a directory").flatten();
         let builds = files.filter(|file| file.file_name().to_str().is_some_and(is_build));
-        let latest = builds.max_by_key(|file| file.metadata().unwrap().modified().unwrap());
+        let latest = builds.max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok());
         rustc.arg(format!("--extern={name}={}", latest.expect(name).path().display()));
     }
     CommandOutput::with_input(&mut rustc, format!("use mosaik::prelude::*;\n{source}")).err

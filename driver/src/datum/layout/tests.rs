@@ -55,8 +55,8 @@ fn wire_09_a_moved_name_is_refused() {
         "`item::Renamed?[]`",
     );
     assert_refused(
-        of!(struct T { next: Option<Box<T>>, note: Cbor<String>, y: u32, x: u32 }),
-        of!(struct T { next: Option<Box<T>>, note: Cbor<String>, x: u32, y: u32 }),
+        of!(struct T { next: Option<Box<Self>>, note: Cbor<String>, y: u32, x: u32 }),
+        of!(struct T { next: Option<Box<Self>>, note: Cbor<String>, x: u32, y: u32 }),
         "`struct { next, note, y, x }`",
     );
 }

@@ -21,10 +21,10 @@ type Name = &'static str;
 #[derive(Clone, Debug)]
 enum Type {
     Number { id: u32, kind: Name },
-    Struct(Vec<(Name, Type)>),
-    Enum(Vec<(Name, u32, Type)>),
-    List(Box<Type>),
-    Newtype(Box<Type>),
+    Struct(Vec<(Name, Self)>),
+    Enum(Vec<(Name, u32, Self)>),
+    List(Box<Self>),
+    Newtype(Box<Self>),
 }
 
 /// What a value means: the ids of its variants and numbers, with the numbers that it has for each.
@@ -32,9 +32,9 @@ type Meaning = BTreeMap<u32, Vec<i64>>;
 
 enum Value {
     Number(Name, i64),
-    Fields(Vec<Value>),
-    Variant(u32, Box<Value>),
-    List(Vec<Value>),
+    Fields(Vec<Self>),
+    Variant(u32, Box<Self>),
+    List(Vec<Self>),
 }
 
 const KINDS: [Name; 8] = ["u8", "i8", "u32", "u64", "i32", "i64", "f32", "f64"];
