@@ -37,6 +37,7 @@ mod byte_pipe;
 pub mod caller;
 mod caller_state;
 mod definition;
+mod differences;
 mod error;
 mod handle;
 pub mod handler;

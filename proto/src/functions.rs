@@ -40,6 +40,7 @@
 mod backlog;
 mod client;
 mod context;
+mod declarations;
 mod diagnostics;
 mod events;
 mod flow_control;
@@ -130,6 +131,8 @@ impl FunctionsCore {
                 client.set_own(function, true, cx);
             }
             Request::KeyedTimeout(function, limit) => server.set_keyed_timeout(&function, limit),
+            Request::HandlerLayouts(function, layouts) => server.set_layouts(function, layouts),
+            Request::CallerLayouts(caller, layouts) => client.set_layouts(caller, layouts),
             Request::Withdraw(function) => {
                 server.withdraw(&function, cx);
                 client.set_own(function, false, cx);

@@ -24,7 +24,10 @@ pub use crate::{
     safety::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
-    schema::layout::{Layout, Misreading},
+    schema::{
+        layout::{Layout, Misreading},
+        layouts::Layouts,
+    },
     streams::records::same_credentials,
     wire::{
         codec::encoded_len,

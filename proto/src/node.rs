@@ -246,6 +246,7 @@ impl NodeCore {
             in_group.for_each(|entry| others.push(entry.id(), Reason::HasIt));
             topics.push(others.of(What::Nothing));
         }
+        topics.iter_mut().for_each(|topic| self.add_differences(topic));
         let mut unheard = Findings::default();
         self.discovery.why_all(&mut unheard);
         self.links.why_all(&mut unheard);

@@ -1,6 +1,7 @@
 //! The structure of the types that a group stores, and when two versions of them are compatible.
 
 pub(crate) mod layout;
+pub(crate) mod layouts;
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::fmt;

@@ -440,7 +440,7 @@ impl StreamsCore {
     /// STR-03: handles the subscription request in the first frame of a channel.
     fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Output>) {
         let Opened { peer, channel, frame, reader } = opened;
-        let Ok(request) = SubscribeRequest::read(frame.kind, &frame.payload) else {
+        let Ok((request, layout)) = SubscribeRequest::read_typed(frame.kind, &frame.payload) else {
             return self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out);
         };
         let stream = request.stream();
@@ -457,7 +457,22 @@ impl StreamsCore {
             }
             return self.refuse(env, channel, CloseCode::STREAM_NOT_FOUND, out);
         };
-        let refused = match (producer.admit(entry, &request, &mut cx), &request) {
+        let admitted = producer.admit(entry, &request, &mut cx);
+        // STR-63: only a consumer that may have the items learns their type.
+        if let Some(ours) = producer.layouts.as_ref().filter(|_| admitted.is_ok())
+            && let Some(difference) = ours.difference(&layout)
+        {
+            cx.refused_type(of, ours, &difference);
+            let (head, body) = frames::raw(frames::OTHER_TYPE, ours.encoded.clone());
+            cx.write(channel, head, body);
+            // Any other code would discard the frame.
+            cx.close(channel, CloseCode::SUCCESS);
+            let code = CloseCode::STREAM_OTHER_TYPE;
+            return out.extend(
+                [Counter::Rejected(stream, code), Counter::Refused(code)].map(Output::Count),
+            );
+        }
+        let refused = match (admitted, &request) {
             (Ok(()), SubscribeRequest::All(subscribe)) => {
                 producer.accept(entry.clone(), channel, reader, subscribe, &mut cx).err()
             }

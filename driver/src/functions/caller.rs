@@ -32,7 +32,7 @@ use super::{
     wait_conditions::{HandlerConditions, When},
 };
 use crate::{
-    datum::Datum,
+    datum::{Datum, function_layouts},
     shared::{
         catch_panics::{Guarded, guarded, set_zone},
         one_or_many::OneOrMany,
@@ -520,6 +520,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// Creates the caller, which starts looking for handlers. This does not wait for one.
     #[must_use]
     pub fn build(mut self) -> Caller<Req, Res, E> {
+        let layouts = function_layouts::<Req, Res, E>(&self.function);
         if let Some(zone) = &self.zone {
             self.function = zone.id_of(&self.function);
             self.demands.validators.extend_from_slice(zone.validators());
@@ -535,6 +536,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 Tracer::new(registry.shared.me, function),
             )
         });
+        registry.outbox.post(Request::CallerLayouts(state.id(), layouts));
         if self.own {
             registry.outbox.post(Request::IncludeOwn(state.id()));
         }

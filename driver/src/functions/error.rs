@@ -3,11 +3,14 @@
 use std::{error::Error, fmt};
 
 use mosaik_proto::{
+    Digest,
     discovery::EntryError,
     functions::Failure,
     refusals::{By, Refusal},
     wire::CloseCode,
 };
+
+use super::differences;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -19,12 +22,17 @@ pub struct Rejection {
     pub error_code: CloseCode,
     by: By,
     may_have_run: bool,
+    /// The hash of the difference, if the types are the reason.
+    difference: Option<Digest>,
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let refusal = Refusal { by: self.by, code: self.error_code };
-        write!(f, "{refusal}")?;
+        match self.difference.and_then(differences::find) {
+            Some(difference) => write!(f, "the function did not run, because of an {difference}")?,
+            None => write!(f, "{refusal}")?,
+        }
         refusal.remedy().map_or(Ok(()), |remedy| write!(f, "; {remedy}"))
     }
 }
@@ -80,17 +88,29 @@ struct HandlerLost;
 impl<E> From<Failure> for CallError<E> {
     fn from(failure: Failure) -> Self {
         let rejected = |error_code, may_have_run| {
-            Self::Rejected(Rejection { error_code, by: By::Them, may_have_run })
+            Self::Rejected(Rejection { error_code, by: By::Them, may_have_run, difference: None })
         };
         match failure {
             Failure::Unavailable => Self::Unavailable,
             Failure::Rejected(code) => rejected(code, code == CloseCode::FUNCTION_FAILED),
-            Failure::NotAdmitted(Refusal { by, code }) => {
-                Self::Rejected(Rejection { error_code: code, by, may_have_run: false })
-            }
-            Failure::Denied(Refusal { by, code }) => {
-                Self::Rejected(Rejection { error_code: code, by, may_have_run: true })
-            }
+            Failure::NotAdmitted(Refusal { by, code }) => Self::Rejected(Rejection {
+                error_code: code,
+                by,
+                may_have_run: false,
+                difference: None,
+            }),
+            Failure::Denied(Refusal { by, code }) => Self::Rejected(Rejection {
+                error_code: code,
+                by,
+                may_have_run: true,
+                difference: None,
+            }),
+            Failure::OtherType(difference) => Self::Rejected(Rejection {
+                error_code: CloseCode::FUNCTION_OTHER_TYPE,
+                by: By::Them,
+                may_have_run: false,
+                difference: Some(difference),
+            }),
             Failure::Aborted(code) => rejected(code, true),
             Failure::Timeout => Self::Timeout,
             Failure::Busy => rejected(CloseCode::BUSY, false),

@@ -22,7 +22,7 @@ use super::{
     stats::InFlightGuard,
 };
 use crate::{
-    datum::Datum,
+    datum::{Datum, function_layouts},
     shared::catch_panics::{Guarded, guarded, set_zone},
 };
 
@@ -227,13 +227,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         run: impl FnOnce(Arc<Stats>) -> Arc<dyn ErasedFunction>,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
         let mut function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
+        let layouts = function_layouts::<Req, Res, E>(&function);
         if let Some(zone) = &self.zone {
             function = zone.id_of(&function);
             self.demands.validators.extend_from_slice(zone.validators());
         }
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function);
         let reported = self.zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
-        let stats = Arc::new(Stats::new(metrics, reported));
+        let stats = Arc::new(Stats::new(metrics, reported, layouts));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
         let terms = (self.demands, self.max_concurrent, self.keyed_timeout);

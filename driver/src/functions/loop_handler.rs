@@ -23,6 +23,7 @@ use mosaik_proto::{
 use super::{
     byte_pipe::PipeEnd,
     definition::CallContext,
+    differences,
     registry::{Outcome, Registry, error_of},
     stats::Stats,
 };
@@ -69,6 +70,10 @@ impl LoopHandler {
         let request = self.requests.pop_front()?;
         if let Request::Answer { invocation, .. } = &request {
             self.running.remove(invocation);
+        } else if let Request::HandlerLayouts(function, layouts) = &request
+            && let Some(run) = self.registry.served(function)
+        {
+            run.stats().on_registered(layouts);
         }
         Some(Event::Functions(request))
     }
@@ -95,7 +100,9 @@ impl LoopHandler {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
                 let run = self.registry.served(&function);
-                let Some(run) = run.filter(|run| !run.stats().is_suspended()) else {
+                let Some(run) =
+                    run.filter(|run| run.stats().is_registered() && !run.stats().is_suspended())
+                else {
                     let outcome = Err(CloseCode::FUNCTION_NOT_FOUND);
                     return self.registry.outbox.post(Request::Answer { invocation, outcome });
                 };
@@ -133,6 +140,7 @@ impl LoopHandler {
                     state.set_handlers(peers);
                 }
             }
+            Report::Difference(difference) => differences::remember(difference),
             Report::Drained => self.drained = true,
             // The event loop passes this one to the transport.
             Report::Probing(_) => {}

@@ -50,6 +50,7 @@ impl CallerMetrics {
             Ok(Returned::Err(_)) => "application",
             Err(Failure::Busy) => "busy",
             Err(Failure::Rejected(_) | Failure::Aborted(_) | Failure::Denied(_)) => "rejected",
+            Err(Failure::OtherType(_)) => "rejected",
             Err(Failure::Timeout) => "timeout",
             Err(Failure::Unavailable | Failure::NotAdmitted(_)) => "unavailable",
             Err(_) => "lost",

@@ -176,10 +176,11 @@ impl Registry {
             self.shared.start_search();
         }
         let form = run.form();
+        let layouts = Request::HandlerLayouts(function, Arc::clone(&run.stats().layouts));
         served.insert(function, run);
         let serve = Request::Serve { function, form, demands, max_concurrent };
         let limit = keyed_timeout.map(|limit| Request::KeyedTimeout(function, limit));
-        self.outbox.post_all([serve].into_iter().chain(limit));
+        self.outbox.post_all([layouts, serve].into_iter().chain(limit));
         // Advertise the function only once it can be called.
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, ZoneResource::Function(function));

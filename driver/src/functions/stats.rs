@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use mosaik_proto::internal::Layouts;
+
 use super::metrics::HandlerMetrics;
 
 /// The longest first poll for which a function may still share a task with other invocations.
@@ -26,10 +28,17 @@ pub struct Stats {
     metrics: HandlerMetrics,
     /// The function's type name for inspection reports; `None` in a zone.
     pub(super) reported: Option<&'static str>,
+    pub(super) layouts: Arc<Layouts>,
+    /// True once the core compares callers' types with `layouts`.
+    registered: AtomicBool,
 }
 
 impl Stats {
-    pub(super) fn new(metrics: HandlerMetrics, reported: Option<&'static str>) -> Self {
+    pub(super) fn new(
+        metrics: HandlerMetrics,
+        reported: Option<&'static str>,
+        layouts: Arc<Layouts>,
+    ) -> Self {
         let [served, failed, inflight, suspensions] = [0; 4].map(AtomicU64::new);
         Self {
             served,
@@ -39,6 +48,8 @@ impl Stats {
             suspensions,
             metrics,
             reported,
+            layouts,
+            registered: AtomicBool::new(false),
         }
     }
 
@@ -46,6 +57,16 @@ impl Stats {
     /// own task.
     pub(super) fn is_slow(&self) -> bool {
         self.slow.load(Ordering::Relaxed)
+    }
+
+    /// Records that the core has got these layouts, which may be those of a replaced handler.
+    pub(super) fn on_registered(&self, layouts: &Arc<Layouts>) {
+        self.registered.store(Arc::ptr_eq(&self.layouts, layouts), Ordering::Relaxed);
+    }
+
+    /// Returns `false` while the core may admit calls with the types of a replaced handler.
+    pub(super) fn is_registered(&self) -> bool {
+        self.registered.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_suspended(&self) -> bool {

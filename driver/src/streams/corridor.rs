@@ -338,8 +338,9 @@ impl Streams {
         at: usize,
     ) -> ProducerBuilder<'_, D> {
         let hop = Hop { streams: self.clone(), corridor: corridor.clone(), at };
+        let (name, id) = &corridor.streams[at];
         let mut builder =
-            self.producer().with_stream_id(corridor.streams[at].1).in_zone(&corridor.zone);
+            self.producer().with_stream_id(*id).with_name(name).in_zone(&corridor.zone);
         if let Some(deliveries) = corridor.max_deliveries {
             builder = builder.with_max_deliveries(deliveries);
         }
@@ -355,6 +356,7 @@ impl Streams {
     ) -> ConsumerBuilder<'_, D> {
         self.consumer()
             .with_stream_id(corridor.streams[at].1)
+            .with_name(&corridor.streams[at].0)
             .in_zone(&corridor.zone)
             .with_own(true)
     }

@@ -14,7 +14,7 @@ use std::{
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId},
-    internal::sorted::SortedMap,
+    internal::{Layouts, sorted::SortedMap},
     limits,
     streams::{ConsumerConfig, ProducerConfig, StreamType},
     tickets::Zone,
@@ -192,7 +192,7 @@ impl Registry {
     pub(super) fn consumer<D: Datum>(
         &self,
         (config, fixed_window): (ConsumerConfig, bool),
-        of: Option<StreamType>,
+        (of, layouts): (Option<StreamType>, Arc<Layouts>),
         own: bool,
         worker: Option<WorkerConfig>,
         preference: Option<Preference>,
@@ -209,6 +209,7 @@ impl Registry {
         let inbox = Arc::clone(&shared.inbox);
         let state = Arc::new(
             ConsumerState::new(id, config, of, own, subscriptions, inbox)
+                .with_layouts(layouts)
                 .with_worker(worker)
                 .with_preference(preference)
                 .with_fixed_window(fixed_window),

@@ -133,6 +133,8 @@ abilities! {
     pub(crate) EVENTUAL_BACKLOG = 58,
     /// Limits a group's writes by its voters only, and reports when it stops applying the log (MEM-19 to MEM-24).
     pub(crate) GROUP_INTAKE = 60,
+    /// Compares the layouts of a stream's or a function's types with a peer's (STR-63, FUN-25).
+    pub(crate) LAYOUTS = 64,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.

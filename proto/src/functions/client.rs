@@ -9,7 +9,7 @@ mod queueing;
 mod responses;
 mod root_cause;
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     discovery::{Abilities, PeerEntry},
-    ids::{CallId, CallerId, ChannelId, FunctionId, LinkId, PeerId},
+    ids::{CallId, CallerId, ChannelId, Digest, FunctionId, LinkId, PeerId},
     limits,
     support::{
         by_peer::ByPeer,
@@ -85,6 +85,8 @@ struct Call {
     attempts: SortedSet<u64>,
     /// The close code of the most recent refusal.
     refusal: Option<CloseCode>,
+    /// The difference of types behind the most recent `FUNCTION_OTHER_TYPE`.
+    difference: Option<Arc<str>>,
     /// True if a handler disconnected while it had the call.
     lost: bool,
     /// The most recent denial of access since the function may have run.
@@ -198,6 +200,7 @@ impl Client {
             full: BTreeSet::new(),
             attempts: SortedSet::new(),
             refusal: None,
+            difference: None,
             lost: false,
             denial: None,
             key: key.and_then(scoped),
@@ -296,7 +299,7 @@ impl Client {
         }
         let Some(channel) = cx.channel_to(peer) else { return };
         let Some(caller) = self.callers.get_mut(&call.caller) else { return };
-        let function = caller.function;
+        let (function, layouts) = (caller.function, caller.layouts.clone());
         // A call can be in the backlog while it has an attempt on a silent node.
         caller.backlog.remove(id);
         let Some(handler) = caller.begin(&peer, now) else { return };
@@ -305,7 +308,9 @@ impl Client {
             health.on_call(peer, process_start, now);
         }
         let bound = call.key.map(|key| self.keys.begin(key, peer, process_start));
-        let supported = handler.entry.abilities().has(Abilities::CALL_OPTIONS);
+        let abilities = handler.entry.abilities();
+        let supported = abilities.has(Abilities::CALL_OPTIONS);
+        let layouts = layouts.filter(|_| abilities.has(Abilities::LAYOUTS));
         let (key, options) = call.options(bound, supported);
         self.last += 1;
         let number = self.last;
@@ -320,10 +325,11 @@ impl Client {
         };
         if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
             if form == Form::PLAIN {
-                rpc.call(prefix, call.argument.clone());
+                rpc.call(prefix, call.argument.clone(), layouts);
             } else {
                 let window = if form.streamed { limits::FLOW_WINDOW } else { 0 };
-                rpc.stream(frames::Streamed { call: prefix, form, window }, call.argument.clone());
+                let streamed = frames::Streamed { call: prefix, form, window };
+                rpc.stream(streamed, call.argument.clone(), layouts);
             }
         }
         call.attempts.insert(number);
@@ -364,7 +370,11 @@ impl Client {
         }
         if again {
             let backoff = Backoff { min: limits::CALL_AGAIN_MIN, max: limits::CALL_AGAIN_MAX };
-            let at = cx.now() + backoff.delay(call.rounds);
+            let mut at = cx.now() + backoff.delay(call.rounds);
+            if call.refusal == Some(CloseCode::FUNCTION_OTHER_TYPE) {
+                // FUN-26: types rarely change, and a handler that appears meanwhile wakes the call.
+                at = call.begun + limits::CALL_GRACE;
+            }
             cx.shared.timers.set(Timer::Retry(id), Some(at));
         }
         if let Some(caller) = self.callers.get_mut(&call.caller) {
@@ -442,6 +452,12 @@ impl Client {
             let took = cx.now().since(call.begun);
             let result = result.map_err(|failure| match failure {
                 Failure::Lost => self.cause_of_loss(call, cx).map_or(failure, Failure::Denied),
+                Failure::Rejected(CloseCode::FUNCTION_OTHER_TYPE)
+                    if let Some(difference) = &call.difference =>
+                {
+                    cx.report(Report::Difference(Arc::clone(difference)));
+                    Failure::OtherType(Digest::hash(difference.as_bytes()))
+                }
                 failure => failure,
             });
             let has_expired = matches!(result, Err(Failure::Timeout));

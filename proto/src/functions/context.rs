@@ -1,6 +1,6 @@
 //! The state that callers and handlers share within a step: RPC channels and timers.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -11,8 +11,9 @@ use crate::{
     core::Outbox,
     discovery::{Abilities, PeerEntry},
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
+    schema::layouts::Layouts,
     support::{
-        refusals::{By, Refusals},
+        refusals::{By, Refusal, Refusals},
         resources::Resources,
         sorted::SortedMap,
     },
@@ -137,6 +138,35 @@ impl<'a> Cx<'a> {
         if let Some(refusal) = self.shared.refusals.note(of, by, code, self.env.now.mono) {
             tracing::info!(%peer, %function, "a call was rejected: {refusal}");
         }
+    }
+
+    /// FUN-27: records a refusal because of the types, and warns of each difference once.
+    pub(super) fn refused_type(
+        &mut self,
+        of: (Direction, FunctionId, PeerId),
+        layouts: &Layouts,
+        difference: &Arc<str>,
+    ) {
+        let (direction, _, peer) = of;
+        let (by, effect) = match direction {
+            Direction::Called => (By::Them, "cannot call this handler"),
+            Direction::Served => (By::Us, "not serving this caller"),
+        };
+        let refusal = Refusal { by, code: CloseCode::FUNCTION_OTHER_TYPE };
+        if self.shared.refusals.note_difference(of, refusal, difference, self.env.now.mono) {
+            let remedy = refusal.remedy().unwrap_or_default();
+            tracing::warn!(%peer, function = %layouts.name, "{effect}: {difference}; {remedy}");
+        }
+    }
+
+    /// Compares our layouts of a function with those that the peer has declared on a channel.
+    pub(super) fn difference(
+        &mut self,
+        channel: ChannelId,
+        function: &FunctionId,
+        ours: Option<&Layouts>,
+    ) -> Option<Arc<str>> {
+        self.shared.channels.get_mut(&channel)?.declarations.difference(function, ours?)
     }
 
     /// Returns the outgoing RPC channel to a peer, opening it if needed. `None` if the peer is not

@@ -47,6 +47,15 @@ impl FunctionsCore {
         self.why_called(env, (topic.id, &handlers), link).findings
     }
 
+    /// Returns the latest difference between this node's types and a peer's.
+    pub(crate) fn difference(&self, what: What, peer: PeerId) -> Option<&str> {
+        self.shared.refusals.difference(match what {
+            What::Serves(id) => (Direction::Served, id, peer),
+            What::Calls(id) => (Direction::Called, id, peer),
+            _ => return None,
+        })
+    }
+
     fn why_served(&self, function: FunctionId) -> Topic {
         let mut findings = Findings::default();
         for ((direction, of, peer), refusal) in self.shared.refusals.iter() {

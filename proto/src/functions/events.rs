@@ -11,6 +11,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
     preference::Ranking,
+    schema::layouts::Layouts,
     support::{channels::ChannelEvent, paths::DownReason, refusals::Refusal},
     tickets::TicketValidator,
     trace::SpanContext,
@@ -183,6 +184,12 @@ pub enum Request {
     Drain,
     /// Set whether a draining node accepts the calls of its own callers (FUN-13).
     ServeOwn(bool),
+    /// Refuse callers whose types would misread these (FUN-25). Send this before the function is served.
+    #[doc(hidden)]
+    HandlerLayouts(FunctionId, Arc<Layouts>),
+    /// Let handlers compare these types with theirs (FUN-25). Send this after the caller is opened.
+    #[doc(hidden)]
+    CallerLayouts(CallerId, Arc<Layouts>),
 }
 
 /// The encoded return value of a function.
@@ -243,6 +250,9 @@ pub enum Report {
     /// that it receives as the end of a [silence](crate::node::Event::LinkSilent). A congested link
     /// is then not mistaken for a dead one.
     Probing(LinkId),
+    /// The description to which the next [`Failure::OtherType`] refers.
+    #[doc(hidden)]
+    Difference(Arc<str>),
 }
 
 /// Why a call failed without a response.
@@ -269,6 +279,10 @@ pub enum Failure {
     /// One side lost the other's authorization after a handler had received the call, or an earlier
     /// call with the same key. The function may have run.
     Denied(Refusal),
+    /// Every handler refused the call, the last one because of its types. The function did not run.
+    /// Holds the hash of the [`Report::Difference`] before it.
+    #[doc(hidden)]
+    OtherType(Digest),
 }
 
 /// An input event for the functions core.

@@ -14,6 +14,7 @@
 //! | 41 `SPAN` | caller | number, span of the call that follows (TRC-03) |
 //! | 42 `OPTIONS` | caller | tail of the key, timeout, whether to queue, kind; then a `CALL` or `STREAM` payload |
 //! | 43 `DENIED` | both | number, code: the receiver has lost access, and the call may have run |
+//! | 44 `LAYOUTS` | both | function, the layouts of its types at the sender (FUN-25) |
 
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,7 @@ pub(super) const GRANT: u8 = 40;
 pub(super) const SPAN: u8 = 41;
 pub(super) const OPTIONS: u8 = 42;
 pub(super) const DENIED: u8 = 43;
+pub(super) const LAYOUTS: u8 = 44;
 
 /// The reserved call number in a `REFUSED` frame that refuses all pending calls of the channel
 /// (FUN-13).
@@ -68,6 +70,7 @@ pub(super) const fn limit(kind: u8) -> Option<u32> {
         REFUSED | DENIED => Some(15),
         GRANT => Some(20),
         SPAN => Some(34),
+        LAYOUTS => Some(32 + 3 * limits::LAYOUT_BYTES as u32),
         _ => None,
     }
 }

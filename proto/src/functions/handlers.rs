@@ -1,6 +1,6 @@
 //! The handlers that a caller knows, and which of them is the best for the next call.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use super::{
@@ -16,6 +16,7 @@ use crate::{
     inspect::{Partner, Topic},
     limits,
     preference::{Ranking, Selection},
+    schema::layouts::Layouts,
     support::{
         paths::Paths,
         sorted::{SortedMap, SortedSet},
@@ -37,6 +38,8 @@ const MISSED_FACTOR: u32 = 10;
 pub(super) struct Caller {
     pub(super) function: FunctionId,
     pub(super) demands: Demands,
+    /// The caller's types, if its host knows them (FUN-25).
+    pub(super) layouts: Option<Arc<Layouts>>,
     /// The order of the handlers, if the caller has a preference.
     pub(super) selection: Option<Selection>,
     pub(super) handlers: SortedMap<PeerId, Handler>,
@@ -178,7 +181,17 @@ impl Caller {
     pub(super) fn new(function: FunctionId, demands: Demands, ranking: Ranking) -> Self {
         let (handlers, waiting, backlog) = Default::default();
         let selection = (!ranking.is_equal()).then(|| Selection::new(ranking, 1));
-        Self { function, demands, selection, handlers, waiting, backlog, own: false, attempts: 0 }
+        Self {
+            function,
+            demands,
+            layouts: None,
+            selection,
+            handlers,
+            waiting,
+            backlog,
+            own: false,
+            attempts: 0,
+        }
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a

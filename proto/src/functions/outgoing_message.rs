@@ -1,11 +1,11 @@
 //! An outgoing message, which is sent in parts that are interleaved with other messages.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 
 use bytes::Bytes;
 
 use super::frames::{CALL, OPTIONS, STREAM};
-use crate::ids::FunctionId;
+use crate::{ids::FunctionId, schema::layouts::Layouts};
 
 /// A message that has not been sent completely.
 #[derive(Debug)]
@@ -15,6 +15,8 @@ pub(super) struct Outgoing {
     pub(super) rest: Bytes,
     /// The function, if this is the last message of a response.
     pub(super) response_of: Option<FunctionId>,
+    /// The layouts that the peer must have when the message is complete (FUN-25).
+    pub(super) layouts: Option<(FunctionId, Arc<Layouts>)>,
 }
 
 /// The send progress of a message.
@@ -30,7 +32,7 @@ pub(super) enum Sending {
 
 impl Outgoing {
     pub(super) const fn new(number: u64, prefix: Sending, rest: Bytes) -> Self {
-        Self { number, prefix, rest, response_of: None }
+        Self { number, prefix, rest, response_of: None, layouts: None }
     }
 
     /// Returns the bytes that are still to be sent, without frame headers.

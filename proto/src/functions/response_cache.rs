@@ -3,12 +3,14 @@
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
 };
 
 use super::{Returned, idempotency_key::Key};
 use crate::{
     ids::InvocationId,
     limits,
+    schema::layouts::Layouts,
     support::invariants::{Check, Invariants},
     wire::CloseCode,
 };
@@ -21,6 +23,8 @@ pub(super) enum KeyState {
         outcome: Box<Result<Returned, CloseCode>>,
         /// True if the function had requirements for its callers.
         restricted: bool,
+        /// The types of the handler that ran the call.
+        layouts: Option<Arc<Layouts>>,
     },
     /// The function ran, and its response was evicted.
     Executed,
@@ -66,6 +70,7 @@ impl ResponseCache {
         key: Key,
         outcome: Result<Returned, CloseCode>,
         restricted: bool,
+        layouts: Option<Arc<Layouts>>,
     ) {
         let size = match &outcome {
             Ok(Returned::Ok(bytes) | Returned::Err(bytes)) => bytes.len(),
@@ -75,7 +80,8 @@ impl ResponseCache {
             }
             Err(_) => 0,
         };
-        self.calls.insert(key, KeyState::Finished { outcome: Box::new(outcome), restricted });
+        self.calls
+            .insert(key, KeyState::Finished { outcome: Box::new(outcome), restricted, layouts });
         self.cached.push_back((key, size));
         self.bytes += size;
         while (self.cached.len() > limits::ANSWERS_KEPT || self.bytes > limits::ANSWERS_KEPT_BYTES)
@@ -136,7 +142,7 @@ mod tests {
         let mut responses = ResponseCache::default();
         responses.start(key(0, None), InvocationId(1));
         let last = limits::KEYS_KEPT + 1;
-        (1..=last).for_each(|n| responses.finish(key(n, None), FAILED, false));
+        (1..=last).for_each(|n| responses.finish(key(n, None), FAILED, false, None));
         assert!(matches!(responses.find(key(0, None)), Some(KeyState::InProgress(_))));
         assert!(responses.find(key(1, None)).is_none());
         for n in [2, last - limits::ANSWERS_KEPT] {
@@ -150,8 +156,8 @@ mod tests {
     #[test]
     fn fun_09_a_short_key_matches_one_whole_key() {
         let mut responses = ResponseCache::default();
-        responses.finish(key(1, None), FAILED, false);
-        responses.finish(key(2, Some(7)), FAILED, false);
+        responses.finish(key(1, None), FAILED, false, None);
+        responses.finish(key(2, Some(7)), FAILED, false, None);
         let lookups = [(1, Some(7)), (1, Some(8)), (1, Some(7)), (2, None), (2, Some(8))];
         let found = lookups.map(|(n, tail)| responses.find(key(n, tail)).is_some());
         assert_eq!(found, [true, false, true, true, false]);
@@ -161,7 +167,7 @@ mod tests {
     fn fun_09_a_call_that_never_started_leaves_no_key() {
         let mut responses = ResponseCache::default();
         responses.start(key(1, None), InvocationId(1));
-        responses.finish(key(1, None), Err(CloseCode::FUNCTION_NOT_FOUND), false);
+        responses.finish(key(1, None), Err(CloseCode::FUNCTION_NOT_FOUND), false, None);
         assert!(responses.find(key(1, None)).is_none());
     }
 }

@@ -3,17 +3,18 @@
 //! Messages are split into parts that are interleaved, so a large message does not block small
 //! ones.
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
 
 use super::{
     Returned,
+    declarations::Declarations,
     flow_control::{Flows, Next},
     frames::{
-        self, ANSWER, Answer, CALL, CANCEL, Call, DENIED, FLOW, GRANT, Message, NUMBER_BYTES,
-        OPTIONS, Options, PART, REFUSED, SPAN, STREAM, Streamed, Violation,
+        self, ANSWER, Answer, CALL, CANCEL, Call, DENIED, FLOW, GRANT, LAYOUTS, Message,
+        NUMBER_BYTES, OPTIONS, Options, PART, REFUSED, SPAN, STREAM, Streamed, Violation,
     },
     outgoing_message::{Outgoing, Sending},
     partial_payload::PartialPayload,
@@ -22,6 +23,7 @@ use super::{
 use crate::{
     ids::{FunctionId, PeerId},
     limits,
+    schema::layouts::Layouts,
     support::{
         budget::Budget,
         invariants::{Check, Invariants},
@@ -42,6 +44,7 @@ pub(super) struct RpcChannel {
     /// When the last call on an outgoing channel finished, for the idle timer; `None` before the
     /// first.
     pub(super) used: Option<Instant>,
+    pub(super) declarations: Declarations,
     waiting: SendQueue,
     /// The total size of the messages that are partly sent.
     unfinished: usize,
@@ -93,6 +96,7 @@ impl RpcChannel {
             ours,
             reader,
             used: None,
+            declarations: Declarations::default(),
             waiting: SendQueue::default(),
             unfinished: 0,
             undrained: 0,
@@ -103,26 +107,41 @@ impl RpcChannel {
         }
     }
 
-    pub(super) fn call(&mut self, call: Call, argument: Bytes) {
-        self.put_call(&call, CALL, wire::encode(&call), argument);
+    pub(super) fn call(&mut self, call: Call, argument: Bytes, layouts: Option<Arc<Layouts>>) {
+        self.put_call(&call, CALL, wire::encode(&call), argument, layouts);
     }
 
     /// Queues a streaming call. The handler may send up to the initial window; the caller must wait
     /// for a grant.
-    pub(super) fn stream(&mut self, streamed: Streamed, argument: Bytes) {
+    pub(super) fn stream(
+        &mut self,
+        streamed: Streamed,
+        argument: Bytes,
+        layouts: Option<Arc<Layouts>>,
+    ) {
         let number = streamed.call.number;
         self.flows.open(number, 0, streamed.window);
-        self.put_call(&streamed.call, STREAM, wire::encode(&streamed), argument);
+        self.put_call(&streamed.call, STREAM, wire::encode(&streamed), argument, layouts);
     }
 
-    fn put_call(&mut self, call: &Call, kind: u8, prefix: Bytes, argument: Bytes) {
+    fn put_call(
+        &mut self,
+        call: &Call,
+        kind: u8,
+        prefix: Bytes,
+        argument: Bytes,
+        layouts: Option<Arc<Layouts>>,
+    ) {
         self.put_span(call);
-        if call.options == Options::default() {
-            self.put(call.number, kind, prefix.into(), argument);
+        let prefix = if call.options == Options::default() {
+            Sending::First(kind, prefix.into())
         } else {
-            let prefix = [wire::encode(&(call.options, kind)), prefix].concat();
-            self.put(call.number, OPTIONS, prefix, argument);
-        }
+            Sending::First(OPTIONS, [wire::encode(&(call.options, kind)), prefix].concat())
+        };
+        let size = argument.len();
+        let layouts = layouts.map(|layouts| (call.function, layouts));
+        self.waiting
+            .push(Outgoing { layouts, ..Outgoing::new(call.number, prefix, argument) }, size);
     }
 
     /// Accepts a streaming call and sends the caller its initial credit.
@@ -196,6 +215,12 @@ impl RpcChannel {
 
     pub(super) fn refuse(&mut self, number: u64, code: CloseCode) {
         self.put_last(refusal(number, code));
+    }
+
+    /// FUN-25: refuses a call because of its types, and lets the caller know the handler's.
+    pub(super) fn refuse_type(&mut self, number: u64, function: FunctionId, ours: Arc<Layouts>) {
+        let refusal = refusal(number, CloseCode::FUNCTION_OTHER_TYPE);
+        self.put_last(Outgoing { layouts: Some((function, ours)), ..refusal });
     }
 
     /// Returns the number and function of each response that has not been sent completely.
@@ -305,19 +330,28 @@ impl RpcChannel {
             };
             let part = message.rest.split_to(message.rest.len().min(limits::CALL_PART));
             let prefix = core::mem::replace(&mut message.prefix, Sending::Continued(size));
+            let mut declaration = None;
             if message.rest.is_empty() {
                 self.unfinished -= size;
+                // Messages overtake each other, so only now is it known what the peer has.
+                declaration = (message.layouts)
+                    .and_then(|(function, ours)| self.declarations.declare(function, &ours));
             } else {
                 // The others go first.
                 self.waiting.push_bulk(message);
             }
-            let Sending::First(kind, mut prefix) = prefix else {
-                return Some(self.send(PART, number, part));
+            let (head, body) = if let Sending::First(kind, mut prefix) = prefix {
+                prefix.extend_from_slice(&part);
+                let head = Head::new().with(&header(kind, prefix.len() as u32));
+                self.undrained += (head.len() + prefix.len()) as u64;
+                (head, Bytes::from(prefix))
+            } else {
+                self.send(PART, number, part)
             };
-            prefix.extend_from_slice(&part);
-            let head = Head::new().with(&header(kind, prefix.len() as u32));
-            self.undrained += (head.len() + prefix.len()) as u64;
-            return Some((head, Bytes::from(prefix)));
+            let Some(declaration) = declaration else { return Some((head, body)) };
+            self.undrained += declaration.len() as u64;
+            let (first, rest) = declaration.split_at(wire::HEADER_LEN);
+            return Some((Head::new().with(first), [rest, head.as_slice(), &body].concat().into()));
         }
     }
 
@@ -350,6 +384,9 @@ impl RpcChannel {
 
     /// Processes a frame received from the peer.
     pub(super) fn on_frame(&mut self, kind: u8, payload: Bytes) -> Result<Received, Violation> {
+        if kind == LAYOUTS {
+            return self.declarations.on_frame(&payload).map(|()| Received::Nothing);
+        }
         let message = Message::read(kind, payload).map_err(|_| Violation)?;
         match message {
             Message::Span(number, span) if !self.ours => {
@@ -494,7 +531,7 @@ mod tests {
         let sizes = [(1, 10 * limits::CALL_PART), (2, 0), (3, 100), (4, limits::CALL_PART + 1)];
         for (number, size) in sizes {
             let (call, argument) = call(number, size);
-            here.call(call, argument);
+            here.call(call, argument, None);
         }
         let mut order = Vec::new();
         assert_eq!(here.unsent().collect::<Vec<_>>(), [1, 2, 3, 4]);
@@ -526,7 +563,7 @@ mod tests {
         let mut rpc = RpcChannel::new(PeerId::from_bytes([1; 32]), true, FrameReader::new());
         let send = |rpc: &mut RpcChannel, number, size| {
             let (call, argument) = call(number, size);
-            rpc.call(call, argument);
+            rpc.call(call, argument, None);
         };
         (1..=20).for_each(|number| send(&mut rpc, number, 1 << 20));
         let (_, ahead) = write(&mut rpc);

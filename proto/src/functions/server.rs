@@ -4,7 +4,7 @@ mod access;
 mod call_queue;
 mod invariants;
 
-use alloc::vec::Vec;
+use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{ChannelId, FunctionId, InvocationId, PeerId},
     limits,
+    schema::layouts::Layouts,
     support::{refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{CloseCode, slices::unpin},
@@ -31,6 +32,8 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Server {
     served: SortedMap<FunctionId, Served>,
+    /// The types of the functions that are about to be served.
+    layouts: SortedMap<FunctionId, Arc<Layouts>>,
     running: SortedMap<InvocationId, Running>,
     /// The invocation that each pending call waits for, by channel and call number.
     waiting: SortedMap<(ChannelId, u64), InvocationId>,
@@ -50,6 +53,8 @@ pub(super) struct Server {
 struct Served {
     form: Form,
     demands: Demands,
+    /// The types of the function, if its host knows them (FUN-25).
+    layouts: Option<Arc<Layouts>>,
     max_concurrent: usize,
     running: usize,
     keyed_timeout: Option<Duration>,
@@ -81,11 +86,21 @@ impl Incoming {
     }
 }
 
+/// Where a call comes from when it is admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Channel,
+    /// Its types were compared when it arrived. The channel's declaration may have changed since.
+    Queue,
+}
+
 /// A running invocation of a function.
 #[derive(Debug)]
 struct Running {
     function: FunctionId,
     key: Option<Key>,
+    /// The types of a keyed call, whose response may outlive its handler.
+    layouts: Option<Arc<Layouts>>,
     started: Instant,
     /// The calls waiting for its result; more than one if a keyed call was retried.
     waiting: Vec<(ChannelId, u64)>,
@@ -95,6 +110,7 @@ impl Server {
     pub(super) fn new() -> Self {
         Self {
             served: SortedMap::new(),
+            layouts: SortedMap::new(),
             running: SortedMap::new(),
             waiting: SortedMap::new(),
             counts: SortedMap::new(),
@@ -114,8 +130,14 @@ impl Server {
         (demands, max_concurrent): (Demands, usize),
     ) {
         let (keyed_timeout, turn) = (None, ChannelId(0));
-        let served = Served { form, demands, max_concurrent, running: 0, keyed_timeout, turn };
+        let layouts = self.layouts.remove(&function);
+        let served =
+            Served { form, demands, layouts, max_concurrent, running: 0, keyed_timeout, turn };
         self.served.insert(function, served);
+    }
+
+    pub(super) fn set_layouts(&mut self, function: FunctionId, layouts: Arc<Layouts>) {
+        self.layouts.insert(function, layouts);
     }
 
     pub(super) fn set_keyed_timeout(&mut self, function: &FunctionId, timeout: Duration) {
@@ -151,13 +173,17 @@ impl Server {
     }
 
     /// FUN-03: starts, queues or refuses an incoming call.
-    pub(super) fn call(&mut self, mut incoming: Incoming, cx: &mut Cx<'_>) {
+    pub(super) fn call(&mut self, incoming: Incoming, cx: &mut Cx<'_>) {
+        self.offer(incoming, Origin::Channel, cx);
+    }
+
+    fn offer(&mut self, mut incoming: Incoming, origin: Origin, cx: &mut Cx<'_>) {
         let Call { function, number, left, options, .. } = incoming.call;
         let (channel, of) = (incoming.channel, (Direction::Served, function, incoming.peer));
         if function == PROBE_FUNCTION {
             return refuse(channel, number, CloseCode::FUNCTION_NOT_FOUND, cx);
         }
-        let code = match self.admit(&incoming, cx) {
+        let code = match self.admit(&incoming, origin, cx) {
             Ok(Some((entry, key))) => {
                 cx.shared.refusals.forget(&of);
                 return self.start(incoming, entry, key, cx);
@@ -184,10 +210,12 @@ impl Server {
         refuse(channel, number, if hides { CloseCode::FUNCTION_NOT_FOUND } else { code }, cx);
     }
 
-    /// Checks a call. Returns its caller and key if it may start, and `None` for a retry, which needs no slot.
+    /// Checks a call. Returns its caller and key if it may start, and `None` if it is dealt
+    /// with: a retry, which needs no slot, or a call with other types.
     fn admit<'a>(
         &mut self,
         incoming: &Incoming,
+        origin: Origin,
         cx: &mut Cx<'a>,
     ) -> Result<Option<(&'a PeerEntry, Option<Key>)>, CloseCode> {
         let Incoming { channel, peer, call, streamed, .. } = incoming;
@@ -201,6 +229,15 @@ impl Server {
         cx.check_caller(&served.demands, entry, Stage::New)?;
         if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
             return Err(CloseCode::FUNCTION_OTHER_FORM);
+        }
+        if let Some(ours) = served.layouts.as_ref().filter(|_| origin == Origin::Channel)
+            && let Some(difference) = cx.difference(*channel, &call.function, Some(ours))
+        {
+            cx.refused_type((Direction::Served, call.function, *peer), ours, &difference);
+            cx.with_channel(Some(incoming.number()), |rpc, number| {
+                rpc.refuse_type(number, call.function, Arc::clone(ours));
+            });
+            return Ok(None);
         }
         if self.draining && !(self.serves_own && *peer == cx.env.catalog.local_id()) {
             return Err(CloseCode::FUNCTION_DRAINING);
@@ -235,8 +272,15 @@ impl Server {
             return;
         }
         cx.shared.refusals.forget(&of);
-        match known {
-            KeyState::Finished { outcome, restricted } if served.is_some() || !restricted => {
+        // FUN-25: the response has the types of the handler that ran the call.
+        let layouts = match &known {
+            KeyState::Finished { layouts, .. } => layouts.as_deref(),
+            KeyState::InProgress(id) => self.running.get(id).and_then(|it| it.layouts.as_deref()),
+            KeyState::Executed => None,
+        };
+        let is_misread = cx.difference(channel, &function, layouts).is_some();
+        match if is_misread { KeyState::Executed } else { known } {
+            KeyState::Finished { outcome, restricted, .. } if served.is_some() || !restricted => {
                 reply((channel, number), function, *outcome, cx);
             }
             // The requirements of a function that is no longer served cannot be checked.
@@ -262,7 +306,9 @@ impl Server {
         self.last += 1;
         let id = InvocationId(self.last);
         let (started, waiting) = (cx.now(), alloc::vec![(channel, call.number)]);
-        self.running.insert(id, Running { function: call.function, key, started, waiting });
+        let layouts = key.and_then(|_| self.served.get(&call.function)?.layouts.clone());
+        self.running
+            .insert(id, Running { function: call.function, key, layouts, started, waiting });
         self.wait((channel, call.number), id);
         if let Some(key) = key {
             self.responses.start(key, id);
@@ -317,7 +363,7 @@ impl Server {
             let Some((mut incoming, since)) = self.dequeue(next, cx) else { return };
             let waited = u32::try_from(cx.now().since(since).as_millis()).unwrap_or(u32::MAX);
             incoming.call.left = incoming.call.left.saturating_sub(waited);
-            self.call(incoming, cx);
+            self.offer(incoming, Origin::Queue, cx);
         }
     }
 
@@ -367,7 +413,7 @@ impl Server {
         if let Some(key) = running.key {
             let served = self.served.get(&running.function);
             let restricted = outcome.is_ok() && served.is_none_or(|it| it.demands.can_refuse());
-            self.responses.finish(key, outcome.clone(), restricted);
+            self.responses.finish(key, outcome.clone(), restricted, running.layouts);
             cx.shared.timers.cancel(&Timer::Keyed(id));
         }
         let broken_upload = matches!(outcome, Err(CloseCode::FUNCTION_BAD_ARGUMENT))

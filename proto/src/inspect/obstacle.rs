@@ -152,6 +152,7 @@ impl Cause {
             CloseCode::STREAM_TOO_SLOW => Self::StuckConsumer,
             CloseCode::FUNCTION_OTHER_FORM | CloseCode::FUNCTION_BAD_ARGUMENT => Self::OtherType,
             CloseCode::GROUP_OTHER_TYPE => Self::OtherType,
+            _ if code.is_about_layout() => Self::OtherType,
             CloseCode::BUSY | CloseCode::STREAM_NO_CAPACITY | CloseCode::FUNCTION_NO_CAPACITY => {
                 Self::Busy
             }

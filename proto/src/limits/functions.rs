@@ -10,6 +10,8 @@ pub const CALL_BYTES: usize = ITEM_BYTES;
 pub const CALL_PART: usize = 32 * 1024;
 /// The maximum announced bytes of partly received requests per calling peer.
 pub const CALLS_HELD: usize = 8 * CALL_BYTES;
+/// The maximum bytes of layouts that one end of an RPC channel keeps. Both ends must agree (FUN-25).
+pub(crate) const LAYOUTS_HELD: usize = 1024 * 1024;
 /// The default flow-control window in bytes of a call's stream. A larger item is sent in several
 /// steps.
 pub const FLOW_WINDOW: u64 = 512 * 1024;

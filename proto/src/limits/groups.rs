@@ -128,6 +128,8 @@ pub const BLOCKING_PATIENCE: Duration = Duration::from_millis(100);
 /// The maximum size in bytes of a group's encoded schema. The parts of a type beyond it are not
 /// compared.
 pub const SCHEMA_BYTES: usize = 32 * 1024;
+/// The maximum size in bytes of an encoded layout, with its lengths.
+pub(crate) const LAYOUT_BYTES: usize = SCHEMA_BYTES + 16;
 /// Earlier versions of a collection's types that are tried to recognize data without a schema.
 pub const SCHEMA_PREDECESSORS: usize = 128;
 

@@ -11,6 +11,8 @@ pub const REQUESTS: usize = 4_096;
 /// The maximum refusals that each core remembers, to explain why a peer is not connected, and
 /// that it logs in a burst.
 pub const REFUSALS: usize = 1_024;
+/// The maximum characters in the description of a difference between two peers' types.
+pub(crate) const DIFFERENCE_CHARS: usize = 2_048;
 /// The average interval between the log lines about refusals after such a burst.
 pub(crate) const REFUSAL_LOG_SPACING: Duration = Duration::from_secs(60);
 /// The maximum peers that a `why` diagnosis lists for one stream or group.

@@ -1,6 +1,6 @@
 //! Fills inspection reports with the state of the cores.
 
-use alloc::vec::Vec;
+use alloc::{format, string::String, vec::Vec};
 
 use super::NodeCore;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     inspect::{JobQueue, Link, Obstacle, Partner, Report, Role, Topic},
     limits, streams,
     time::{Instant, Now},
-    why::{Findings, Question, Reason},
+    why::{self, Finding, Findings, Question, Reason, What},
 };
 
 impl NodeCore {
@@ -77,7 +77,41 @@ impl NodeCore {
         }
         // Refusals are remembered for longer than their peers are there.
         let present = findings.iter().filter(|found| catalog.get(&found.peer).is_some());
-        topic.obstacles.extend(present.filter_map(Obstacle::of));
+        let what = match topic.role {
+            Role::Producer => What::Produces(topic.id),
+            Role::Consumer => What::Consumes(topic.id),
+            Role::Handler => What::Serves(topic.id),
+            Role::Caller => What::Calls(topic.id),
+            _ => What::Nothing,
+        };
+        let own = findings.iter().filter(|found| {
+            found.peer == catalog.local_id() && self.difference(what, found).is_some()
+        });
+        topic.obstacles.extend(present.chain(own).filter_map(|found| {
+            let mut obstacle = Obstacle::of(found)?;
+            if let Some(difference) = self.difference(what, found) {
+                obstacle.text = difference;
+            }
+            Some(obstacle)
+        }));
+    }
+
+    /// Adds a line to a topic's problem for each peer that is refused because of its types.
+    pub(super) fn add_differences(&self, topic: &mut why::Topic) {
+        let lines = topic.findings.iter().filter_map(|found| {
+            Some(format!("{}: {}", found.peer, self.difference(topic.what, found)?))
+        });
+        let lines = topic.problem.take().into_iter().chain(lines);
+        topic.problem = lines.reduce(|problem, line| format!("{problem}\n{line}"));
+    }
+
+    /// STR-65, FUN-27: describes the difference of types behind a finding, with its remedy.
+    fn difference(&self, what: What, found: &Finding) -> Option<String> {
+        let Reason::Refused(refusal) = found.reason else { return None };
+        let remedy = refusal.remedy().filter(|_| refusal.code.is_about_layout())?;
+        let of_stream = self.streams.difference(what, found.peer);
+        let difference = of_stream.or_else(|| self.functions.difference(what, found.peer))?;
+        Some(format!("{difference}; {remedy}"))
     }
 }
 

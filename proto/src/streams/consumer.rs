@@ -10,7 +10,7 @@ mod request;
 mod window;
 mod worker;
 
-use alloc::{collections::VecDeque, string::String, vec::Vec};
+use alloc::{collections::VecDeque, string::String, sync::Arc, vec::Vec};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -32,6 +32,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
+    schema::layouts::{Layouts, UNKNOWN_DIFFERENCE},
     support::{paths::DownReason, refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{CloseCode, FrameReader},
@@ -42,6 +43,8 @@ use crate::{
 pub(super) struct Consumer {
     id: ConsumerId,
     pub(super) config: ConsumerConfig,
+    /// The item type, if the host knows it (STR-63).
+    layouts: Option<Arc<Layouts>>,
     producers: SortedMap<PeerId, Incoming>,
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: SortedMap<SubscriptionId, PeerId>,
@@ -86,6 +89,7 @@ impl Consumer {
             fixed_window: cx.shared.fixed_windows.remove(&id),
             smallest_window: config.window_bytes,
             config,
+            layouts: cx.shared.layouts.remove(&id),
             producers: SortedMap::new(),
             subscriptions: SortedMap::new(),
             left: VecDeque::new(),
@@ -301,7 +305,12 @@ impl Consumer {
             cx.mark_jobs(channel);
         }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        if let Some((head, body)) = self.request(peer, cx).map(|request| request.frame()) {
+        let ours = cx.entry(&cx.env.catalog.local_id());
+        let compares =
+            frames::supports_layouts(&incoming.entry) && ours.is_some_and(frames::supports_layouts);
+        if let Some(request) = self.request(peer, cx) {
+            let layouts = self.layouts.as_ref().filter(|_| compares);
+            let (head, body) = request.typed_frame(layouts.map_or(&[], |it| &it.encoded[..]));
             cx.write(channel, head, body);
         }
         cx.set_timer(timer, Some(cx.now() + limits::SUBSCRIBE_TIMEOUT));
@@ -373,6 +382,7 @@ impl Consumer {
             frames::END => self.on_end(peer, &payload),
             frames::SKIPPED => self.on_skipped(peer, &payload, cx),
             frames::ASK => self.on_ask(peer, cx),
+            frames::OTHER_TYPE => self.on_other_type(peer, &payload, cx),
             _ => Err(Violation),
         };
         if result.is_err() {
@@ -438,6 +448,25 @@ impl Consumer {
         self.regrant(peer, cx);
         self.send_control(peer, cx);
         self.review(cx);
+        Ok(())
+    }
+
+    /// STR-64: handles the refusal of a producer whose items this consumer would misread.
+    fn on_other_type(
+        &mut self,
+        peer: &PeerId,
+        theirs: &[u8],
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Violation> {
+        let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
+        let (Phase::Subscribing(channel, _), Some(ours)) = (&incoming.phase, &self.layouts) else {
+            return Err(Violation);
+        };
+        cx.close(*channel, CloseCode::STREAM_OTHER_TYPE);
+        incoming.interest.saw_start = false;
+        let difference = ours.difference(theirs).unwrap_or_else(|| UNKNOWN_DIFFERENCE.into());
+        cx.refused_type((Direction::In, self.config.stream, *peer), ours, &difference);
+        self.interrupted(peer, CloseCode::STREAM_OTHER_TYPE.into(), cx);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The context that producers and consumers share within a step: timers, channels and connection
 //! requests.
 
-use alloc::string::String;
+use alloc::{string::String, sync::Arc};
 
 use bytes::Bytes;
 
@@ -17,10 +17,11 @@ use crate::{
     limits,
     preference::Selection,
     rng::Rng,
+    schema::layouts::Layouts,
     support::{
         by_peer::ByPeer,
         channels::ChannelTable,
-        refusals::{By, Refusals},
+        refusals::{By, Refusal, Refusals},
         resources::Resources,
         sorted::{SortedMap, SortedSet},
     },
@@ -119,6 +120,8 @@ pub(super) struct Shared {
     pub(super) built_at: SortedMap<ConsumerId, Instant>,
     /// The preferences of consumers that are about to be opened.
     pub(super) selections: SortedMap<ConsumerId, Selection>,
+    /// The item types of consumers that are about to be opened.
+    pub(super) layouts: SortedMap<ConsumerId, Arc<Layouts>>,
     /// True while discovery may be about to add peers to the catalog (DISC-55).
     pub(super) is_searching: bool,
     /// The time after which no producer lingers, because the node is shutting down.
@@ -150,6 +153,7 @@ impl Shared {
             fixed_windows: SortedSet::new(),
             built_at: SortedMap::new(),
             selections: SortedMap::new(),
+            layouts: SortedMap::new(),
             is_searching: false,
             linger_limit: None,
             last_incarnation: 0,
@@ -186,6 +190,25 @@ impl<'a> Cx<'a> {
             Direction::Out => {
                 tracing::info!(%peer, stream = %name, "not sending to this consumer: {refusal}")
             }
+        }
+    }
+
+    /// STR-65: records a refusal because of the item type, and warns of each difference once.
+    pub(super) fn refused_type(
+        &mut self,
+        of: (Direction, StreamId, PeerId),
+        layouts: &Layouts,
+        difference: &Arc<str>,
+    ) {
+        let (direction, _, peer) = of;
+        let (by, effect) = match direction {
+            Direction::In => (By::Them, "cannot subscribe to this producer"),
+            Direction::Out => (By::Us, "not sending to this consumer"),
+        };
+        let refusal = Refusal { by, code: CloseCode::STREAM_OTHER_TYPE };
+        if self.shared.refusals.note_difference(of, refusal, difference, self.env.now.mono) {
+            let remedy = refusal.remedy().unwrap_or_default();
+            tracing::warn!(%peer, stream = %layouts.name, "{effect}: {difference}; {remedy}");
         }
     }
 

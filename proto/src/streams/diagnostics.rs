@@ -82,6 +82,15 @@ impl StreamsCore {
         self.producers.get(&id).map(|it| it.job_queues(now, unoffered)).unwrap_or_default()
     }
 
+    /// Returns the latest difference between this node's types and a peer's.
+    pub(crate) fn difference(&self, what: What, peer: PeerId) -> Option<&str> {
+        self.shared.refusals.difference(match what {
+            What::Produces(id) => (Direction::Out, id, peer),
+            What::Consumes(id) => (Direction::In, id, peer),
+            _ => return None,
+        })
+    }
+
     fn why_produced(&self, stream: &StreamId) -> Topic {
         let mut findings = Findings::default();
         let producer = self.serving.get(stream).and_then(|id| self.producers.get(id));

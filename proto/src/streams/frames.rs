@@ -22,6 +22,8 @@
 //! | 18 `SKIPPED` | producer | the first and the last of the items that are withheld, or that the worker's consumer group missed |
 //! | 19 `REJOIN` | consumer, in place of `SUBSCRIBE` | as `SUBSCRIBE`; the items since its position are a gap |
 //! | 20 `WAITED` | consumer, in place of any first frame | a [`Wait`], then the kind and the payload of that frame |
+//! | 21 `TYPED` | consumer, in place of any first frame | the layout of its item type, then the kind and the payload of that frame |
+//! | 22 `OTHER_TYPE` | producer, in place of `ACCEPT` | the layout of its item type, which the consumer's would misread |
 //!
 //! Those from `ASK` on go only to peers whose entry says that they read them.
 
@@ -58,6 +60,8 @@ pub(super) const END: u8 = 17;
 pub(super) const SKIPPED: u8 = 18;
 pub(super) const REJOIN: u8 = 19;
 const WAITED: u8 = 20;
+const TYPED: u8 = 21;
+pub(super) const OTHER_TYPE: u8 = 22;
 
 /// Bytes in front of the batch in an `ITEMS` frame.
 const PREFIX: usize = 12;
@@ -69,6 +73,7 @@ pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
         SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
         WAITED => Some(232),
+        TYPED => Some(limits::LAYOUT_BYTES as u32 + 240),
         NOTICE => Some(11),
         SETTLE => Some(26),
         RESIZE => Some(40),
@@ -87,6 +92,7 @@ pub(super) const fn to_consumer(kind: u8) -> Option<u32> {
         ASK | RESIZED => Some(0),
         ORDER => Some(11),
         END => Some(10),
+        OTHER_TYPE => Some(limits::LAYOUT_BYTES as u32),
         SKIPPED => Some(20),
         SPANS => Some(trace::LIST_BYTES as u32),
         _ => None,
@@ -210,8 +216,16 @@ pub(super) enum SubscribeRequest {
 }
 
 impl SubscribeRequest {
-    /// Reads the first frame of a channel.
-    pub(super) fn read(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
+    /// Reads the first frame of a channel, and the consumer's encoded layout, which may be empty.
+    pub(super) fn read_typed(kind: u8, payload: &[u8]) -> Result<(Self, Vec<u8>), DecodeError> {
+        if kind != TYPED {
+            return Ok((Self::read(kind, payload)?, Vec::new()));
+        }
+        let ((layout, kind), payload) = wire::decode_first::<(Vec<u8>, u8)>(payload)?;
+        Ok((Self::read(kind, payload)?, layout))
+    }
+
+    fn read(kind: u8, payload: &[u8]) -> Result<Self, DecodeError> {
         if kind != WAITED {
             return Self::read_plain(kind, payload);
         }
@@ -234,8 +248,17 @@ impl SubscribeRequest {
         }
     }
 
-    /// Encodes the first frame of a channel.
-    pub(super) fn frame(&self) -> (Head, Bytes) {
+    /// Encodes the first frame of a channel, with the consumer's encoded layout unless that is empty.
+    pub(super) fn typed_frame(&self, layout: &[u8]) -> (Head, Bytes) {
+        let (head, body) = self.frame();
+        if layout.is_empty() {
+            return (head, body);
+        }
+        let payload = [wire::encode(&(layout, head.as_slice()[0])), body].concat();
+        raw(TYPED, payload.into())
+    }
+
+    fn frame(&self) -> (Head, Bytes) {
         let (kind, body, wait) = match self {
             Self::All(all) => {
                 (if all.rejoins { REJOIN } else { SUBSCRIBE }, wire::encode(all), all.wait)
@@ -246,7 +269,7 @@ impl SubscribeRequest {
         };
         match wait {
             Some(wait) => message(WAITED, &(wait, kind, &body[..])),
-            None => (Head::new().with(&header(kind, body.len() as u32)), body),
+            None => raw(kind, body),
         }
     }
 
@@ -351,6 +374,11 @@ pub(super) fn supports_starts(entry: &PeerEntry) -> bool {
     entry.abilities().has(Abilities::STREAM_STARTS)
 }
 
+/// Returns `true` if the peer sends and reads `TYPED` and `OTHER_TYPE`.
+pub(super) fn supports_layouts(entry: &PeerEntry) -> bool {
+    entry.abilities().has(Abilities::LAYOUTS)
+}
+
 /// The items that a consumer could not decode since its last report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Undecodable {
@@ -361,7 +389,11 @@ pub(super) struct Undecodable {
 
 /// Encodes a frame with a serialized payload.
 pub(super) fn message<T: Serialize>(kind: u8, message: &T) -> (Head, Bytes) {
-    let body = wire::encode(message);
+    raw(kind, wire::encode(message))
+}
+
+/// Encodes a frame whose payload is encoded already.
+pub(super) fn raw(kind: u8, body: Bytes) -> (Head, Bytes) {
     (Head::new().with(&header(kind, body.len() as u32)), body)
 }
 

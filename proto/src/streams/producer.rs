@@ -46,6 +46,7 @@ use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, ProducerId, SubscriptionId},
     limits,
+    schema::layouts::Layouts,
     support::{paths::DownReason, refusals::By, sorted::SortedMap},
     trace::SpanTable,
     wire::{CloseCode, FrameReader},
@@ -56,6 +57,8 @@ use crate::{
 pub(super) struct Producer {
     id: ProducerId,
     pub(super) config: ProducerConfig,
+    /// The item type, if the host knows it (STR-63).
+    pub(super) layouts: Option<Arc<Layouts>>,
     incarnation: u64,
     log: Log,
     replay_buffer: ReplayBuffer,
@@ -112,6 +115,7 @@ impl Producer {
             beginnings: Beginnings::new(cx),
             linger: Linger::new(cx),
             config,
+            layouts: None,
             unacknowledged,
             incarnation,
             log: Log::default(),

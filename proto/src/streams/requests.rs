@@ -1,10 +1,10 @@
 //! Requests from a host about flushes, jobs, types and windows.
 
-use alloc::string::String;
+use alloc::{string::String, sync::Arc};
 use core::time::Duration;
 
 use super::{
-    Claim, Env, JobUpdate, Output, Replay, StreamType, StreamsCore,
+    Claim, Env, JobUpdate, Output, Owner, Replay, StreamType, StreamsCore,
     consumer::Consumer,
     frames::{Settle, Undecodable},
     producer::Producer,
@@ -14,6 +14,7 @@ use crate::{
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
     preference::{Ranking, Selection},
+    schema::layouts::Layouts,
     time::Instant,
     trace::Spans,
 };
@@ -180,6 +181,10 @@ pub enum Request {
     /// The application reached a milestone at this time (STR-54). Only a host that queues the
     /// application's calls needs to send this.
     Reached(Milestone, Instant),
+    /// Refuse peers whose item type would misread this one (STR-63). Send this before a consumer is
+    /// opened, and directly after a producer is opened.
+    #[doc(hidden)]
+    Layouts(Owner, Arc<Layouts>),
 }
 
 /// A call of the application whose time decides where a consumer starts.
@@ -266,6 +271,18 @@ impl StreamsCore {
             Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
             Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
+            Request::Layouts(owner, layouts) => self.set_layouts(owner, layouts),
+        }
+    }
+
+    fn set_layouts(&mut self, owner: Owner, layouts: Arc<Layouts>) {
+        match owner {
+            Owner::Consumer(id) => drop(self.shared.layouts.insert(id, layouts)),
+            Owner::Producer(id) => {
+                if let Some(producer) = self.producers.get_mut(&id) {
+                    producer.layouts = Some(layouts);
+                }
+            }
         }
     }
 

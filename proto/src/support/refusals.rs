@@ -1,9 +1,10 @@
 //! Records of which side refused a connection or channel, and why. Each is logged once.
 
+use alloc::sync::Arc;
 use core::{fmt, ops::RangeInclusive, time::Duration};
 
 use crate::{
-    ids::PeerId,
+    ids::{Digest, PeerId},
     limits,
     support::{
         paths::{DownReason, Paths},
@@ -77,6 +78,9 @@ impl Refusal {
             CloseCode::STREAM_NO_CAPACITY => {
                 "the producer has reached its maximum number of consumers, or of consumer groups"
             }
+            CloseCode::STREAM_OTHER_TYPE | CloseCode::FUNCTION_OTHER_TYPE => {
+                "the two nodes' types would read each other's values as different ones"
+            }
             CloseCode::FUNCTION_NOT_ALLOWED => "the `require` predicate failed",
             CloseCode::FUNCTION_NOT_FOUND => "the node does not serve this function",
             CloseCode::FUNCTION_OTHER_FORM => {
@@ -123,6 +127,9 @@ impl Refusal {
             }
             (_, code) if code.is_about_secret() => {
                 "give both nodes the same secret (`with_secret`, MOSAIK_SECRET or MOSAIK_SECRET_FILE)"
+            }
+            (_, code) if code.is_about_layout() => {
+                "use the same type on both nodes, or give the changed version another name"
             }
             (_, CloseCode::DIFFERENT_NETWORK) => "check the network's name and the seeds",
             (_, CloseCode::VERSION_MISMATCH) => "upgrade the older node",
@@ -180,12 +187,15 @@ impl fmt::Display for Refusal {
 pub(crate) struct Refusals<K> {
     /// Each refusal, and when it was last repeated.
     latest: SortedMap<K, (Refusal, Instant)>,
+    /// The differences of types that were logged, by their hashes. A success removes none, because
+    /// another handle with the same key may still be refused.
+    differences: SortedMap<(K, Digest), (Arc<str>, Instant)>,
     log_rate: Bucket,
 }
 
 impl<K: Ord + Copy> Refusals<K> {
     pub(crate) const fn new() -> Self {
-        Self { latest: SortedMap::new(), log_rate: Bucket::FULL }
+        Self { latest: SortedMap::new(), differences: SortedMap::new(), log_rate: Bucket::FULL }
     }
 
     /// Records a refusal. Returns it if it should be logged: it differs from the previous one, and
@@ -195,8 +205,34 @@ impl<K: Ord + Copy> Refusals<K> {
         refusal.reason()?;
         let is_new = self.get(&of) != Some(refusal);
         self.record(of, refusal, now);
+        (is_new && self.may_log(now)).then_some(refusal)
+    }
+
+    /// Records a refusal because of this difference of types. Returns true if it should be logged.
+    pub(crate) fn note_difference(
+        &mut self,
+        of: K,
+        refusal: Refusal,
+        difference: &Arc<str>,
+        now: Instant,
+    ) -> bool {
+        let key = (of, Digest::hash(difference.as_bytes()));
+        let is_new = !self.differences.contains_key(&key);
+        self.record(of, refusal, now);
+        remember(&mut self.differences, key, Arc::clone(difference), now);
+        is_new && self.may_log(now)
+    }
+
+    fn may_log(&mut self, now: Instant) -> bool {
         let burst = limits::REFUSAL_LOG_SPACING * limits::REFUSALS as u32;
-        (is_new && self.log_rate.take(limits::REFUSAL_LOG_SPACING, burst, now)).then_some(refusal)
+        self.log_rate.take(limits::REFUSAL_LOG_SPACING, burst, now)
+    }
+
+    /// Returns the latest difference of types for a key.
+    pub(crate) fn difference(&self, of: K) -> Option<&str> {
+        let all = (of, Digest::zero())..=(of, Digest::from_bytes([u8::MAX; 32]));
+        let latest = self.differences.range(all).max_by_key(|(_, (_, at))| *at);
+        latest.map(|(_, (difference, _))| &**difference)
     }
 
     /// Records a refusal that the caller logs by itself.

@@ -69,6 +69,8 @@ codes! {
     STREAM_NOT_ALLOWED = 10403;
     /// No such stream is produced here.
     STREAM_NOT_FOUND = 10404;
+    /// The consumer's item type would read the producer's items as different values.
+    STREAM_OTHER_TYPE = 10415;
     /// The consumer's window stayed full for longer than the producer's `lag_timeout`.
     STREAM_TOO_SLOW = 10413;
     /// The producer's version does not support shared streams, and would send every item to each
@@ -89,6 +91,8 @@ codes! {
     FUNCTION_ALREADY_EXECUTED = 11409;
     /// The function's handler was stopped while the call was running.
     FUNCTION_STOPPED = 11410;
+    /// One side would read the other's request, response or error as a different value.
+    FUNCTION_OTHER_TYPE = 11415;
     /// The function panicked, or its result cannot be encoded.
     FUNCTION_FAILED = 11500;
     /// The argument cannot be decoded as the function's argument type.
@@ -122,6 +126,11 @@ impl CloseCode {
     /// Returns true if the code says that the two nodes share no network secret.
     pub(crate) const fn is_about_secret(self) -> bool {
         matches!(self, Self::SECRET_REQUIRED | Self::SECRET_MISMATCH | Self::SECRET_UNEXPECTED)
+    }
+
+    /// Returns true if the code says that the layouts of two types misread each other.
+    pub(crate) const fn is_about_layout(self) -> bool {
+        matches!(self, Self::STREAM_OTHER_TYPE | Self::FUNCTION_OTHER_TYPE)
     }
 
     /// Returns true if the code says that one side is not authorized by the other.

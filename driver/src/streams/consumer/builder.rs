@@ -16,7 +16,7 @@ use super::{
     shared_state::{ConsumerState, Preference},
 };
 use crate::{
-    datum::{Datum, type_of},
+    datum::{Datum, stream_layouts, type_of},
     shared::{
         catch_panics::{Guarded, guarded, set_zone},
         one_or_many::OneOrMany,
@@ -37,6 +37,7 @@ pub struct ConsumerBuilder<'a, D: Datum> {
     windowed: bool,
     preference: Option<Preference>,
     zone: Option<Zone>,
+    name: Option<String>,
     on_open: Option<OnOpen>,
     datum: PhantomData<fn() -> D>,
 }
@@ -52,6 +53,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
             windowed: false,
             preference: None,
             zone: None,
+            name: None,
             on_open: None,
             datum: PhantomData,
         }
@@ -210,6 +212,12 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         self
     }
 
+    /// Sets the name for logs, if the id is not derived from it alone.
+    pub(in crate::streams) fn with_name(mut self, name: &str) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
     /// Sets the stream id. Default: an id derived from the item type.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
         self.config.stream = crate::telemetry::id_names::declare(id);
@@ -236,6 +244,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
 
     /// Creates the consumer. If `worker` is set, it joins that consumer group.
     pub(in crate::streams) fn open(mut self, worker: Option<WorkerConfig>) -> Consumer<D> {
+        let layouts = stream_layouts::<D>(&self.config.stream, self.name);
         let mut of = type_of::<D>(&self.config.stream);
         let is_typed_in_zone = self.zone.is_some() && self.config.stream == D::derived_stream_id();
         if let Some(zone) = &self.zone {
@@ -246,7 +255,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
         }
         let state = self.registry.consumer::<D>(
             (self.config, self.windowed),
-            of,
+            (of, layouts),
             self.own,
             worker,
             self.preference,

@@ -10,10 +10,11 @@ use mosaik_proto::{
     PeerId,
     functions::Ranking,
     ids::{ConsumerId, SubscriptionId},
-    internal::sorted::SortedMap,
+    internal::{Layouts, sorted::SortedMap},
     node,
     streams::{
-        Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Milestone, Request, StreamType,
+        Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Milestone, Owner, Request,
+        StreamType,
     },
     time::Instant,
 };
@@ -113,6 +114,8 @@ pub(crate) struct ConsumerState {
     built_at: Instant,
     /// The item type, if the stream id is derived from it.
     of: Option<StreamType>,
+    /// The item type, which producers compare with theirs (STR-63).
+    layouts: Option<Arc<Layouts>>,
     preference: Option<Preference>,
     pub(in crate::streams) follows_own: bool,
     pub(in crate::streams) reader: Reader,
@@ -162,6 +165,7 @@ impl ConsumerState {
             config,
             built_at: subscriptions.clock.mono(),
             of,
+            layouts: None,
             preference: None,
             follows_own: own,
             reader: Reader::default(),
@@ -177,6 +181,11 @@ impl ConsumerState {
     /// Makes the consumer a worker of a consumer group, if `worker` is set.
     pub(crate) fn with_worker(mut self, worker: Option<WorkerConfig>) -> Self {
         self.job_queue = worker.map(JobQueue::new);
+        self
+    }
+
+    pub(crate) fn with_layouts(mut self, layouts: Arc<Layouts>) -> Self {
+        self.layouts = Some(layouts);
         self
     }
 
@@ -215,7 +224,9 @@ impl ConsumerState {
             let config = self.config.clone();
             let stream = config.stream;
             let named = self.of.map(|of| Request::NameType { stream, of });
-            events.extend(named.map(node::Event::Streams));
+            let layouts = |layouts| Request::Layouts(Owner::Consumer(consumer), layouts);
+            let types = named.into_iter().chain(self.layouts.clone().map(layouts));
+            events.extend(types.map(node::Event::Streams));
             if let Some(job_queue) = &self.job_queue {
                 let share = Request::Share { consumer, crew: job_queue.group().to_owned() };
                 events.extend([share, Request::Track(consumer)].map(node::Event::Streams));

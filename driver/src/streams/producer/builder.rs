@@ -20,7 +20,7 @@ use super::{
     shared_state::{Options, ProducerState},
 };
 use crate::{
-    datum::Datum,
+    datum::{Datum, stream_layouts},
     shared::catch_panics::{Guarded, guarded, set_zone},
     streams::{
         dead_letter::DeadLetter, registry::Registry, undelivered::Sinks,
@@ -73,6 +73,7 @@ pub struct ProducerBuilder<'a, D: Datum> {
     options: Options,
     sinks: Sinks,
     zone: Option<Zone>,
+    name: Option<String>,
     on_open: Option<OnOpen>,
     datum: PhantomData<fn() -> D>,
 }
@@ -87,6 +88,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
             options: Options::default(),
             sinks: Sinks::new(registry.shared.metrics.panics.clone()),
             zone: None,
+            name: None,
             on_open: None,
             datum: PhantomData,
         }
@@ -248,6 +250,12 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
+    /// Sets the name for logs, if the id is not derived from it alone.
+    pub(in crate::streams) fn with_name(mut self, name: &str) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
     /// Sets the stream id. Default: an id derived from the item type.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
         self.config.stream = crate::telemetry::id_names::declare(id);
@@ -282,8 +290,18 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
         let Self {
-            registry, mut config, online_when, buffer, options, sinks, zone, on_open, ..
+            registry,
+            mut config,
+            online_when,
+            buffer,
+            mut options,
+            sinks,
+            zone,
+            name,
+            on_open,
+            ..
         } = self;
+        options.layouts = Some(stream_layouts::<D>(&config.stream, name));
         let is_typed_in_zone = zone.is_some() && config.stream == D::derived_stream_id();
         if let Some(zone) = &zone {
             config.stream = zone.id_of(&config.stream);

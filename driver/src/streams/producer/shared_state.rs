@@ -13,8 +13,9 @@ use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
+    internal::Layouts,
     limits, node,
-    streams::{Change, DeadJob, Milestone, ProducerConfig, Request, Work},
+    streams::{Change, DeadJob, Milestone, Owner, ProducerConfig, Request, Work},
 };
 
 use super::waiter_queue::WaiterQueue;
@@ -77,6 +78,8 @@ pub(crate) struct Options {
     pub(super) retains: bool,
     /// The types of the `require` predicates, which is all that closures can be compared by.
     pub(super) predicate_types: Vec<TypeId>,
+    /// The item type, which consumers must not misread (STR-63).
+    pub(super) layouts: Option<Arc<Layouts>>,
 }
 
 /// The lag counts all accepted items, including those still in the send queue.
@@ -262,7 +265,9 @@ impl ProducerState {
         let fix_tail = self.options.fixed_replay.then_some(Request::FixTail(producer));
         let accepted = Request::Accepted { producer, total: self.accepted() };
         let retain = self.options.retains.then_some(Request::Retain(producer));
-        let all = [self.sinks.max_deliveries.map(limit), fix_tail, retain, Some(accepted)];
+        let layouts = self.options.layouts.clone();
+        let layouts = layouts.map(|layouts| Request::Layouts(Owner::Producer(producer), layouts));
+        let all = [layouts, self.sinks.max_deliveries.map(limit), fix_tail, retain, Some(accepted)];
         all.into_iter().flatten().collect()
     }
 

@@ -1,6 +1,6 @@
 //! The callers of this node, and which peers are their handlers.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
 
 use super::Client;
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     },
     ids::{CallerId, FunctionId, PeerId},
     limits,
+    schema::layouts::Layouts,
     support::{paths::DownReason, sorted::SortedSet},
     wire::CloseCode,
 };
@@ -57,6 +58,12 @@ impl Client {
                     cx.close(rpc, CloseCode::SUCCESS);
                 }
             }
+        }
+    }
+
+    pub(in crate::functions) fn set_layouts(&mut self, id: CallerId, layouts: Arc<Layouts>) {
+        if let Some(caller) = self.callers.get_mut(&id) {
+            caller.layouts = Some(layouts);
         }
     }
 

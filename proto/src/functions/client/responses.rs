@@ -14,6 +14,7 @@ use crate::{
         rpc_channel::RpcChannel,
     },
     ids::{CallId, ChannelId, PeerId},
+    schema::layouts::UNKNOWN_DIFFERENCE,
     support::{
         refusals::{By, Refusal},
         sorted::SortedSet,
@@ -59,14 +60,12 @@ impl Client {
             _ if is_overload(code) => (Outcome::Full, false),
             _ => (Outcome::Refused, false),
         };
+        self.note_refusal(peer, number, code, cx);
         let Some(id) = self.take(number, peer, outcome, cx) else { return };
         if code == CloseCode::FUNCTION_DRAINING {
             self.on_draining(peer, cx);
         }
         let Some(call) = self.calls.get_mut(&id) else { return };
-        if let Some(caller) = self.callers.get(&call.caller) {
-            cx.refused((Direction::Called, caller.function, *peer), By::Them, code);
-        }
         let key_may_have_run = call.key.is_some_and(|key| {
             self.keys.end(key, ran);
             self.keys.get(&key).is_some_and(|bound| bound.may_have_run)
@@ -101,6 +100,23 @@ impl Client {
             }
         };
         self.end(id, Err(failure), cx);
+    }
+
+    /// Records and logs the refusal of an attempt, with the difference if the types are the reason.
+    fn note_refusal(&mut self, peer: &PeerId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
+        let Some(attempt) = self.attempts.get(&number).filter(|it| it.peer == *peer) else {
+            return;
+        };
+        let Some(call) = self.calls.get_mut(&attempt.call) else { return };
+        let Some(caller) = self.callers.get(&call.caller) else { return };
+        let of = (Direction::Called, caller.function, *peer);
+        let Some(ours) = caller.layouts.as_deref().filter(|_| code.is_about_layout()) else {
+            return cx.refused(of, By::Them, code);
+        };
+        let difference = cx.difference(attempt.channel, &caller.function, Some(ours));
+        let difference = difference.unwrap_or_else(|| UNKNOWN_DIFFERENCE.into());
+        cx.refused_type(of, ours, &difference);
+        call.difference = Some(difference);
     }
 
     /// FUN-13: handles a peer that has finished its graceful shutdown. It has answered every call
