@@ -4,6 +4,7 @@ mod collections;
 mod compile_errors;
 mod function_faults;
 mod function_streams;
+mod function_types;
 mod functions;
 mod glob_imports;
 mod ids;

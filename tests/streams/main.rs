@@ -25,6 +25,7 @@ mod replay;
 mod shutdown;
 mod sink;
 mod tickets;
+mod type_changes;
 mod typed_items;
 mod undelivered;
 mod workers;

@@ -5,6 +5,7 @@
 mod access;
 mod harness;
 mod idempotency_keys;
+mod layouts;
 mod silent_nodes;
 mod stress;
 

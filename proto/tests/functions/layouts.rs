@@ -1,0 +1,118 @@
+//! Tests the exchange of layouts between cores, for calls and for subscriptions.
+
+use core::time::Duration;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mosaik_proto::{
+    discovery::Abilities,
+    functions::{Demands, Failure, Request},
+    groups::{Schema, Shape},
+    ids::{CallId, CallerId, ConsumerId, ProducerId},
+    internal::{Layout, Layouts},
+    limits,
+    node::Event,
+    streams::{self, ConsumerConfig, Owner, ProducerConfig},
+};
+
+use crate::{
+    QUICK,
+    harness::{World, function, terms},
+    ok, result,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn layouts(number: &str) -> Arc<Layouts> {
+    let mut schema = Schema::default();
+    schema.insert("value".into(), Shape::Other(number.into()));
+    Arc::new(Layouts::new("echo".into(), &[&Layout::new(schema)]))
+}
+
+/// Creates a caller of `u64`, and one handler of `i64`.
+fn mismatched() -> World {
+    let mut world = World::new(&[QUICK]);
+    world.request(0, Request::CallerLayouts(CallerId(1), layouts("u64")));
+    serve(&mut world, "i64");
+    world
+}
+
+fn serve(world: &mut World, number: &str) {
+    world.request(1, Request::HandlerLayouts(function(), layouts(number)));
+    world.serve(1, Demands::default(), usize::MAX);
+}
+
+#[test]
+fn fun_26_a_refused_call_is_repeated_once() {
+    let mut world = mismatched();
+    // Counts the writes.
+    world.cut = Some((1, 1_000));
+    world.call(1, "a", terms(30_000));
+    world.run(limits::CALL_GRACE + SECOND / 10);
+    assert!(matches!(result(&world, 1), Err(Failure::OtherType(_))) && world.ran.is_empty());
+    assert!(world.cut.is_some_and(|(_, left)| left >= 990), "{:?}", world.cut);
+}
+
+#[test]
+fn fun_25_matching_types_cost_no_round_trip() {
+    let mut plain = World::new(&[QUICK]);
+    let mut typed = mismatched();
+    serve(&mut typed, "u32");
+    for world in [&mut plain, &mut typed] {
+        world.call(1, "a", terms(1_000));
+        world.run(SECOND);
+    }
+    assert_eq!(plain.answers, typed.answers);
+}
+
+#[test]
+fn fun_25_interleaved_calls_of_two_callers_keep_their_types() {
+    let mut world = mismatched();
+    let (caller, demands, ranking) = (CallerId(2), Demands::default(), Default::default());
+    world.request(0, Request::OpenCaller { caller, function: function(), demands, ranking });
+    world.request(0, Request::CallerLayouts(caller, layouts("i64")));
+    let argument = |call: u64| Bytes::from(vec![call as u8; call as usize % 5 * limits::CALL_PART]);
+    for call in 1..=20 {
+        let caller = CallerId(1 + call % 2);
+        let (argument, terms) = (argument(call), terms(30_000));
+        world.request(0, Request::Call { call: CallId(call), caller, argument, terms });
+    }
+    world.run(5 * SECOND);
+    assert!((1..=20).all(|call| result(&world, call).is_ok() == (call % 2 == 1)));
+    assert_eq!(world.ran.len(), 10);
+}
+
+#[test]
+fn fun_25_a_released_handler_is_sent_no_layouts() {
+    let mut world = mismatched();
+    world.edit(1, |entry| entry.set_abilities(Abilities::NONE));
+    world.run(2 * SECOND);
+    world.call(1, "a", terms(1_000));
+    world.run(SECOND);
+    assert_eq!(result(&world, 1), ok("a"));
+}
+
+#[test]
+fn str_63_layouts_are_compared_unless_one_end_is_released() {
+    for (released, expected) in [(None, vec![2]), (Some(0), vec![1, 2]), (Some(1), vec![1, 2])] {
+        let (stream, producer, consumer) = ("items".into(), ProducerId(1), ConsumerId(1));
+        let typed =
+            |owner, number| Event::Streams(streams::Request::Layouts(owner, layouts(number)));
+        let mut world = World::new(&[QUICK, QUICK]);
+        if let Some(node) = released {
+            world.edit(node, |entry| entry.set_abilities(Abilities::NONE));
+        }
+        world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });
+        world.step(0, typed(Owner::Producer(producer), "u64"));
+        world.edit(0, |entry| entry.streams().extend([stream]));
+        for (node, number) in [(1, "i64"), (2, "u32")] {
+            world.step(node, typed(Owner::Consumer(consumer), number));
+            world.step(node, Event::OpenConsumer { consumer, config: ConsumerConfig::new(stream) });
+            world.run(2 * SECOND);
+        }
+        let data = Bytes::from_static(&[0, 1, 7]);
+        world.step(0, Event::Offer { producer, items: 1, payload: 1, data });
+        world.run(SECOND);
+        assert_eq!(world.delivered, expected, "{released:?}");
+    }
+}
