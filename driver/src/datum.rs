@@ -4,7 +4,6 @@ mod cbor;
 mod field_hash;
 mod forward_macros;
 mod layout;
-mod layouts;
 mod ordered;
 mod schema_probe;
 mod serializer_wrapper;
@@ -24,7 +23,6 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use self::cbor::Cbor;
 use self::field_hash::fields;
 pub(crate) use self::layout::layout_of;
-pub(crate) use self::layouts::{function_layouts, stream_layouts};
 
 /// A type whose values can be sent between nodes.
 ///

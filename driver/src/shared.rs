@@ -7,6 +7,7 @@ pub(crate) mod control_demand;
 pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]
 pub(crate) mod event_tap;
+pub(crate) mod layouts;
 pub(crate) mod one_or_many;
 pub(crate) mod rankings;
 pub(crate) mod reread;

@@ -32,9 +32,10 @@ use super::{
     wait_conditions::{HandlerConditions, When},
 };
 use crate::{
-    datum::{Datum, function_layouts},
+    datum::Datum,
     shared::{
         catch_panics::{Guarded, guarded, set_zone},
+        layouts::function_layouts,
         one_or_many::OneOrMany,
         rankings,
     },

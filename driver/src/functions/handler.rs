@@ -22,8 +22,11 @@ use super::{
     stats::InFlightGuard,
 };
 use crate::{
-    datum::{Datum, function_layouts},
-    shared::catch_panics::{Guarded, guarded, set_zone},
+    datum::Datum,
+    shared::{
+        catch_panics::{Guarded, guarded, set_zone},
+        layouts::function_layouts,
+    },
 };
 
 pub use super::{error::BuilderError, stats::Stats};

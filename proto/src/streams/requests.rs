@@ -216,10 +216,7 @@ impl StreamsCore {
                     consumer.on_undecodable(subscription, Undecodable { items, last }, cx);
                 });
             }
-            Request::FollowOwn(consumer) => {
-                self.follows_own = true;
-                self.with_consumer(env, consumer, out, Consumer::follow_own);
-            }
+            Request::FollowOwn(consumer) => self.follow_own(env, consumer, out),
             Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
             Request::Share { consumer, crew } => drop(self.shared.groups.insert(consumer, crew)),
             Request::Settle {
@@ -273,6 +270,11 @@ impl StreamsCore {
             Request::NameType { stream, of } => self.shared.types.learn(stream, of),
             Request::Layouts(owner, layouts) => self.set_layouts(owner, layouts),
         }
+    }
+
+    fn follow_own(&mut self, env: Env<'_>, consumer: ConsumerId, out: &mut Outbox<Output>) {
+        self.follows_own = true;
+        self.with_consumer(env, consumer, out, Consumer::follow_own);
     }
 
     fn set_layouts(&mut self, owner: Owner, layouts: Arc<Layouts>) {

@@ -81,6 +81,19 @@ impl Refusal {
             CloseCode::STREAM_OTHER_TYPE | CloseCode::FUNCTION_OTHER_TYPE => {
                 "the two nodes' types would read each other's values as different ones"
             }
+            CloseCode::GROUP_NOT_FOUND => "the node is not in the group, or the group keys differ",
+            CloseCode::GROUP_OTHER_TYPE => {
+                "the members' versions of the collection's types are incompatible"
+            }
+            CloseCode::GROUP_TOO_LARGE => {
+                "a delta exceeds the size limit of the receiver's replica"
+            }
+            _ => return self.reason_of_call(),
+        })
+    }
+
+    const fn reason_of_call(&self) -> Option<&'static str> {
+        Some(match self.code {
             CloseCode::FUNCTION_NOT_ALLOWED => "the `require` predicate failed",
             CloseCode::FUNCTION_NOT_FOUND => "the node does not serve this function",
             CloseCode::FUNCTION_OTHER_FORM => {
@@ -101,13 +114,6 @@ impl Refusal {
             CloseCode::FUNCTION_BAD_ARGUMENT => "the argument is not of the function's type",
             CloseCode::FUNCTION_NO_CAPACITY => {
                 "the handler has reached its limit of concurrent calls"
-            }
-            CloseCode::GROUP_NOT_FOUND => "the node is not in the group, or the group keys differ",
-            CloseCode::GROUP_OTHER_TYPE => {
-                "the members' versions of the collection's types are incompatible"
-            }
-            CloseCode::GROUP_TOO_LARGE => {
-                "a delta exceeds the size limit of the receiver's replica"
             }
             _ => return None,
         })

@@ -16,9 +16,10 @@ use super::{
     shared_state::{ConsumerState, Preference},
 };
 use crate::{
-    datum::{Datum, stream_layouts, type_of},
+    datum::{Datum, type_of},
     shared::{
         catch_panics::{Guarded, guarded, set_zone},
+        layouts::stream_layouts,
         one_or_many::OneOrMany,
         rankings,
     },

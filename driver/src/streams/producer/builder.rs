@@ -20,8 +20,11 @@ use super::{
     shared_state::{Options, ProducerState},
 };
 use crate::{
-    datum::{Datum, stream_layouts},
-    shared::catch_panics::{Guarded, guarded, set_zone},
+    datum::Datum,
+    shared::{
+        catch_panics::{Guarded, guarded, set_zone},
+        layouts::stream_layouts,
+    },
     streams::{
         dead_letter::DeadLetter, registry::Registry, undelivered::Sinks,
         wait_conditions::ChannelConditions,

@@ -9,8 +9,10 @@ use mosaik_proto::{
     internal::Layouts,
 };
 
-use super::{Datum, layout_of};
-use crate::telemetry::id_names;
+use crate::{
+    datum::{Datum, layout_of},
+    telemetry::id_names,
+};
 
 /// Describes a stream by its id outside any zone. `name` is for an id that is not the hash of a name.
 pub(crate) fn stream_layouts<D: Datum>(stream: &StreamId, name: Option<String>) -> Arc<Layouts> {
