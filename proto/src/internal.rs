@@ -39,6 +39,8 @@ pub use crate::{
 pub mod abilities {
     use crate::discovery::Abilities;
 
+    /// The node refuses, as a leader, the commands that arrive after their deadline.
+    pub const COMMAND_DEADLINES: Abilities = Abilities::COMMAND_DEADLINES;
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// The node has autopilot, and counts known members by GRP-171.
@@ -49,6 +51,8 @@ pub mod abilities {
     pub const DELEGATES: Abilities = Abilities::DELEGATES;
     /// The node tells a replica with a memory limit the size of the writes that it lacks.
     pub const EVENTUAL_BACKLOG: Abilities = Abilities::EVENTUAL_BACKLOG;
+    /// The node limits a group's writes by its voters only.
+    pub const GROUP_INTAKE: Abilities = Abilities::GROUP_INTAKE;
     /// The node says in its record which data it has, and knows of.
     pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
     /// The node reads tombstones that say where a log ended.
@@ -63,6 +67,8 @@ pub mod abilities {
     pub const STORE_LIST: Abilities = Abilities::STORE_LIST;
     /// The node withholds the items of a stream that a peer was excluded from.
     pub const STREAM_EXCLUSION: Abilities = Abilities::STREAM_EXCLUSION;
+    /// The node gives waiting consumers a producer's first items.
+    pub const STREAM_STARTS: Abilities = Abilities::STREAM_STARTS;
     /// The node echoes the trial of a new path.
     pub const TRIALS: Abilities = Abilities::TRIALS;
 }

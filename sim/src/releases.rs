@@ -38,3 +38,11 @@ pub(crate) const V0_1_5: Abilities = V0_1_4
     .and(abilities::MEMBER_DETAILS)
     .and(abilities::STREAM_EXCLUSION)
     .and(abilities::MEMORY_ROOM);
+
+pub(crate) const V0_1_6: Abilities = V0_1_5
+    .and(abilities::STREAM_STARTS)
+    .and(abilities::DELETED_LOCKS)
+    .and(abilities::COMMAND_DEADLINES)
+    .and(abilities::DELEGATES)
+    .and(abilities::EVENTUAL_BACKLOG)
+    .and(abilities::GROUP_INTAKE);

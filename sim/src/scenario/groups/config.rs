@@ -16,7 +16,7 @@ use crate::{
     disk::Habits,
     host::{GroupSpec, NodeSpec},
     net::{self, HostId},
-    releases::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5},
+    releases::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6},
     scenario::network,
     world::{Options, World},
 };
@@ -112,6 +112,7 @@ fn mix_versions(world: &mut World, draw: &mut Rng) {
     let mut draw_0_1_3 = draw.fork("1f696fe");
     let mut draw_0_1_4 = draw.fork("0.1.4");
     let mut draw_0_1_5 = draw.fork("0.1.5");
+    let mut draw_0_1_6 = draw.fork("0.1.6");
     let earlier: &[_] = match draw.below(3) {
         0 => &[V0_1_0, V0_1_1][draw.below(2) as usize..],
         _ if draw_0_1_2.below(4) == 0 => &[],
@@ -123,6 +124,7 @@ fn mix_versions(world: &mut World, draw: &mut Rng) {
         let starts = starts.chain(vec![V0_1_3; draw_0_1_3.below(3) as usize]);
         let starts = starts.chain(vec![V0_1_4; draw_0_1_4.below(3) as usize]);
         let starts = starts.chain(vec![V0_1_5; draw_0_1_5.below(3) as usize]);
+        let starts = starts.chain(vec![V0_1_6; draw_0_1_6.below(3) as usize]);
         world.set_versions(host, starts.collect());
     }
 }
