@@ -303,10 +303,7 @@ impl GroupsCore {
     fn on_fact(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
         match fact {
             Fact::Looking(looking) => self.on_looking(env, looking, out),
-            Fact::AwaitingSeeds(seeds) => {
-                self.shared.seeds = seeds;
-                self.on_search(env, out);
-            }
+            Fact::AwaitingSeeds(seeds) => self.on_awaited_seeds(env, seeds, out),
             Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
             Fact::Refusals => self.on_search(env, out),
             Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
@@ -338,6 +335,7 @@ impl GroupsCore {
             | Fact::Deletion { group, .. }
             | Fact::SetAside { group, .. }
             | Fact::Copied { group }
+            | Fact::Layouts { group, .. }
             | Fact::Abandoned { group, .. }
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
@@ -373,6 +371,16 @@ impl GroupsCore {
 
     fn on_looking(&mut self, env: Env<'_>, is_looking: bool, out: &mut Outbox<CoreOutput>) {
         self.shared.on_looking(is_looking);
+        self.on_search(env, out);
+    }
+
+    fn on_awaited_seeds(
+        &mut self,
+        env: Env<'_>,
+        seeds: Option<MissingSeeds>,
+        out: &mut Outbox<CoreOutput>,
+    ) {
+        self.shared.seeds = seeds;
         self.on_search(env, out);
     }
 

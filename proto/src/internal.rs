@@ -25,7 +25,7 @@ pub use crate::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
     schema::{
-        layout::{Layout, Misreading},
+        layout::{Layout, Misreading, history::LayoutHistory},
         layouts::Layouts,
     },
     streams::records::same_credentials,

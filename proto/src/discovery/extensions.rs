@@ -56,7 +56,7 @@ macro_rules! abilities {
             /// The protocol features that this version supports with any driver.
             pub const OURS: Self = Self($((1 << $bit))|*);
 
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("FIRST_VOTERS", Self::FIRST_VOTERS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS)];
+            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("FIRST_VOTERS", Self::FIRST_VOTERS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS), ("REFUSED_LOG", Self::REFUSED_LOG)];
         }
     };
 }
@@ -135,6 +135,8 @@ abilities! {
     pub(crate) GROUP_INTAKE = 60,
     /// Compares the layouts of a stream's or a function's types with a peer's (STR-63, FUN-25).
     pub(crate) LAYOUTS = 64,
+    /// Reads the layouts of a group's commands on bonds (GRP-87).
+    pub(crate) COMMAND_LAYOUTS = 65,
 }
 
 /// The optional protocol features (capability flags) that a peer supports.
@@ -188,6 +190,9 @@ impl Abilities {
 
     /// The node has stored commands of some group, in memory or on disk (GRP-164).
     pub(crate) const HAS_COMMANDS: Self = Self(1 << 62);
+
+    /// The node has refused to open a log whose commands it would misread (GRP-88).
+    pub(crate) const REFUSED_LOG: Self = Self(1 << 66);
 
     /// Returns true if all features in `others` are set.
     #[must_use]

@@ -114,6 +114,12 @@ pub fn set_has_commands(draft: &mut Draft<'_>) {
     }
 }
 
+/// GRP-88: says in this node's record that it has a log with commands which it refuses to open.
+pub fn set_refused_log(draft: &mut Draft<'_>) {
+    let abilities = draft.0.functions.abilities();
+    draft.set_abilities(abilities.and(Abilities::REFUSED_LOG));
+}
+
 /// GRP-166: lists the stores that peers should remember. The `tags` are distinct.
 pub fn set_kept_stores(draft: &mut Draft<'_>, tags: &[StoreTag]) {
     let rest = (tags.len() > limits::STORED_GROUPS).then_some(&StoreTag::UNLISTED);

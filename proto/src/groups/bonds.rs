@@ -8,6 +8,7 @@ pub(super) mod frames;
 pub(super) mod health;
 mod invariants;
 pub(super) mod key;
+mod layouts;
 mod liveness;
 mod peers;
 mod probes;
@@ -48,6 +49,7 @@ use crate::{
     discovery::{Abilities, PeerEntry},
     ids::{ChannelId, GroupId, PeerId},
     limits,
+    schema::layout::history::LayoutHistory,
     support::{refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{self, CloseCode, FrameReader},
@@ -90,6 +92,8 @@ pub(super) struct Bonds {
     /// One prover per group id: the current id first, then the legacy ids.
     provers: Vec<Prover>,
     versioned: Option<Versioned>,
+    /// The layouts that the commands in this member's log may have, if its own is known.
+    layouts: Option<LayoutHistory>,
     admission: Admission,
     /// The heartbeat interval of this member when it leads.
     heartbeat: Duration,
@@ -119,6 +123,7 @@ impl Bonds {
             group: config.id,
             provers: alloc::vec![Prover::new(config.id, &config.secret)],
             versioned: None,
+            layouts: None,
             admission: Admission::new(config),
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
@@ -383,6 +388,7 @@ impl Bonds {
         kept.bond = Some(bond);
         let timeout = kept.retry.handshake_timeout();
         self.send_schema(&peer, cx);
+        self.exchange_layouts(&peer, cx);
         if let Some(bond) = self.bond_mut(&peer) {
             bond.main.put_announce(&sealed, cx);
         }
@@ -476,6 +482,7 @@ impl Bonds {
         match (which.class, kind, bond.phase) {
             (Class::Bond, frames::ANNOUNCE, _) => return self.on_announce(peer, payload, cx),
             (Class::Bond, frames::SCHEMA, _) => return self.on_schema(peer, payload),
+            (Class::Bond, frames::LAYOUTS, _) => return self.on_layouts(peer, payload, cx),
             (Class::Bond, frames::READY, Phase::Answered) => {
                 self.mark_up(*peer, cx);
                 return Ok(());
@@ -529,6 +536,7 @@ impl Bonds {
         self.refuse_deleted(peer, &announcement, cx)?;
         if opening {
             self.send_schema(peer, cx);
+            self.exchange_layouts(peer, cx);
         }
         let Some(bond) = self.bond_mut(peer) else { return Ok(()) };
         bond.count.heard += 1;

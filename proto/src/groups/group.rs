@@ -71,6 +71,7 @@ use super::{
     member::LocalMember,
 };
 use crate::{
+    admission::NodeRoom,
     ids::PeerId,
     raft::{self, Run},
     time::{Instant, earliest},
@@ -231,6 +232,7 @@ impl Group {
             Fact::SkipPast { request, index, .. } => member.skip_past(request, index, cx),
             Fact::SetAside { store, .. } => member.on_set_aside(store),
             Fact::Abandoned { command, .. } => member.commands.abandon(command),
+            Fact::Layouts { layouts, .. } => member.bonds.add_layouts(layouts),
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),
             Fact::Probe { peer, .. } => self.probe_writer(peer, cx),
@@ -271,12 +273,7 @@ impl Group {
                 self.reclaim.on_live_size(bytes, at_snapshot);
             }
             Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
-            Fact::Memory { room, .. } => {
-                self.reclaim.on_memory(member, room);
-                self.log_on_disk.on_memory(member, room);
-                self.log_tail.on_memory(room);
-                self.rooms.on_room(member, room);
-            }
+            Fact::Memory { room, .. } => self.on_memory(room),
             Fact::EvictTail { keep, .. } => {
                 self.log_tail.evict(keep, member, &mut self.log_on_disk, &mut self.reclaim);
             }
@@ -292,6 +289,14 @@ impl Group {
             Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),
             _ => debug_assert!(false, "the groups core handles the other facts"),
         }
+    }
+
+    fn on_memory(&mut self, room: Option<NodeRoom>) {
+        let member = &mut self.member;
+        self.reclaim.on_memory(member, room);
+        self.log_on_disk.on_memory(member, room);
+        self.log_tail.on_memory(room);
+        self.rooms.on_room(member, room);
     }
 
     pub(super) fn on_process_ended(&mut self, peer: PeerId, process: ProcessId, cx: &mut Cx<'_>) {

@@ -217,6 +217,15 @@ pub enum Fact {
         /// The schema of this member's version of the types.
         schema: Arc<Schema>,
     },
+    /// The layout of this member's commands, directly after joining, and then the layouts that its
+    /// store has recorded, before that is reported as loaded (GRP-85).
+    #[doc(hidden)]
+    Layouts {
+        /// The id of the group.
+        group: GroupId,
+        /// The layouts, beginning with that of this program.
+        layouts: crate::internal::LayoutHistory,
+    },
     /// The state machine has deleted data that must also leave the disk (GRP-134).
     #[doc(hidden)]
     DataDeleted {
@@ -493,6 +502,14 @@ pub enum Report {
         peer: PeerId,
         /// How long no data has arrived from the writer during an uninterrupted series of probes.
         silence: Duration,
+    },
+    /// The log may get commands with further layouts. Store them before any later write (GRP-85).
+    #[doc(hidden)]
+    Layouts {
+        /// The id of the group.
+        group: GroupId,
+        /// All layouts that this member knows.
+        layouts: crate::internal::LayoutHistory,
     },
     /// A member with an incompatible schema has the group's data or leads it (GRP-82).
     SchemaMismatch {

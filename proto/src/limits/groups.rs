@@ -132,6 +132,8 @@ pub const SCHEMA_BYTES: usize = 32 * 1024;
 pub(crate) const LAYOUT_BYTES: usize = SCHEMA_BYTES + 16;
 /// Earlier versions of a collection's types that are tried to recognize data without a schema.
 pub const SCHEMA_PREDECESSORS: usize = 128;
+/// The layouts of commands that a member remembers, including that of its own program.
+pub(crate) const COMMAND_LAYOUTS: usize = 8;
 
 /// The maximum groups that one node may join.
 pub const GROUPS: usize = 4_096;

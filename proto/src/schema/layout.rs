@@ -4,6 +4,8 @@
 //! So both types are flattened into the sequences of parts that are written, and compared by position.
 //! Structs, tuples and newtypes leave no trace in such a sequence.
 
+pub(crate) mod history;
+
 use alloc::{format, string::String, vec::Vec};
 use core::{fmt, ops::Range};
 

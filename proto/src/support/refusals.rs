@@ -83,7 +83,7 @@ impl Refusal {
             }
             CloseCode::GROUP_NOT_FOUND => "the node is not in the group, or the group keys differ",
             CloseCode::GROUP_OTHER_TYPE => {
-                "the members' versions of the collection's types are incompatible"
+                "the members' versions of the collection's or the commands' types are incompatible"
             }
             CloseCode::GROUP_TOO_LARGE => {
                 "a delta exceeds the size limit of the receiver's replica"

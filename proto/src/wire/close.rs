@@ -106,7 +106,8 @@ codes! {
     /// This node is not in the group, or the peer's proof of the key is invalid. The two are
     /// deliberately indistinguishable.
     GROUP_NOT_FOUND = 30404;
-    /// The members of an eventual collection have incompatible types.
+    /// The members of an eventual collection, or the commands of a group's members, have incompatible
+    /// types.
     GROUP_OTHER_TYPE = 30406;
     /// A delta of an eventual collection exceeds the receiver's limits.
     GROUP_TOO_LARGE = 30413;

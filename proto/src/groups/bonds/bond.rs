@@ -13,6 +13,7 @@ use super::{
 use crate::{
     groups::context::Cx,
     ids::ChannelId,
+    schema::layout::history::LayoutHistory,
     support::meter::Meter,
     time::Instant,
     wire::{CloseCode, FrameReader, Head},
@@ -58,6 +59,10 @@ impl Channel {
 
     pub(super) fn put_schema(&mut self, schema: &[u8], cx: &mut Cx<'_>) {
         frames::put_schema(schema, &mut self.sink(cx));
+    }
+
+    pub(super) fn put_layouts(&mut self, layouts: &[u8], cx: &mut Cx<'_>) {
+        frames::put_layouts(layouts, &mut self.sink(cx));
     }
 
     pub(super) fn put_heartbeat(&mut self, heartbeat: Duration, cx: &mut Cx<'_>) {
@@ -138,6 +143,10 @@ pub(in crate::groups) struct Bond {
     pub(super) last_data: Instant,
     /// The reason why the peer's schema is incompatible with ours.
     pub(super) mismatch: Option<String>,
+    /// The layouts of the peer's commands, until they are compared.
+    pub(super) layouts: Option<LayoutHistory>,
+    /// True if the peer was sent the layouts of our commands.
+    pub(super) has_our_layouts: bool,
     pub(super) count: AnnouncementCounts,
     pub(super) health: Health,
     pub(in crate::groups) since: Instant,
@@ -169,6 +178,8 @@ impl Bond {
             last_data: since,
             health: Health::default(),
             mismatch: None,
+            layouts: None,
+            has_our_layouts: false,
             count: AnnouncementCounts::default(),
             since,
         }

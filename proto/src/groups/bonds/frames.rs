@@ -14,6 +14,7 @@
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
 //! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
 //! | bond | 12 `DEATH` | both | a [`Death`], only to members that read it |
+//! | bond | 14 `LAYOUTS` | both | the [`LayoutHistory`] of commands, only to members that read them |
 //! | bond | 15 `SCHEMA` | both, once | a [`Schema`](crate::groups::Schema), only to members that use the family id |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
@@ -56,6 +57,7 @@ use crate::{
         Lineage, LogIndex, Message, Refused, Seat, SeatId, Snapshot, Term,
         codec::{self, is_in_range, valid_number},
     },
+    schema::layout::history::LayoutHistory,
     streams::item,
     time::UnixMillis,
     trace::{self, Spans},
@@ -74,6 +76,7 @@ const WORD: u8 = 9;
 const SPANS: u8 = 10;
 const SIGNAL: u8 = 11;
 const DEATH: u8 = 12;
+pub(super) const LAYOUTS: u8 = 14;
 pub(super) const SCHEMA: u8 = 15;
 const COMMANDS: u8 = 16;
 const OPEN_SESSION: u8 = 17;
@@ -376,6 +379,7 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
         (Class::Bond, true, READY) | (Class::Snapshot, true, FETCH_MANIFEST) => 0,
         (Class::Bond, _, RAFT | DIGEST | TOLD | SIGNAL) => 96,
         (Class::Bond, _, HEARTBEAT) => 10,
+        (Class::Bond, _, LAYOUTS) => LayoutHistory::BYTES,
         (Class::Bond, _, SCHEMA) => 16 + limits::SCHEMA_BYTES,
         (Class::Bond, _, DEATH) => 48 + VOTER_LIST,
         (Class::Bond, _, WORD) => 128,
@@ -489,6 +493,11 @@ pub(in crate::groups) fn put_leases(leases: &[DeletedLease], sink: &mut impl Sin
 /// Writes the sender's encoded schema.
 pub(super) fn put_schema(schema: &[u8], sink: &mut impl Sink) {
     put(SCHEMA, schema, Bytes::new(), sink);
+}
+
+/// Writes the encoded layouts of the sender's commands.
+pub(super) fn put_layouts(layouts: &[u8], sink: &mut impl Sink) {
+    put(LAYOUTS, layouts, Bytes::new(), sink);
 }
 
 /// Writes the heartbeat interval of the sender when it leads.

@@ -6,7 +6,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use super::{Bonds, Peer, bond::Bond, frames::Announcement};
 use crate::{
     authorization::Stage,
-    discovery::PeerEntry,
+    discovery::{Abilities, PeerEntry},
     groups::{
         GroupConfig,
         context::{Cx, Timer},
@@ -178,7 +178,9 @@ impl Bonds {
                 return false;
             }
             let expires = outnumbered || !config.durable && catalog.get(peer).is_none();
-            let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout;
+            // GRP-88: the data returns as soon as the peer's program is rolled back.
+            let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout
+                && !cx.has_ability(peer, Abilities::REFUSED_LOG);
             catalog.tombstone(peer).is_none() && !(expires && overdue)
         });
     }

@@ -22,10 +22,20 @@ impl Bonds {
     pub(in crate::groups) fn mismatches(
         &self,
     ) -> impl Iterator<Item = (PeerId, &Announcement, &String)> {
-        let peers = self.versioned.iter().flat_map(|_| self.peers());
+        let compares = self.versioned.is_some() || self.layouts.is_some();
+        let peers = compares.then(|| self.peers()).into_iter().flatten();
         peers.filter_map(|(peer, announced)| {
             Some((peer, announced, self.bond(&peer)?.mismatch.as_ref()?))
         })
+    }
+
+    /// Returns the code with which the bond with an incompatible member is refused.
+    pub(in crate::groups) const fn mismatch_code(&self) -> CloseCode {
+        if self.layouts.is_some() {
+            CloseCode::GROUP_OTHER_TYPE
+        } else {
+            CloseCode::GROUP_NOT_ALLOWED
+        }
     }
 
     /// GRP-81: sends our schema. Only peers that use the family id can read the frame.

@@ -483,3 +483,25 @@ fn grp_01_the_current_id_is_preferred() {
         assert_eq!(side.bonds.bond(&peer).expect("a bond").prover.group, config().id);
     }
 }
+
+/// One side's record of the other may lack the ability, because it predates an upgrade.
+#[test]
+fn grp_87_layouts_go_only_to_members_that_read_them() {
+    use crate::schema::{Schema, Shape, layout::Layout};
+    for reads in [[false, false], [true, false], [false, true], [true, true]] {
+        let mut harness = Harness::new([&config(), &config()]);
+        for ((side, reads), number) in harness.sides.iter_mut().zip(reads).zip(["u64", "i64"]) {
+            let mut schema = Schema::default();
+            schema.insert("command".into(), Shape::Other(number.into()));
+            side.bonds.add_layouts(LayoutHistory::new(&Layout::new(schema)).expect("known"));
+            let abilities = if reads { Abilities::OURS } else { Abilities::NONE };
+            side.entry.edit(side.now.wall, |draft| draft.set_abilities(abilities)).expect("small");
+        }
+        harness.meet(None);
+        harness.run();
+        assert!(harness.is_up());
+        for side in &harness.sides {
+            assert_eq!(side.bonds.mismatches().count(), usize::from(reads.contains(&true)));
+        }
+    }
+}
