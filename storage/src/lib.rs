@@ -278,6 +278,12 @@ pub trait LogStore: Send + 'static {
         Vec::new()
     }
 
+    /// Durably replaces a small file of the store's owner, if it has one.
+    #[doc(hidden)]
+    fn replace_file(&mut self, _name: &str, _bytes: &[u8]) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Writes the log to new files, with the entries in `runs` instead of the stored ones (STORE-81).
     #[doc(hidden)]
     fn rewrite_log(&mut self, _lineage: Lineage, _runs: &[Run]) -> Result<(), StoreError> {

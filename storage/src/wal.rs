@@ -552,6 +552,10 @@ impl LogStore for Wal {
         self.restore_files()
     }
 
+    fn replace_file(&mut self, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+        self.replace_kept_file(name, bytes)
+    }
+
     fn rewrite_log(&mut self, lineage: Lineage, runs: &[Run]) -> Result<(), StoreError> {
         self.replace_segments(lineage, runs)
     }

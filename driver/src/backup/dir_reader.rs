@@ -67,7 +67,7 @@ impl Source {
 
     fn items(&self) -> Result<GroupItems, Error> {
         let Some((header, scan)) = self.open()? else { return Ok(Box::new(iter::empty())) };
-        let types = Record::read(&self.path);
+        let types = Record::read_any(&self.path);
         let first = iter::once(Item::Group(Box::new(header))).chain(types.map(Item::Types));
         let path = self.path.clone();
         let rest = contents(scan).map(move |item| item.map_err(Error::store(&path)));

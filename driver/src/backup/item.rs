@@ -20,7 +20,7 @@ pub(super) enum Item {
     Group(Box<GroupHeader>),
     Chunk(Bytes),
     Run(#[serde(with = "RunFields")] Run),
-    /// The types of a collection, directly after its header, if its store has a record of them.
+    /// The types of a collection or of commands, directly after its header, if its store has a record of them.
     Types(Record),
 }
 

@@ -102,7 +102,7 @@ impl Salvaged {
         }
         let damage = contents.damage.as_ref().map_or_else(|| INTACT.into(), ToString::to_string);
         let prefix = Prefix { group, damage, lost_entries: contents.lost_entries };
-        Some(Self { prefix, header, types: Record::read(path), contents })
+        Some(Self { prefix, header, types: Record::read_any(path), contents })
     }
 
     /// Returns the items that a backup of the prefix would have.

@@ -1,4 +1,5 @@
 //! Records the schema of a collection, to recognize its store after its types change. See ADR 0017.
+//! The same file holds the layouts of another group's commands (GRP-85).
 
 use std::{
     fmt,
@@ -9,7 +10,13 @@ use std::{
 };
 
 use mosaik_host::internal::fs::{self, File};
-use mosaik_proto::{Digest, groups::Schema, ids::UniqueId, internal::Housekeeping, wire};
+use mosaik_proto::{
+    Digest,
+    groups::Schema,
+    ids::UniqueId,
+    internal::{Housekeeping, LayoutHistory},
+    wire,
+};
 use mosaik_storage::internal::{Directory, Scan};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +24,9 @@ use super::store_label::misplaced;
 use crate::storage::StoreError;
 
 /// The file that holds a store's [`Record`].
-const FILE: &str = "schema";
+pub(crate) const FILE: &str = "schema";
+/// The name in a record of [`LayoutHistory`], which is not that of a type.
+const COMMANDS: &str = "the commands of a state machine";
 
 /// The types of a state machine whose signature depends on their fields.
 pub trait Versioned: fmt::Debug + Send + Sync {
@@ -47,9 +56,18 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Reads a store's schema record. Returns `None` if it is corrupt or missing, as it is in
+    pub(crate) fn of_commands(layouts: &LayoutHistory) -> Self {
+        Self { name: COMMANDS.into(), family: UniqueId::zero(), schema: layouts.to_schema() }
+    }
+
+    /// Reads a collection's schema record. Returns `None` if it is corrupt or missing, as it is in
     /// stores of releases 0.1.0 and 0.1.1.
     pub(crate) fn read(store: &Path) -> Option<Self> {
+        Self::read_any(store).filter(|record| record.name != COMMANDS)
+    }
+
+    /// Like [`read`](Self::read), but also returns the record of a group's commands.
+    pub(crate) fn read_any(store: &Path) -> Option<Self> {
         let bytes = fs::read(store.join(FILE)).ok()?;
         let (checksum, record) = bytes.split_first_chunk()?;
         (Digest::hash(record).as_bytes() == checksum).then(|| wire::decode(record).ok())?
@@ -74,11 +92,22 @@ impl Record {
         Ok(Self { name: types.name().into(), family: types.family(), schema })
     }
 
+    /// Returns the layouts, if this is the record of a group's commands.
+    pub(crate) fn layouts(&self) -> Option<LayoutHistory> {
+        (self.name == COMMANDS).then(|| LayoutHistory::from_schema(&self.schema))
+    }
+
+    /// Returns the contents of the file.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let record = wire::encode(self);
+        [Digest::hash(&record).as_bytes(), &record[..]].concat()
+    }
+
     /// Replaces the record atomically.
     pub(crate) fn write(&self, store: &Path, sync: bool) -> io::Result<()> {
-        let (record, temporary) = (wire::encode(self), store.join(format!("{FILE}.tmp")));
+        let temporary = store.join(format!("{FILE}.tmp"));
         let mut file = File::create(&temporary)?;
-        file.write_all(&[Digest::hash(&record).as_bytes(), &record[..]].concat())?;
+        file.write_all(&self.encode())?;
         if sync {
             file.sync_all()?;
         }

@@ -162,6 +162,21 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
+    /// Opens the stored log although a variant or field of [`Command`](StateMachine::Command) has
+    /// moved, or a number has another encoding. The log then counts as written by this program.
+    ///
+    /// Nothing is converted. Use it only if this program reads every stored command as it was meant,
+    /// as when two variants have only exchanged their names. Remove it afterwards, because it would
+    /// also accept the next change.
+    ///
+    /// It does not apply between members. Those with the old type and those with the new one do not
+    /// connect, so in a rolling upgrade only the side with a majority of the voters works. A member
+    /// without stored data cannot join the other side.
+    pub const fn replacing_command_layout(mut self) -> Self {
+        self.options.replaces_layout = true;
+        self
+    }
+
     /// Gives up the vote on every graceful leave, even if the member is durable.
     pub(super) const fn retiring_on_leave(mut self) -> Self {
         self.options.retires_on_leave = true;

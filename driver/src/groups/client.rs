@@ -140,6 +140,10 @@ impl Client {
         answer: impl Fn(Index) -> Option<EncodedResponse>,
         wakers: &mut Vec<Waker>,
     ) {
+        // Only the error of a closed member carries a text, which a refused log has too.
+        let is_refused = matches!(outcome, Outcome::Rejected(Rejection::StoreFailed))
+            && self.published.view.read(|view| view.refused_log.is_some());
+        let outcome = if is_refused { Outcome::Rejected(Rejection::Closed) } else { outcome };
         let why = |view: &View| if view.closed { None } else { view.fenced() };
         let closed = matches!(outcome, Outcome::Rejected(Rejection::Closed));
         let closed = closed.then(|| self.published.view.read(why)).flatten();

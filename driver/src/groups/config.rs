@@ -13,6 +13,7 @@ use mosaik_proto::{
     tickets::{Expiration, InvalidTicket, TicketValidator, validate_all},
 };
 
+use super::persist::command_layouts::CommandLayouts;
 use crate::runtime::clock::Clock;
 
 /// The configuration with which this node joined a group.
@@ -25,6 +26,8 @@ pub struct GroupConfig {
     pub(crate) former: GroupId,
     /// The structure of the group's types, if they can change between deployments.
     pub(crate) schema: Option<Arc<Schema>>,
+    /// The layout of the commands, if it is known and the group is not a collection.
+    pub(crate) layouts: Option<Arc<CommandLayouts>>,
     /// The commands that add no content, if the group is a collection that has such.
     pub(crate) housekeeping: Option<Housekeeping>,
     /// Set if the state machine tells its size, so that commands can be admitted to memory.

@@ -10,12 +10,13 @@ use mosaik_proto::{
     groups::{ConsensusConfig, GroupConfig, GroupKey},
     ids::GroupId,
     inspect::Topic,
-    internal::Housekeeping,
+    internal::{Housekeeping, LayoutHistory},
     limits,
     raft::Founders,
     streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
+use mosaik_storage::internal::Owner;
 
 use super::{
     apply::{
@@ -27,12 +28,13 @@ use super::{
     config,
     guards::Guards,
     member::{LocalMember, Start, handle_counts::Access},
-    persist::{legacy_id::LegacyId, store_dir::StoreDir},
+    persist::{command_layouts::CommandLayouts, legacy_id::LegacyId, store_dir::StoreDir},
     registry::Registry,
     state_machine::{LeadershipPreference, StateMachine},
 };
 use crate::{
     data_dir::store_label::{About, Label, StoreKind},
+    datum::layout_of,
     storage::{LogStore, Wal},
 };
 
@@ -47,6 +49,7 @@ pub(super) struct JoinOptions {
     pub(super) name: Option<Arc<str>>,
     pub(super) non_voting: bool,
     pub(super) retires_on_leave: bool,
+    pub(super) replaces_layout: bool,
     pub(super) require: Predicate,
     pub(super) predicate_types: Vec<TypeId>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
@@ -67,6 +70,7 @@ impl JoinOptions {
             name: None,
             non_voting: false,
             retires_on_leave: false,
+            replaces_layout: false,
             require: Predicate::everybody(),
             predicate_types: Vec::new(),
             validators: Vec::new(),
@@ -166,17 +170,15 @@ impl JoinOptions {
         let former_id =
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
-        let (store, store_dir) = self.store.open(registry, label, |path| {
+        let layouts = new.layouts.clone().map(|own| CommandLayouts::new(own, self.replaces_layout));
+        let (store, store_dir) = self.store.open(registry, label, layouts.as_ref(), |path| {
             StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
         });
         if let Err(why) = self.timing.check() {
             tracing::warn!(group = %id, %why, "invalid consensus timing; this member stays offline");
         }
         let initial = InitialState::of(machine, &*sync);
-        let mut timing = self.timing.clone();
-        if let LeadershipPreference::Reluctant { factor } = preference {
-            timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
-        }
+        let timing = preferred_timing(self.timing.clone(), preference);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
         let config = GroupConfig {
             can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
@@ -197,6 +199,7 @@ impl JoinOptions {
             id,
             former: former_id,
             schema: changing.map(|types| Arc::clone(types.schema())),
+            layouts,
             housekeeping,
             entry_counter: machine.entry_counter(),
             key: self.key,
@@ -219,18 +222,40 @@ impl JoinOptions {
     }
 }
 
+/// Lengthens the election timeout of a member that is reluctant to lead.
+fn preferred_timing(
+    mut timing: ConsensusConfig,
+    preference: LeadershipPreference,
+) -> ConsensusConfig {
+    if let LeadershipPreference::Reluctant { factor } = preference {
+        timing.election_timeout = timing.election_timeout.saturating_mul(factor.max(1));
+    }
+    timing
+}
+
 /// A state machine that has not joined its group yet.
 pub(super) struct NewMachine {
     lock: Arc<MachineLock<dyn ErasedMachine>>,
     /// The same lock, from which handles recover the type.
     typed_lock: Arc<dyn Any + Send + Sync>,
     topic: fn(GroupId, &dyn Any) -> Topic,
+    layouts: Option<LayoutHistory>,
 }
 
 impl NewMachine {
     pub(super) fn new<M: StateMachine>(machine: M) -> Self {
         let lock = Arc::new(MachineLock::new(machine));
-        Self { typed_lock: Arc::<MachineLock<M>>::clone(&lock), lock, topic: Registry::topic::<M> }
+        // Collections compare their schemas instead, and `()` has nothing to misread.
+        let has_layout =
+            M::collection_type().is_none() && TypeId::of::<M::Command>() != TypeId::of::<()>();
+        let layouts =
+            has_layout.then(|| LayoutHistory::new(&layout_of::<M::Command>("command"))).flatten();
+        Self {
+            typed_lock: Arc::<MachineLock<M>>::clone(&lock),
+            lock,
+            topic: Registry::topic::<M>,
+            layouts,
+        }
     }
 }
 
@@ -252,17 +277,24 @@ impl StorageChoice {
         self,
         registry: &Registry,
         label: Label,
+        layouts: Option<&Arc<CommandLayouts>>,
         store_dir: impl FnOnce(PathBuf) -> StoreDir,
     ) -> (Option<Box<dyn LogStore>>, Option<PathBuf>) {
+        let owned = |wal: Wal, owner: Box<dyn Owner>| -> Box<dyn LogStore> {
+            Box::new(wal.owned_by(match layouts {
+                Some(layouts) => layouts.guard(owner),
+                None => owner,
+            }))
+        };
         let data_dir = match self {
             Self::NodeDataDir => registry.shared.data_dir.as_ref().map(|it| it.dir().to_owned()),
             Self::Memory => None,
             Self::Directory(path) => Some(path),
-            Self::Wal(wal) => return (Some(Box::new(wal.owned_by(Box::new(label)))), None),
+            Self::Wal(wal) => return (Some(owned(*wal, Box::new(label))), None),
             Self::Store(store) => return (Some(store), None),
         };
         let Some(dir) = data_dir.map(store_dir) else { return (None, None) };
         let path = dir.path();
-        (Some(Box::new(dir.into_store())), Some(path))
+        (Some(owned(Wal::new(&path), Box::new(dir))), Some(path))
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    groups::{Blocked, Counter, DeletionClaim, Fact, Input, Output, Report},
+    groups::{Blocked, Counter, DeletionClaim, Fact, Input, Notice, Output, Report},
     ids::GroupId,
     internal::{known_data::StoreTag, sorted::SortedMap},
     limits::BATCH_BYTES,
@@ -136,6 +136,9 @@ impl LoopHandler {
             None => Fact::FormerId { group, former },
         };
         let mut first = VecDeque::from([Event::Groups(alias), Event::Group { group, input: join }]);
+        if let Some(layouts) = &member.settings.layouts {
+            first.push_back(Event::Groups(Fact::Layouts { group, layouts: layouts.own.clone() }));
+        }
         // The options precede the store's reports, so that no decision is made without them.
         first.extend(member.next_role().and_then(|options| event(&member, options)));
         self.groups.insert(group, member);
@@ -277,8 +280,7 @@ impl LoopHandler {
         let member = |group: GroupId| self.groups.get(&group);
         match report {
             Report::Health { group, usable_voters, lag } => {
-                let health = Health { usable_voters, lag };
-                member(group)?.published.view.change(|view| view.health = health);
+                member(group)?.published.show_health(Health { usable_voters, lag });
             }
             Report::Founders { group, are_awaited, follows_deletion } => {
                 let wait = are_awaited.then_some(FoundersWait { follows_deletion });
@@ -290,6 +292,7 @@ impl LoopHandler {
             Report::SchemaMismatch { group, why, withdrawn } => {
                 self.on_mismatch(member(group)?, &why, withdrawn);
             }
+            Report::Layouts { group, layouts } => member(group)?.record_layouts(&layouts),
             Report::Committed { group, point } => member(group)?.store.save_commit(point),
             Report::ReadLog { group, read, from, to, bytes } => {
                 member(group)?.read_log(read, from, to, bytes);
@@ -367,6 +370,11 @@ impl LoopHandler {
         let Some(member) = self.groups.get(&group) else { return };
         if !member.settings.durable {
             self.diskless_voters.on_output(group, &output);
+        }
+        if matches!(output, Output::Notice(Notice::StoreLost(_)))
+            && member.published.view.read(|view| view.refused_log.is_some())
+        {
+            self.registry.on_refused_log();
         }
         if !member.output(output) {
             return;

@@ -30,7 +30,7 @@ use mosaik_proto::{
     PeerId,
     groups::{Fact, GroupConfig, Input, Notice, Outcome, Output, Rejection, Status, StoreFault},
     ids::GroupId,
-    internal::admission::MemberRoom,
+    internal::{LayoutHistory, admission::MemberRoom},
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
     time::Instant,
@@ -54,7 +54,7 @@ use super::{
     },
     client::Client,
     config::GroupConfig as Settings,
-    persist::{snapshots::Snapshots, store::Store, store_reports},
+    persist::{command_layouts::CommandLayouts, snapshots::Snapshots, store::Store, store_reports},
     sessions::{
         deleted_locks::DeletedLocks,
         drain::{Drain, Stopping},
@@ -230,9 +230,21 @@ impl LocalMember {
             .charge_tail(move |keep| out.fact(Fact::EvictTail { group: out.group, keep }));
         if let Some(mut store) = store {
             self.leave_log_on_disk(&mut *store);
-            store_reports::open(store, &self.snapshots);
+            let layouts = self.settings.layouts.clone();
+            let out = Arc::clone(&self.out);
+            let published = Arc::clone(&self.published);
+            store_reports::open(store, &self.snapshots, move |report| {
+                if let Some(layouts) = &layouts {
+                    layouts.on_report(report, &out, &published);
+                }
+            });
         }
         Some(Input::Join(Box::new(config)))
+    }
+
+    /// GRP-85: stores the layouts that the log's commands may have, before any later write.
+    pub(crate) fn record_layouts(&self, layouts: &LayoutHistory) {
+        self.store.submit(CommandLayouts::record(layouts));
     }
 
     /// Takes the next message for the core. Call it until it returns `None`.

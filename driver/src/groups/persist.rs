@@ -1,6 +1,7 @@
 //! Connects a group to its storage: log writes, snapshots and the store directory.
 
 pub(crate) mod closed_store;
+pub(super) mod command_layouts;
 pub(super) mod deletion_copies;
 pub(super) mod legacy_id;
 pub(super) mod snapshot_chunks;

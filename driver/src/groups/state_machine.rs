@@ -73,6 +73,13 @@ impl<T: Datum + Sync + Clone> Command for T {}
 /// [`signature`](Self::signature), which creates a new group, and migrate the state yourself.
 pub trait StateMachine: Sized + Send + Sync + 'static {
     /// The type of commands, which change the state.
+    ///
+    /// The default encoding identifies variants and fields by position, so they can be renamed, and
+    /// variants appended. If one has moved, or a number has another encoding, a member neither opens a
+    /// log of the earlier type nor connects to members that have it, and its errors show the
+    /// difference. See [`replacing_command_layout`](super::GroupBuilder::replacing_command_layout).
+    ///
+    /// A handwritten [`Datum`] is not checked, nor is the log in a custom [`LogStore`](super::LogStore).
     type Command: Command;
     /// The type of queries. A query runs on the local member, so it need not be serializable.
     type Query: Send + Sync + 'static;

@@ -13,6 +13,7 @@ use crate::{
     directory::LOCK,
     disk::{Disk, DiskFile, remove},
     full_io::write_full,
+    kept_files,
     log_index::RecordIndex,
     pinned_file::PinnedFile,
     record::Record,
@@ -47,6 +48,16 @@ impl Wal {
             }
         }
         self.kept.keep(dir.join(LABEL));
+    }
+
+    /// Replaces one of the small files, so that a repair does not bring back its old contents.
+    pub(super) fn replace_kept_file(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let (Some(dir), Some(lock)) = (&self.path, &mut self.pinned_lock) else { return Ok(()) };
+        // STORE-35: the directory may be gone, or be another one.
+        lock.check().map_err(io::Error::other)?;
+        kept_files::replace(&dir.join(name), bytes)?;
+        self.kept.keep(dir.join(name));
+        Ok(())
     }
 
     /// Rewrites the small files and a deleted active segment, and returns the paths of those that it wrote.

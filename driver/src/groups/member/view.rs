@@ -96,6 +96,10 @@ impl Published {
         self.note_applied(self.applied.read(|at| at.index()));
     }
 
+    pub(crate) fn show_health(&self, health: Health) {
+        self.view.change(|view| view.health = health);
+    }
+
     /// Publishes the members that lack memory.
     pub(crate) fn show_memory(&self, full: Vec<PeerId>, behind: Vec<PeerId>) {
         self.view.change(|view| {
@@ -198,6 +202,8 @@ pub(crate) struct View {
     pub(crate) awaits: Option<Index>,
     /// The reason why the state machine serves no reads, if it has failed.
     pub(crate) fenced: Option<Arc<str>>,
+    /// The reason why this program does not open the log, whose commands it would misread (GRP-86).
+    pub(crate) refused_log: Option<Arc<str>>,
     /// True once the node has left the group or shut down.
     pub(crate) closed: bool,
     /// True if the member is closed, or about to be, because the group was deleted.
@@ -268,6 +274,7 @@ impl View {
             status: Arc::new(status),
             awaits: None,
             fenced: None,
+            refused_log: None,
             closed: false,
             deleted: false,
             first_online: None,
@@ -319,7 +326,7 @@ impl View {
         match (&self.fenced, &self.status.blocked) {
             (Some(why), _) => Some(Arc::clone(why)),
             (None, Some(Blocked::Fenced(why))) => Some(why.as_str().into()),
-            _ => None,
+            _ => self.refused_log.clone(),
         }
     }
 

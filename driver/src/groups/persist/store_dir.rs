@@ -5,7 +5,7 @@
 //! ├── 5f0c…/          a group's store, named after the group's id
 //! │   ├── group       the label: which group owns the store
 //! │   ├── lock
-//! │   ├── schema      the types of a collection
+//! │   ├── schema      the types of a collection, or the layouts of another group's commands
 //! │   └── 0…01.wal …
 //! └── a91b…/          another group's store
 //! ```
@@ -27,15 +27,12 @@ use mosaik_proto::{Short, ids::GroupId};
 use mosaik_storage::internal::{Owner, permissions};
 
 use super::legacy_id::LegacyId;
-use crate::{
-    data_dir::{
-        self,
-        schema::{Record, Versioned, has_commands},
-        store_label::{About, Label, Labels, misplaced, store_id},
-        store_lock::lock,
-        unfinished::Unfinished,
-    },
-    storage::Wal,
+use crate::data_dir::{
+    self,
+    schema::{Record, Versioned, has_commands},
+    store_label::{About, Label, Labels, misplaced, store_id},
+    store_lock::lock,
+    unfinished::Unfinished,
 };
 
 /// The directory of one group's store within a data directory.
@@ -79,11 +76,6 @@ impl StoreDir {
     /// Sets the description to record in the store. Its name must not be a secret.
     pub(crate) fn described(self, about: About) -> Self {
         Self { about, ..self }
-    }
-
-    /// Returns the group's write-ahead log, which need not exist on disk yet.
-    pub(crate) fn into_store(self) -> Wal {
-        Wal::new(self.path()).owned_by(Box::new(self))
     }
 
     /// The directory of the store.

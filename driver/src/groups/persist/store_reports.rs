@@ -11,14 +11,19 @@ use crate::{
     storage::{LogStore, Report, StoreError},
 };
 
-/// Opens a store on a blocking thread, and subscribes to its reports.
-pub(crate) fn open(store: Box<dyn LogStore>, snapshots: &Arc<Snapshots>) {
+/// Opens a store on a blocking thread, and subscribes to its reports. `observe` sees each first.
+pub(crate) fn open(
+    store: Box<dyn LogStore>,
+    snapshots: &Arc<Snapshots>,
+    observe: impl Fn(&Report) + Send + 'static,
+) {
     snapshots.set_reads_staged(store.can_open_staged_snapshot());
     let out = Arc::clone(&snapshots.out);
     snapshots.store.space.subscribe(move |bytes| out.fact(Fact::Room { group: out.group, bytes }));
     let weak = Arc::downgrade(snapshots);
     let report = move |report| {
         if let Some(snapshots) = weak.upgrade() {
+            observe(&report);
             route_report(report, &snapshots);
         }
     };

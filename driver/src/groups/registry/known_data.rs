@@ -48,6 +48,11 @@ impl Registry {
         let _ = self.shared.edit(known_data::set_has_commands);
     }
 
+    /// GRP-88: advertises that this node has refused to open a log.
+    pub(in crate::groups) fn on_refused_log(&self) {
+        let _ = self.shared.edit(known_data::set_refused_log);
+    }
+
     /// GRP-166: lists or withdraws the tag of an open store.
     pub(in crate::groups) fn on_kept_store(
         &self,
