@@ -3,6 +3,7 @@
 
 mod background_commands;
 mod basic_operations;
+mod command_changes;
 mod command_results;
 mod durable;
 mod fault_injection;
