@@ -225,6 +225,12 @@ impl DiscoveryCore {
         self.parts.intake.why_all(findings);
     }
 
+    /// Returns true if a peer was in the catalog, has left it or is down, and is no seed.
+    pub(crate) fn is_former(&self, peer: &PeerId) -> bool {
+        let catalog = self.catalog();
+        catalog.get(peer).is_none() && catalog.since(peer).is_some() && !self.parts.is_seed(peer)
+    }
+
     /// Returns the milliseconds to add to the local wall clock when timestamping this node's
     /// record, so that peers accept it despite clock skew. Pass the value to
     /// [`LocalEntry::correct_dates`].

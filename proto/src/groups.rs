@@ -78,7 +78,7 @@ mod existing_network;
 mod faults;
 mod freshness;
 mod group;
-mod health;
+pub(crate) mod health;
 mod index;
 mod index_floors;
 mod invariants;

@@ -13,12 +13,12 @@ pub use crate::{
     },
     discovery::validate::Verifier,
     eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
-    groups::{commands::last_command, write_history::WriteHistory},
+    groups::{commands::last_command, health::AUTOMATIC_RECOVERY, write_history::WriteHistory},
     links::{
         accept_queue::{AcceptQueue, Turn},
         rtt_monitor::{RttMonitor, RttReport},
     },
-    node::inspect::NodeCoreQueues,
+    node::{inspect::NodeCoreQueues, verdict::Verdict},
     raft::placement::Placement,
     reach::transports::Transports,
     safety::{

@@ -37,6 +37,7 @@ mod compat;
 mod events;
 pub(crate) mod inspect;
 mod route;
+pub(crate) mod verdict;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -62,7 +63,7 @@ use crate::{
         resources::Resources,
     },
     time::{Instant, Now, earliest},
-    why::{Findings, Question, Reason, What, Why},
+    why::{Findings, Question, Reason, Topic, What, Why},
     wire::CloseCode,
 };
 
@@ -232,12 +233,7 @@ impl NodeCore {
         let mut topics = self.streams.why(env, question, &link);
         let calls = functions::Env { now, catalog, paths };
         topics.extend(self.functions.why(calls, question, &link));
-        let mut of_groups = question.clone();
-        of_groups.groups.retain(|id| self.eventual(id).is_none());
-        topics.extend(self.groups.why(groups::Env { now, catalog, paths }, &of_groups, &link));
-        topics.extend(question.groups.iter().filter_map(|id| {
-            Some(self.eventual(id)?.why(eventual::Env { now, catalog, paths }, *id, &link))
-        }));
+        topics.extend(self.why_groups(now, question));
         if topics.is_empty() {
             let mut others = Findings::default();
             StreamsCore::others(env, &question.name, &mut others);
@@ -246,13 +242,21 @@ impl NodeCore {
             in_group.for_each(|entry| others.push(entry.id(), Reason::HasIt));
             topics.push(others.of(What::Nothing));
         }
+        for topic in &mut topics {
+            self.suggest_name(&question.name, topic);
+        }
+        self.answer(&question.name, topics)
+    }
+
+    /// Completes the diagnosis of some topics with what concerns the whole node.
+    fn answer(&self, name: &str, mut topics: Vec<Topic>) -> Why {
         topics.iter_mut().for_each(|topic| self.add_differences(topic));
         let mut unheard = Findings::default();
         self.discovery.why_all(&mut unheard);
         self.links.why_all(&mut unheard);
-        let known = catalog.peers().count();
+        let known = self.catalog().peers().count();
         Why {
-            name: question.name.clone(),
+            name: name.into(),
             topics,
             known,
             unheard: unheard.into_inner(),

@@ -12,6 +12,7 @@ pub(crate) mod fixtures;
 pub(crate) mod fmt;
 pub(crate) mod invariants;
 pub(crate) mod meter;
+pub(crate) mod near_names;
 pub(crate) mod paths;
 pub mod refusals;
 pub(crate) mod resources;

@@ -52,7 +52,8 @@ pub struct Topic {
     pub what: What,
     /// The state of each relevant peer, at most [`limits::FINDINGS`] of them.
     pub findings: Vec<Finding>,
-    /// Why a group is offline or degraded on this node. Set by the driver.
+    /// What else is wrong on this node, such as why a group is offline or degraded, or which
+    /// similar name may have been meant.
     pub problem: Option<String>,
 }
 
@@ -126,6 +127,13 @@ pub enum Reason {
     Outranked,
 }
 
+impl Reason {
+    pub(crate) const fn is_connected(self) -> bool {
+        use Reason::{CannotDecode, Connected, JobsFailing, Stalled, Working};
+        matches!(self, Connected | Working(_) | Stalled(_) | CannotDecode(_) | JobsFailing(_))
+    }
+}
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -160,9 +168,11 @@ impl fmt::Display for Reason {
                 f,
                 "has a stream of the same type name, but {difference} (use `with_stream_id` to name a stream independently of its type)"
             ),
-            Self::OtherMachine => {
-                f.write_str("is in a group with the same key but a different state machine")
-            }
+            Self::OtherMachine => f.write_str(
+                "is in a group with the same key but a different state machine, so the two accept \
+                 writes separately; use the same types of a collection, or the same `signature()`, \
+                 on both",
+            ),
             Self::NotAllowed => {
                 f.write_str("does not pass this node's `require`, or has no valid ticket")
             }
@@ -188,10 +198,7 @@ impl Why {
     /// True if some peer is connected for this name.
     #[must_use]
     pub fn is_connected(&self) -> bool {
-        use Reason::{CannotDecode, Connected, JobsFailing, Stalled, Working};
-        self.reasons().any(|it| {
-            matches!(it, Connected | Working(_) | Stalled(_) | CannotDecode(_) | JobsFailing(_))
-        })
+        self.reasons().any(|reason| reason.is_connected())
     }
 
     /// Returns all reasons found, starting with those for streams, functions and groups.
@@ -257,7 +264,7 @@ impl fmt::Display for Why {
                 f,
                 "no other node of this network is known: configure a seed (`with_bootstrap`, \
                  `discovery().dial`), or enable `with_local_discovery`; mDNS and the DHT find only \
-                 nodes with the same `with_secret` setting"
+                 nodes with exactly the same network name and `with_secret` setting"
             )?;
         }
         for Finding { peer, reason } in &self.unheard {
@@ -285,6 +292,10 @@ impl Findings {
             let mut well = self.0.iter_mut().filter(|found| found.reason == Reason::Connected);
             well.nth(1).into_iter().for_each(|found| *found = Finding { peer, reason });
         }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(crate) fn of(self, what: What) -> Topic {

@@ -160,6 +160,10 @@ impl Parts {
         self.search.request_review(cx.out);
     }
 
+    pub(super) fn is_seed(&self, peer: &PeerId) -> bool {
+        self.topology.is_seed(peer) || self.search.is_seed(peer)
+    }
+
     pub(super) const fn is_departing(&self) -> bool {
         matches!(self.phase, Phase::Departing(_))
     }

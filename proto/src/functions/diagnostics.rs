@@ -20,9 +20,22 @@ impl FunctionsCore {
     ) -> Vec<Topic> {
         let function = FunctionId::from(question.name.as_str());
         let served = self.server.serves(&function).then(|| self.why_served(function));
-        let callers = self.client.handlers_of(&function);
-        let called = callers.map(|handlers| self.why_called(env, (function, &handlers), link));
-        served.into_iter().chain(called).collect()
+        served.into_iter().chain(self.why_caller(env, function, link)).collect()
+    }
+
+    /// Returns the status of each handler of a function, if this node calls it.
+    pub(crate) fn why_caller(
+        &self,
+        env: Env<'_>,
+        function: FunctionId,
+        link: &dyn Fn(&PeerId) -> Reason,
+    ) -> Option<Topic> {
+        Some(self.why_called(env, (function, &self.client.handlers_of(&function)?), link))
+    }
+
+    /// Returns true if this node serves or calls the function.
+    pub(crate) fn uses(&self, function: &FunctionId) -> bool {
+        self.server.serves(function) || self.client.callers_of(*function).next().is_some()
     }
 
     /// Lists the peers that serve the named function, for a node that neither serves nor calls it.

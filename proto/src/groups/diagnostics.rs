@@ -1,6 +1,6 @@
 //! Diagnostics that explain why a peer is or is not connected in a group.
 
-use alloc::vec::Vec;
+use alloc::{format, vec::Vec};
 
 use super::{Env, GroupsCore};
 use crate::{
@@ -77,6 +77,14 @@ impl GroupsCore {
             };
             findings.push(peer, reason);
         }
-        findings.of(What::Joined(*id))
+        let recovers_at = self.groups.get(id).and_then(|group| group.member.cluster.recovers_at());
+        let problem = recovers_at.map(|at| {
+            let seconds = at.since(env.now.mono).as_secs() + 1;
+            format!(
+                "the lost voters had no data directory, so the group resumes by itself in about \
+                 {seconds} s; `mosaik recover` only shortens that wait"
+            )
+        });
+        Topic { problem, ..findings.of(What::Joined(*id)) }
     }
 }

@@ -429,7 +429,8 @@ pub enum OperatorError {
     Closed,
     /// The request needs a quorum.
     #[error(
-        "the group has no quorum: restart the missing voters, or run `mosaik recover` if they are permanently lost"
+        "the group has no quorum: restart the missing voters, or run `mosaik recover` if they are permanently lost. {}",
+        super::health::AUTOMATIC_RECOVERY
     )]
     NoQuorum,
     /// The leader runs a version that does not support the request.

@@ -62,6 +62,11 @@ pub struct Status {
     pub tolerates: usize,
 }
 
+/// GRP-16, for messages that advise `recover` without knowing whether the lost voters had a disk.
+pub const AUTOMATIC_RECOVERY: &str = "If the lost voters had no data directory and are known to have \
+    ended, the group resumes by itself after `dead_voter_timeout` (60 s by default); `why` on a \
+    surviving voter then shows the time left";
+
 /// The reason why a group is unavailable on this member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -94,7 +99,8 @@ pub enum Blocked {
     #[error(
         "no quorum: {linked} of the required {needed} voters reachable; reconnect the others, or restart \
          those that have a data directory. If they are permanently lost, run \
-         `mosaik recover` (or call `recover`) on the member with the most up-to-date log"
+         `mosaik recover` (or call `recover`) on the member with the most up-to-date log. {}",
+        AUTOMATIC_RECOVERY
     )]
     NoQuorum {
         /// The number of reachable members, including this one.
@@ -171,7 +177,8 @@ pub enum Blocked {
     /// Too many voters lost their storage to elect a leader. An operator must call `recover`.
     #[error(
         "a majority of the voters lost their storage; run `mosaik recover` (or call `recover`) on \
-         the member with the most up-to-date log"
+         the member with the most up-to-date log. {}",
+        AUTOMATIC_RECOVERY
     )]
     NeedsRecovery {
         /// The voters to pass to `recover` as lost: none of their listed replica ids is connected.
@@ -404,5 +411,8 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         "to continue with the data on this member"
     });
+    if is_bystander {
+        let _ = write!(text, ". {AUTOMATIC_RECOVERY}");
+    }
     text
 }

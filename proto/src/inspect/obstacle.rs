@@ -78,6 +78,9 @@ pub enum Cause {
     VoterMissing,
     /// The two nodes have different network secrets, or only one has a secret.
     Secret,
+    /// A function keeps returning application errors.
+    #[doc(hidden)]
+    Failing,
     /// Any other cause, including those added by later versions.
     #[serde(other)]
     Other,

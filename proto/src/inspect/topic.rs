@@ -54,6 +54,10 @@ pub struct Topic {
     /// The collections of a store.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub collections: Vec<Collection>,
+    /// A problem that concerns no particular peer. For a group, it says when a lost quorum ends.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<(Cause, String)>,
 }
 
 /// The status of one job queue. Each producer of a stream has jobs of its own, while all replicas
@@ -181,6 +185,7 @@ impl Topic {
             name: None,
             queues: Vec::new(),
             collections: Vec::new(),
+            problem: None,
         }
     }
 }

@@ -22,5 +22,7 @@ pub const FINDINGS: usize = 64;
 pub const REPORT_TOPICS: usize = 8_192;
 /// The report entries that the event loop fills in before it yields to other work.
 pub const REPORT_TOPICS_PER_TURN: usize = 16;
+/// The longest name for which a similar one is suggested. Each byte costs about 50 hashes.
+pub(crate) const NEAR_NAME_BYTES: usize = 48;
 /// The maximum status reports that a node builds concurrently. Further requests wait.
 pub const REPORTS: usize = 8;

@@ -6,7 +6,7 @@ use super::NodeCore;
 use crate::{
     eventual, functions, groups,
     ids::{PeerId, ProducerId},
-    inspect::{JobQueue, Link, Obstacle, Partner, Report, Role, Topic},
+    inspect::{Cause, JobQueue, Link, Obstacle, Partner, Report, Role, Topic},
     limits, streams,
     time::{Instant, Now},
     why::{self, Finding, Findings, Question, Reason, What},
@@ -33,6 +33,11 @@ impl NodeCore {
         let mut obstacles: Vec<_> = self.links.obstacles(now.mono).collect();
         obstacles.extend(entries.into_inner().iter().filter_map(Obstacle::of));
         obstacles.retain(|obstacle| is_member(&obstacle.peer));
+        // INS-09: a peer that exits refuses connections as if it were busy, and is then unreachable.
+        obstacles.retain(|obstacle| {
+            !(matches!(obstacle.cause, Cause::Unreachable | Cause::Busy)
+                && self.discovery.is_former(&obstacle.peer))
+        });
         Report {
             wall_ms: now.wall.0,
             uptime_ms: now.mono.as_millis(),
@@ -65,6 +70,8 @@ impl NodeCore {
                 let groups = alloc::vec![topic.id];
                 let question = Question { groups, key: membership.key, ..Question::default() };
                 let found = self.groups.why(groups::Env { now, catalog, paths }, &question, &link);
+                let recovery = found.iter().find_map(|group| group.problem.clone());
+                topic.problem = recovery.map(|text| (Cause::NoQuorum, text));
                 found.into_iter().flat_map(|group| group.findings).collect()
             }
         };

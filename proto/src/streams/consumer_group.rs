@@ -456,6 +456,10 @@ impl ConsumerGroup {
         }
     }
 
+    pub(super) const fn failed_jobs(&self) -> u64 {
+        self.failing.items
+    }
+
     /// Returns a worker's state for diagnostics.
     pub(super) fn reason(&self, id: SubscriptionId) -> Reason {
         let Some(worker) = self.workers.get(&id) else { return Reason::Connected };

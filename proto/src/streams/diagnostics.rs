@@ -1,6 +1,6 @@
 //! Diagnostics that explain why a stream is or is not connected.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, format, vec::Vec};
 
 use super::{
     Env, StreamsCore,
@@ -15,6 +15,12 @@ use crate::{
     time::Instant,
     why::{Finding, Findings, Question, Reason, Topic, What},
 };
+
+const ONLY_OWN: &str = "this node both produces and consumes it; build the consumer with \
+                        `with_own(true)` to connect the two";
+/// A consumer checks a producer's peer record, and never contacts one that fails.
+const UNSEEN_REFUSAL: &str = "a consumer that rejects this node's tags or ticket does not subscribe, \
+                              and has the reason in its own log";
 
 impl StreamsCore {
     /// Returns the status of each peer for the streams with this name. `link` explains why a peer
@@ -31,7 +37,7 @@ impl StreamsCore {
         let of_type = ours.into_iter().flatten().filter(|(_, mark)| mark.is_named(&question.name));
         let typed: BTreeSet<_> = of_type.map(|(stream, _)| stream).collect();
         let produced = self.serving.keys().filter(|id| **id == named || typed.contains(id));
-        let mut topics: Vec<_> = produced.map(|stream| self.why_produced(stream)).collect();
+        let mut topics: Vec<_> = produced.map(|stream| self.why_produced(env, stream)).collect();
 
         let mut consumed: Vec<_> = self.by_stream.iter().map(|(stream, _)| *stream).collect();
         consumed.dedup();
@@ -65,16 +71,19 @@ impl StreamsCore {
         if topic.role == Role::Producer {
             let producer = self.serving.get(&topic.id).and_then(|id| self.producers.get(id));
             producer.into_iter().for_each(|producer| producer.inspect(env.now.mono, topic));
-            return self.why_produced(&topic.id).findings;
+            return self.why_produced(env, &topic.id).findings;
         }
         let mut findings = self.why_consumed(env, &topic.id, link).findings;
         // This node's own refusal gives the reason why the producer's ticket was rejected.
-        for found in findings.iter_mut().filter(|found| found.reason == Reason::NotAllowed) {
-            let refusal = self.shared.refusals.get(&(Direction::In, topic.id, found.peer));
-            let ours = refusal.filter(|refusal| refusal.by == By::Us);
-            found.reason = ours.map_or(found.reason, Reason::Refused);
-        }
+        findings.retain(|found| {
+            found.reason != Reason::NotAllowed || self.own_refusal(&topic.id, found.peer).is_none()
+        });
         findings
+    }
+
+    /// Returns true if this node produces or consumes the stream.
+    pub(crate) fn uses(&self, stream: &StreamId) -> bool {
+        self.serving.contains_key(stream) || self.consumers_of(*stream).next().is_some()
     }
 
     /// Returns the status of each consumer group of a producer.
@@ -91,7 +100,12 @@ impl StreamsCore {
         })
     }
 
-    fn why_produced(&self, stream: &StreamId) -> Topic {
+    fn own_refusal(&self, stream: &StreamId, producer: PeerId) -> Option<Reason> {
+        let refusal = self.shared.refusals.get(&(Direction::In, *stream, producer));
+        refusal.filter(|refusal| refusal.by == By::Us).map(Reason::Refused)
+    }
+
+    pub(crate) fn why_produced(&self, env: Env<'_>, stream: &StreamId) -> Topic {
         let mut findings = Findings::default();
         let producer = self.serving.get(stream).and_then(|id| self.producers.get(id));
         for (peer, reason) in producer.into_iter().flat_map(|producer| producer.peers()) {
@@ -102,10 +116,18 @@ impl StreamsCore {
                 findings.push(*peer, Reason::Refused(refusal));
             }
         }
-        findings.of(What::Produces(*stream))
+        let problem = match producer.map_or(0, |producer| producer.failed_jobs()) {
+            0 if !findings.is_empty() => None,
+            0 if self.consumers_of(*stream).next().is_some() => Some(ONLY_OWN.into()),
+            0 => env.catalog.peers().next().map(|_| UNSEEN_REFUSAL.into()),
+            jobs => {
+                Some(format!("{jobs} jobs came back without `confirm()`, and are being retried"))
+            }
+        };
+        Topic { problem, ..findings.of(What::Produces(*stream)) }
     }
 
-    fn why_consumed(
+    pub(crate) fn why_consumed(
         &self,
         env: Env<'_>,
         stream: &StreamId,
@@ -135,11 +157,22 @@ impl StreamsCore {
                 },
             };
             findings.push(peer, reason);
+            if reason == Reason::NotAllowed
+                && let Some(refused) = self.own_refusal(stream, peer)
+            {
+                findings.push(peer, refused);
+            }
             // A connected consumer must not hide that another one on this node is refused.
             if let Some(refusal) = refusal.filter(|_| state == Some(true) && is_any_refused) {
                 findings.push(peer, Reason::Refused(refusal));
             }
         }
-        findings.of(What::Consumes(*stream))
+        let me = env.catalog.local_id();
+        let mut consumers = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+        if consumers.any(|consumer| consumer.state(&me) == Some(true)) {
+            findings.push(me, Reason::Connected);
+        }
+        let only_own = findings.is_empty() && self.serving.contains_key(stream);
+        Topic { problem: only_own.then(|| ONLY_OWN.into()), ..findings.of(What::Consumes(*stream)) }
     }
 }

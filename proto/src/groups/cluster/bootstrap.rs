@@ -82,6 +82,11 @@ impl ClusterState {
         self.timer.until = length.map(|length| cx.now() + length);
     }
 
+    /// GRP-16: returns when the wait before an automatic recovery ends, if it is running.
+    pub(in crate::groups) fn recovers_at(&self) -> Option<Instant> {
+        self.timer.until.filter(|_| self.timer.delay == Some(Delay::Recovery))
+    }
+
     /// Cancels the timers that are running.
     pub(in crate::groups) fn stop_waiting(&mut self) {
         self.timer = DelayTimer { delay: self.timer.elapsed(), ..DelayTimer::default() };

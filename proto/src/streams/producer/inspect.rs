@@ -38,6 +38,11 @@ impl Producer {
         topic.queues = self.job_queues(now, topic.backlog);
     }
 
+    /// Returns the number of jobs that have failed, and are not confirmed yet.
+    pub(in crate::streams) fn failed_jobs(&self) -> u64 {
+        self.groups.values().map(|group| group.failed_jobs()).sum()
+    }
+
     /// Returns the status of each consumer group. `unoffered` items are still in the host's queue.
     pub(in crate::streams) fn job_queues(&self, now: Instant, unoffered: u64) -> Vec<JobQueue> {
         let queues = self.groups.iter().map(|(name, group)| group.inspect(name, &self.log, now));
