@@ -30,6 +30,7 @@ mod shutdown;
 pub(crate) mod start;
 mod task_links;
 mod timer;
+mod verdict_log;
 
 use std::{
     future::Future,
@@ -87,6 +88,7 @@ struct EventLoop {
     books: bootstrap::loop_handler::Handler,
     members: Option<bootstrap::saved_members::SavedMembers>,
     reach: nat_traversal::loop_handler::Handler,
+    verdicts: verdict_log::VerdictLog,
     /// The graceful shutdown in progress, from its request until everything is delivered.
     shutdown: Option<Shutdown>,
     /// The earliest deadline that any call has given the shutdown.
@@ -268,6 +270,7 @@ impl EventLoop {
         }
         self.groups.on_time(now);
         self.eventual.on_time(now);
+        self.verdicts.on_time(&self.node, self.clock.now);
         if self.measure_at.take_if(|at| *at <= now).is_some() {
             self.requests.shared.memory.measure();
         }

@@ -19,7 +19,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex, Once, Weak,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -152,6 +152,8 @@ pub(crate) struct Shared {
     pub(crate) is_draining: Watched<bool>,
     /// True once the event loop has ended, which is before the node has stopped.
     pub(crate) has_ended: Watched<bool>,
+    /// True from a shutdown by the drop of the last `Network`, until that is logged.
+    pub(crate) was_dropped: AtomicBool,
     pub(crate) metrics: NodeMetrics,
     pub(crate) memory: Arc<Memory>,
     /// The data directory, if the node has one.
@@ -232,6 +234,7 @@ impl Shared {
             lifecycle: Watched::new(Lifecycle::Running),
             is_draining: Watched::new(false),
             has_ended: Watched::new(false),
+            was_dropped: AtomicBool::new(false),
             metrics,
             data_dir,
             founders,
@@ -575,6 +578,18 @@ impl Shared {
         self.has_ended.change(|has_ended| *has_ended = true);
         self.queue.replies.close();
         self.catalog.events.close();
+    }
+
+    /// INS-08: warns once that a handle has outlived the last `Network`, if that ended the node.
+    #[cold]
+    pub(crate) fn warn_if_dropped(&self) {
+        if self.was_dropped.swap(false, Ordering::Relaxed) {
+            tracing::warn!(
+                "the node has shut down because its last `Network` was dropped, so its open \
+                 streams, functions and collections no longer work; keep a `Network` for as long \
+                 as they are used, or call `shutdown`"
+            );
+        }
     }
 
     /// Releases the data directory after all tasks have finished, and then marks the node as

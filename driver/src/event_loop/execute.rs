@@ -6,11 +6,13 @@
 use std::net::SocketAddr;
 
 use mosaik_proto::{
-    PeerId, discovery, groups,
+    PeerId, discovery, eventual, functions, groups,
     internal::{Transports, address::Address},
+    links::DownReason,
     node::{Action, Event, Output},
     reach::Request,
-    streams::{Change, Report},
+    streams::{self, Change, Report},
+    tickets,
 };
 
 use super::EventLoop;
@@ -29,8 +31,23 @@ impl EventLoop {
                 // The tasks for the DHT and port mapping read the policy when they wake.
                 self.reach.state().status.change(|_| ());
             }
-            Event::Group { input: groups::Input::Join(config), .. } if !config.durable => {
-                self.process_locks.acquire();
+            Event::Group { input: groups::Input::Join(config), .. } => {
+                if !config.durable {
+                    self.process_locks.acquire();
+                }
+                self.verdicts.on_change(self.clock.now.mono);
+            }
+            Event::OpenProducer { .. }
+            | Event::OpenConsumer { .. }
+            | Event::Functions(functions::Request::OpenCaller { .. })
+            | Event::Eventual { input: eventual::Input::Open(_), .. }
+            | Event::Streams(streams::Request::Settle { done: false, .. }) => {
+                self.verdicts.on_change(self.clock.now.mono);
+            }
+            Event::ChannelDown { reason: DownReason::Closed(code), .. }
+                if tickets::Refusal::of(*code).is_some() =>
+            {
+                self.verdicts.on_change(self.clock.now.mono);
             }
             Event::Limits(limits) => self.links.set_limits(*limits),
             _ => {}
@@ -46,6 +63,7 @@ impl EventLoop {
             let (changes, others): (Vec<_>, Vec<_>) = out.drain().partition(is_visible);
             changes.into_iter().for_each(|output| self.execute_one(output));
             self.streams.publish();
+            self.verdicts.on_change(self.clock.now.mono);
             others.into_iter().for_each(|output| self.execute_one(output));
         } else {
             out.drain().for_each(|output| self.execute_one(output));
@@ -67,10 +85,14 @@ impl EventLoop {
             Output::Groups(report) => self.groups.report(report),
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),
-            Output::Functions(mosaik_proto::functions::Report::Probing(link)) => {
+            Output::Functions(functions::Report::Probing(link)) => {
                 if let Some(polled) = self.links.direct() {
                     polled.probe(link);
                 }
+            }
+            Output::Functions(report @ functions::Report::Handlers { .. }) => {
+                self.verdicts.on_change(self.clock.now.mono);
+                self.functions.report(report);
             }
             Output::Functions(report) => self.functions.report(report),
             Output::Reach(report) => {
@@ -117,7 +139,13 @@ impl EventLoop {
             Action::Seek => self.books.seek(),
             Action::Stopped => self.stop(),
             Action::Reply { request, result } => shared.replies().answer(request, result),
-            Action::Catalog(change) => shared.catalog.on_change(&change, &shared.metrics),
+            Action::Catalog(change) => {
+                // A record that was only signed again changes nothing.
+                if !matches!(change, discovery::Change::Entry { news: None, .. }) {
+                    self.verdicts.on_change(now);
+                }
+                shared.catalog.on_change(&change, &shared.metrics);
+            }
             Action::Path { peer, rtt } => {
                 shared.catalog.set_rtt(&peer, rtt);
                 if let Some(path) = self.node.paths().get(&peer) {

@@ -353,6 +353,12 @@ impl PendingLoop {
             out: Outbox::new(),
             requests: NodeRequests::new(&shared),
             links: link_handler::LinkHandler::new(&runtime, &transport, self.sockets, &shared),
+            verdicts: super::verdict_log::VerdictLog::new(
+                &self.streams.registry,
+                &self.functions,
+                &self.groups,
+                &self.eventual,
+            ),
             streams: streams::loop_handler::LoopHandler::new(self.streams),
             functions: functions::loop_handler::LoopHandler::new(&runtime, self.functions),
             groups: groups::loop_handler::LoopHandler::new(

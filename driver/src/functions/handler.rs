@@ -284,7 +284,7 @@ impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for UnaryFunction<Req, Res
                 Ok(value) => encode(&value).map(Returned::Ok),
                 Err(error) => encode(&error).map(Returned::Err),
             };
-            in_flight.served = returned.is_ok();
+            in_flight.on_outcome(&returned);
             returned
         })
     }

@@ -8,12 +8,16 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::internal::Layouts;
+use mosaik_proto::{functions::Returned, internal::Layouts, wire::CloseCode};
 
 use super::metrics::HandlerMetrics;
 
 /// The longest first poll for which a function may still share a task with other invocations.
 const SLOW_POLL: Duration = Duration::from_micros(50);
+/// The number of application errors in a row that are a problem, if no call has ever succeeded.
+const FIRST_ERRORS: u64 = 3;
+/// The same after a successful call.
+const LATER_ERRORS: u64 = 20;
 
 /// The numbers of running, served and failed calls of one handler.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub struct Stats {
     served: AtomicU64,
     failed: AtomicU64,
     inflight: AtomicU64,
+    /// The number of application errors since the last successful call.
+    errors_in_a_row: AtomicU64,
     /// True if the function's most recent first poll was slow.
     slow: AtomicBool,
     /// The number of retirements for which the handler refuses calls.
@@ -44,6 +50,7 @@ impl Stats {
             served,
             failed,
             inflight,
+            errors_in_a_row: AtomicU64::new(0),
             slow: AtomicBool::new(false),
             suspensions,
             metrics,
@@ -71,6 +78,13 @@ impl Stats {
 
     pub(super) fn is_suspended(&self) -> bool {
         self.suspensions.load(Ordering::Relaxed) > 0
+    }
+
+    /// INS-07: returns the number of application errors in a row, if they are a problem.
+    pub(super) fn persistent_errors(&self) -> Option<u64> {
+        let errors = self.errors_in_a_row.load(Ordering::Relaxed);
+        let limit = if errors >= self.served() { FIRST_ERRORS } else { LATER_ERRORS };
+        (errors >= limit).then_some(errors)
     }
 
     /// Records the duration of the function's first poll, and returns whether it was slow.
@@ -101,11 +115,11 @@ impl Stats {
     }
 }
 
-/// A guard that counts a call as running. On drop it counts the call as failed unless `served` is
-/// set.
+/// A guard that counts a call as running. On drop it counts the call as failed unless it has
+/// [returned](Self::on_outcome).
 pub(super) struct InFlightGuard {
     stats: Arc<Stats>,
-    pub(super) served: bool,
+    served: bool,
 }
 
 impl InFlightGuard {
@@ -113,6 +127,18 @@ impl InFlightGuard {
         stats.inflight.fetch_add(1, Ordering::Relaxed);
         stats.metrics.active.increment(1.0);
         Self { stats: Arc::clone(stats), served: false }
+    }
+
+    pub(super) fn on_outcome(&mut self, outcome: &Result<Returned, CloseCode>) {
+        self.served = outcome.is_ok();
+        let errors = &self.stats.errors_in_a_row;
+        match outcome {
+            Ok(Returned::Err(_)) => _ = errors.fetch_add(1, Ordering::Relaxed),
+            Ok(Returned::Ok(_)) if errors.load(Ordering::Relaxed) > 0 => {
+                errors.store(0, Ordering::Relaxed)
+            }
+            _ => {}
+        }
     }
 }
 

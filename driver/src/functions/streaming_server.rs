@@ -103,7 +103,7 @@ impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for StreamingFunction<Req,
                     Err(CloseCode::FUNCTION_FAILED)
                 }
             };
-            in_flight.served = outcome.is_ok();
+            in_flight.on_outcome(&outcome);
             outcome
         })
     }
@@ -148,7 +148,7 @@ impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for UploadFunction<Req, Re
                 Ok(Err(error)) => encode(&error).map(Returned::Err),
                 _ => Err(CloseCode::FUNCTION_BAD_ARGUMENT),
             };
-            in_flight.served = returned.is_ok();
+            in_flight.on_outcome(&returned);
             returned
         })
     }

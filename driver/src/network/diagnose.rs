@@ -17,8 +17,9 @@ use super::Network;
 impl Network {
     /// Explains why the stream, function or group with this name is or is not connected to each
     /// peer: for example no peer has it, the types differ, one side refused the other, or the peer
-    /// is unreachable. For a group or collection, it also explains why writes are blocked. Print
-    /// the result, or read its [topics](Why::topics).
+    /// is unreachable. For a group or collection, it also explains why writes are blocked. If no
+    /// peer has a stream or function of this name, it suggests a similar one. Print the result, or
+    /// read its [topics](Why::topics).
     ///
     /// `name` is the name given to `with_stream_id` or `with_function_id`, the name of the item
     /// type (`SensorReading`), the name of a corridor or of one of its streams, the secret that a
@@ -55,11 +56,19 @@ impl Network {
         });
         for topic in &mut why.topics {
             if let What::Joined(group) = &topic.what {
-                topic.problem = self.groups.registry.problem(group);
+                let lines =
+                    self.groups.registry.problem(group).into_iter().chain(topic.problem.take());
+                topic.problem = lines.reduce(|problem, recovery| format!("{problem}\n{recovery}"));
             } else if let What::Replicates(collection) = &topic.what {
                 let problem = self.eventual().fault(collection).or_else(|| topic.problem.take());
                 let lines = problem.into_iter().chain(self.eventual().warning(collection));
                 topic.problem = lines.reduce(|problem, warning| format!("{problem}\n{warning}"));
+            } else if let What::Consumes(id) | What::Serves(id) = &topic.what {
+                let mut handles = self.streams().registry.topics();
+                handles.extend(self.functions.registry.topics());
+                let problem =
+                    handles.into_iter().filter(|it| it.id == *id).find_map(|it| it.problem);
+                topic.problem = problem.map(|(_, text)| text).or_else(|| topic.problem.take());
             }
         }
         why

@@ -1,6 +1,6 @@
 //! Shuts a node down when its last [`Network`](super::Network) is dropped.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use mosaik_proto::limits;
 
@@ -20,6 +20,7 @@ impl ShutdownGuard {
 
     /// Warns if handles outlive the node, because their conditions would never resolve. They are
     /// counted when it has stopped, since a program may drop them just after the `Network`.
+    /// A consumer that ends warns by itself, because the program may drop it or exit before that.
     fn warn_of_open_handles(&self) {
         let node = Arc::clone(&self.node);
         // A node that has stopped no longer lists these.
@@ -37,14 +38,8 @@ impl ShutdownGuard {
         let shared = Arc::clone(&self.node.shared);
         self.node.shared.background.spawn(async move {
             shared.lifecycle.until(|now| (*now == Lifecycle::Stopped).then_some(())).await;
-            let handles = count_handles();
-            if handles > 0 {
-                tracing::warn!(
-                    handles,
-                    "the node has shut down because its last `Network` was dropped, so its open \
-                     streams, functions and collections no longer work; keep a `Network` for as long \
-                     as they are used, or call `shutdown`"
-                );
+            if count_handles() > 0 {
+                shared.warn_if_dropped();
             }
         });
     }
@@ -54,6 +49,7 @@ impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         // A shutdown that has begun keeps the time that the program has given it.
         if self.node.shared.lifecycle.read(|now| *now == Lifecycle::Running) {
+            self.node.shared.was_dropped.store(true, Ordering::Relaxed);
             self.warn_of_open_handles();
             self.node.shared.shut_down(limits::DELIVERY);
         }

@@ -362,6 +362,11 @@ impl<D: Datum> Consumer<D> {
         self.state.close();
     }
 
+    /// Explains the end of the items, if the program has not asked for it.
+    pub(super) fn on_end(&self) {
+        self.registry.shared.warn_if_dropped();
+    }
+
     #[inline(always)]
     fn poll_recv(&mut self, mut cx: Option<&mut Context<'_>>) -> Poll<Option<D>> {
         if let Some(cx) = &cx {
@@ -370,6 +375,7 @@ impl<D: Datum> Consumer<D> {
         loop {
             let Some(open) = &mut self.open else {
                 if !ready!(self.poll_batch(cx.as_deref_mut())) {
+                    self.on_end();
                     return Poll::Ready(None);
                 }
                 continue;

@@ -83,6 +83,17 @@ struct Bookkeeping {
     resumed: Vec<SubscriptionId>,
     /// True once the worker takes no more jobs, and releases those that still arrive.
     stopped: bool,
+    record: Record,
+}
+
+/// The best that a worker has done with a job so far (INS-07).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Record {
+    #[default]
+    Unknown,
+    /// It has dropped a job that had come back before.
+    DropsAgain,
+    Confirms,
 }
 
 /// A worker's prefetched jobs and unreported acknowledgements. The worker's window bounds both.
@@ -108,6 +119,11 @@ impl JobQueue {
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.arrived.lock().extra.stopped
+    }
+
+    /// Returns true if the worker has confirmed no job, and has dropped a redelivered one.
+    pub(crate) fn never_confirms(&self) -> bool {
+        self.stage().is_none() && self.arrived.lock().extra.record == Record::DropsAgain
     }
 
     /// Splits a batch into jobs and queues them, so that each can be acknowledged separately.
@@ -284,6 +300,13 @@ impl JobQueue {
     pub(crate) fn requests(&self, consumer: ConsumerId, events: &mut VecDeque<node::Event>) {
         let bookkeeping = &mut self.arrived.lock().extra;
         let outcomes = std::mem::take(&mut bookkeeping.outcomes);
+        if bookkeeping.record != Record::Confirms {
+            if outcomes.iter().any(|outcome| outcome.done) {
+                bookkeeping.record = Record::Confirms;
+            } else if outcomes.iter().any(|outcome| outcome.from.deliveries > 1) {
+                bookkeeping.record = Record::DropsAgain;
+            }
+        }
         events.extend(outcomes.into_iter().map(|Outcome { from, last, done }| {
             let Claim { subscription, incarnation, number: first, deliveries } = from;
             let settle = Request::Settle {

@@ -9,7 +9,7 @@ use mosaik_proto::{
     internal::sorted::SortedMap,
     limits::BATCH_BYTES,
     node::{Event, NodeCore},
-    streams::{Change, Counter, Delivery, Owner, Report, Request},
+    streams::{Change, Counter, Delivery, EndReason, Owner, Report, Request},
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -388,6 +388,7 @@ impl LoopHandler {
 
     /// Publishes the recorded changes to handles, atomically for each producer or consumer.
     pub(crate) fn publish(&mut self) {
+        self.log_unknown_gaps();
         while let Some((owner, changes)) = self.changes.pop_first() {
             self.corridors.wake(owner);
             match owner {
@@ -406,6 +407,22 @@ impl LoopHandler {
         }
         for (consumer, event) in std::mem::take(&mut self.later_events) {
             self.with_consumer(consumer, |state| state.subscriptions.events.send(event));
+        }
+    }
+
+    /// Logs the current event's gaps of unknown size, whose causes are among its changes.
+    fn log_unknown_gaps(&self) {
+        for (consumer, event) in &self.later_events {
+            let owner = Owner::Consumer(*consumer);
+            if let StreamEvent::UnknownGap { peer } = event
+                && let Some(subscriptions) = self.subscriptions_of(owner)
+            {
+                let mut changes = self.changes.get(&owner).into_iter().flatten();
+                let is_planned = changes.any(|change| {
+                    matches!(change, Change::ChannelGone { reason: EndReason::NotAllowed, .. })
+                });
+                subscriptions.log_unknown_gap(*peer, is_planned);
+            }
         }
     }
 
@@ -436,7 +453,7 @@ impl LoopHandler {
                 });
             }
             Report::UnknownGap { consumer, peer } => {
-                self.with_consumer(consumer, |it| it.subscriptions.count_unknown_gap(peer));
+                self.with_consumer(consumer, |it| it.subscriptions.count_unknown_gap());
                 self.later_events.push((consumer, StreamEvent::UnknownGap { peer }));
             }
             Report::Switched { consumer, from, to } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use mosaik_proto::{PeerId, ids::StreamId, time::Instant};
 
 use super::producer::shared_state::ProducerState;
+use crate::telemetry::id_names;
 
 /// How long a `send` must be blocked before that is logged.
 const STALL_THRESHOLD: std::time::Duration = std::time::Duration::from_secs(3);
@@ -71,7 +72,7 @@ impl StallMonitor {
 impl Watch {
     fn log(&mut self, has_own: impl Fn(&StreamId) -> bool) {
         let subscriptions = &self.state.subscriptions;
-        let stream = &subscriptions.stream;
+        let stream = id_names::or_id(&subscriptions.stream);
         let consumers = subscriptions.list();
         let slowest = consumers.iter().max_by_key(|consumer| consumer.lag().items);
         let cause = match slowest {
@@ -84,7 +85,7 @@ impl Watch {
             return;
         }
         match cause {
-            Cause::NoConsumers if has_own(stream) => {
+            Cause::NoConsumers if has_own(&subscriptions.stream) => {
                 tracing::warn!(
                     %stream,
                     "send is blocked: no other node consumes the stream, and consumers on this \
@@ -95,7 +96,8 @@ impl Watch {
                 tracing::warn!(
                     %stream,
                     "send is blocked: the stream has no consumers yet; if this task creates the \
-                     consumer, do that before it awaits `send`"
+                     consumer, do that before it awaits `send`. A consumer that rejects this node's \
+                     tags or ticket does not subscribe, and has the reason in its own log"
                 );
             }
             Cause::Condition => {

@@ -122,6 +122,7 @@ impl<D: Datum> Worker<D> {
             };
             let Some((claim, peer, item)) = next else {
                 self.finished = true;
+                self.consumer.on_end();
                 self.consumer.budget().on_drained();
                 return Poll::Ready(None);
             };

@@ -76,6 +76,11 @@ pub(crate) fn of(id: &Digest) -> Option<String> {
     lock(&TABLE).names.get(id).map(|(name, _)| name.clone())
 }
 
+/// Returns the name that `id` was derived from, or else the id as text.
+pub(crate) fn or_id(id: &Digest) -> String {
+    of(id).unwrap_or_else(|| id.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mosaik_proto::{
-    inspect::{FUNCTION, Role, Topic},
+    inspect::{Cause, FUNCTION, Role, Topic},
     internal::sorted::SortedMap,
 };
 
@@ -21,6 +21,12 @@ impl Registry {
                 let mut topic = Topic::new(Role::Handler, id, stats.reported?);
                 (topic.count, topic.backlog, topic.failed) =
                     (stats.served(), stats.inflight(), stats.failed());
+                topic.problem = stats.persistent_errors().map(|calls| {
+                    (
+                        Cause::Failing,
+                        format!("the last {calls} calls have all returned an application error"),
+                    )
+                });
                 Some(topic)
             });
         let mut called: SortedMap<_, _> =

@@ -5,12 +5,13 @@ use std::fmt;
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, Rejection, Status},
+    internal::AUTOMATIC_RECOVERY,
 };
 
 /// A member does not know which voters had a disk, and a restart brings back only those.
-const AWAIT_OR_RECOVER: &str = "writes fail until they return. If they are permanently lost, or have \
-                                stopped and had no data directory, run `mosaik recover` \
-                                (`admin().recover`) on the member with the most up-to-date log";
+const AWAIT_OR_RECOVER: &str = "writes fail until they return. If they are permanently lost, run \
+                                `mosaik recover` (`admin().recover`) on the member with the most \
+                                up-to-date log";
 
 /// A condition that needs an operator if it lasts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,18 +67,18 @@ impl fmt::Display for Problem {
             // A change of voters needs a majority of both sets, so a count of all would mislead.
             Self::NoQuorum { voters, missing } if 2 * missing.len() < *voters => write!(
                 f,
-                "no quorum: the group's membership is changing, which needs the unreachable voters {}; {AWAIT_OR_RECOVER}",
+                "no quorum: the group's membership is changing, which needs the unreachable voters {}; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}",
                 list(missing)
             ),
             Self::NoQuorum { voters, missing } => write!(
                 f,
-                "no quorum: {} of {voters} voters reachable, missing {}; {AWAIT_OR_RECOVER}",
+                "no quorum: {} of {voters} voters reachable, missing {}; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}",
                 voters - missing.len(),
                 list(missing)
             ),
             Self::Blocked(Blocked::NoQuorum { linked, needed }) => write!(
                 f,
-                "no quorum: {linked} of the required {needed} voters reachable, and the others are missing; {AWAIT_OR_RECOVER}"
+                "no quorum: {linked} of the required {needed} voters reachable, and the others are missing; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}"
             ),
             Self::NoVoters => Rejection::NoMembers.fmt(f),
             Self::Blocked(blocked) => blocked.fmt(f),

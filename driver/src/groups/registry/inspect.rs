@@ -28,6 +28,19 @@ impl Registry {
         topic
     }
 
+    /// Returns the type, name and key of each group that is not in a zone. It locks no state
+    /// machine, so the event loop may call it.
+    pub(crate) fn outlines(&self) -> Vec<Topic> {
+        let members = self.members();
+        let outlines = members.iter().map(|member| &member.settings).filter_map(|settings| {
+            let mut topic = settings.reported?(settings.id, &());
+            topic.name = settings.name.as_deref().map(str::to_owned);
+            topic.membership.get_or_insert_default().key = settings.key.trace();
+            Some(topic)
+        });
+        outlines.collect()
+    }
+
     /// Returns a report entry for each group that is not in a zone.
     pub(crate) fn topics(&self) -> Vec<Topic> {
         let members: Vec<_> = lock(&self.groups).values().cloned().collect();

@@ -406,6 +406,10 @@ impl ConsumerState {
         }
     }
 
+    pub(crate) fn never_confirms(&self) -> bool {
+        self.job_queue.as_ref().is_some_and(JobQueue::never_confirms)
+    }
+
     pub(crate) const fn is_worker(&self) -> bool {
         self.job_queue.is_some()
     }

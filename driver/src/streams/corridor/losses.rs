@@ -211,7 +211,8 @@ fn count(sink: &Subscriptions, loss: Loss) {
             sink.report_upstream_loss(items, StreamEvent::Undecodable { peer, items, last });
         }
         Loss::Unknown { peer } => {
-            sink.count_unknown_gap(peer);
+            sink.log_unknown_gap(peer, false);
+            sink.count_unknown_gap();
             sink.events.send(StreamEvent::UnknownGap { peer });
         }
     }

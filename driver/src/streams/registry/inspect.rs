@@ -17,6 +17,11 @@ impl Registry {
                 Topic::new(Role::Consumer, state.subscriptions.stream, types.get(&state.id.0)?);
             (topic.count, topic.bytes, topic.backlog) = state.counts();
             (topic.instance, topic.failed) = (state.id.0, state.subscriptions.missed());
+            topic.problem = state.never_confirms().then(|| {
+                let text = "a worker has confirmed no job, so its jobs are delivered again and \
+                            again; call `confirm()` on each job that is done";
+                (Cause::StuckConsumer, text.into())
+            });
             for peer in lock(&state.subscriptions.undecodable_peers).iter() {
                 let text =
                     format!("items from this peer cannot be decoded as `{}`", topic.type_name);

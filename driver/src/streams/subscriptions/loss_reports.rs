@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use mosaik_proto::{PeerId, ids::SubscriptionId, streams::DeadJob};
 
 use super::{ChannelInfo, EVENTS, StreamEvent, Subscriptions};
-use crate::sync::watch::lock;
+use crate::{sync::watch::lock, telemetry::id_names};
 
 impl Subscriptions {
     /// Adds to the missed items. The sum saturates, because a peer chooses the sizes of gaps.
@@ -46,13 +46,25 @@ impl Subscriptions {
         self.losses.repeated.store(items, Ordering::Relaxed);
     }
 
+    /// Logs a gap of unknown size. `is_planned` is true if a `require` has ended the subscription.
+    pub(crate) fn log_unknown_gap(&self, peer: PeerId, is_planned: bool) {
+        let stream = id_names::or_id(&self.stream);
+        if is_planned {
+            tracing::info!(
+                %stream, %peer,
+                "unsubscribed from a producer, because one node no longer meets the other's requirements"
+            );
+        } else {
+            tracing::warn!(
+                %stream, %peer,
+                "lost a producer before it announced its last item; an unknown number of items may \
+                 be missing unless the subscription resumes"
+            );
+        }
+    }
+
     /// Counts a gap of unknown size as one missed item.
-    pub(crate) fn count_unknown_gap(&self, peer: PeerId) {
-        tracing::warn!(
-            stream = %self.stream, %peer,
-            "lost a producer before it announced its last item; an unknown number of items may be \
-             missing unless the subscription resumes"
-        );
+    pub(crate) fn count_unknown_gap(&self) {
         self.count_missed(1);
         self.losses.unknown_gaps.fetch_add(1, Ordering::Relaxed);
     }
