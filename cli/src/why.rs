@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::{Digest, GroupKey, PeerId, discovery::PeerEntry};
+use mosaik::{Digest, GroupKey, PeerId, discovery::PeerEntry, inspect::Cause};
 use serde::Serialize;
 
 use crate::{
@@ -122,12 +122,15 @@ impl<'a> Answer<'a> {
         let parts: Vec<_> = parts().filter(|part| asked(&part.id)).collect();
         let works =
             parts.iter().any(|part| part.works()) || nodes.iter().any(|it| it.state == State::Up);
+        let is_group = !subjects.is_empty() && subjects.iter().all(|it| it.group.is_some());
         let troubles = overview.troubles.iter().filter(|trouble| {
             let touches = trouble.nodes.iter().any(|peer| concerned.contains(peer));
             // If nothing works, any refused node could be the missing peer.
             let belongs = match trouble.subject {
                 Some(_) if nodes.is_empty() => subjects.iter().any(|subject| subject.has(trouble)),
                 Some(_) => touches,
+                // A group reports the voters that it misses, and does not need other members.
+                None if works && is_group && trouble.cause == Cause::Silent => false,
                 None => touches || !works,
             };
             let of_one_node = trouble.subject.is_none() && trouble.nodes.len() == 1;
@@ -135,7 +138,7 @@ impl<'a> Answer<'a> {
         });
         let troubles: Vec<_> = troubles.collect();
         let name = &format::clean(name);
-        let (verdict, summary) = match (works, format::count(troubles.len(), "problem")) {
+        let (verdict, mut summary) = match (works, format::count(troubles.len(), "problem")) {
             (true, _) if troubles.is_empty() => (Verdict::Works, format!("`{name}` works.")),
             (true, count) => (Verdict::Trouble, format!("`{name}` has {count}.")),
             _ if parts.is_empty() => {
@@ -144,6 +147,10 @@ impl<'a> Answer<'a> {
             _ if troubles.is_empty() => (Verdict::Trouble, idle(name, &subjects, &parts)),
             _ => (Verdict::Trouble, format!("`{name}` does not work.")),
         };
+        let is_offered = subjects.iter().any(|it| it.providers > 0) || !nodes.is_empty();
+        if let Some(near) = near_name(overview, name).filter(|_| !is_offered) {
+            summary = format!("{summary} Did you mean `{near}`?");
+        }
         Self { verdict, summary, troubles, subjects, queues, nodes }
     }
 
@@ -169,6 +176,10 @@ fn idle(name: &str, subjects: &[&TopicSummary], parts: &[&Part]) -> String {
         Some(TopicSummary { kind: Kind::Stream, providers: 0, .. }) => "it has no producer",
         Some(TopicSummary { kind: Kind::Stream, users: 0, .. }) => "it has no consumer",
         Some(TopicSummary { kind: Kind::Function, providers: 0, .. }) => "it has no handler",
+        Some(stream) if stream.is_only_own() => {
+            "its only producer and consumer are on one node; build the consumer with \
+             `with_own(true)` to connect them"
+        }
         _ if parts.iter().any(|part| part.member.is_some()) => "the group is not online yet",
         _ => "its nodes are not connected",
     };
@@ -227,6 +238,18 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
             (Verdict::Trouble, text)
         }
     }
+}
+
+/// Returns the name of a topic or collection that some node provides, if `typed` may be a typo for it.
+fn near_name<'a>(overview: &'a Overview, typed: &str) -> Option<&'a String> {
+    let all = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
+    let names = all.filter(|topic| topic.providers > 0).flat_map(|topic| {
+        topic.collections.iter().filter_map(|it| it.name.as_ref()).chain([&topic.name])
+    });
+    let edits =
+        |name: &String| strsim::damerau_levenshtein(&typed.to_lowercase(), &name.to_lowercase());
+    let near = names.filter(|name| *name != typed && edits(name) <= (name.len() / 4).min(2));
+    near.min_by_key(|name| edits(name))
 }
 
 /// Returns the names of all topics and collections. Those that resemble `wanted` come first.

@@ -202,6 +202,7 @@ fn clean(report: &mut Report) {
     for topic in &mut report.topics {
         texts.push(&mut topic.type_name);
         texts.extend(&mut topic.name);
+        texts.extend(topic.problem.iter_mut().map(|(_, text)| text));
         texts.extend(topic.queues.iter_mut().map(|queue| &mut queue.name));
         for collection in &mut topic.collections {
             texts.push(&mut collection.type_name);

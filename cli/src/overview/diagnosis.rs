@@ -9,8 +9,8 @@ use mosaik::{
 use mosaik_proto::internal::sorted::sort;
 
 use super::{
-    network_index::{Key, NetworkIndex, Participant, Participants},
-    problem::Problem,
+    network_index::{Key, Kind, NetworkIndex, Participant, Participants},
+    problem::{MACHINE_ADVICE, Problem},
     topic_summary::TopicSummary,
 };
 use crate::{
@@ -58,7 +58,14 @@ pub(super) fn of_topic(
     diagnosis.quorum(participants, subject);
     diagnosis.blocked_members(participants);
     diagnosis.disconnected_participants(key, participants);
+    // The functions of JSON access return errors in normal use, as for a condition that fails.
+    if !subject.is_internal() {
+        diagnosis.own_problems(participants);
+    }
     for trouble in &mut diagnosis.found {
+        if trouble.cause == Cause::OtherType && matches!(key.kind, Kind::Group | Kind::Collection) {
+            trouble.advice = MACHINE_ADVICE.into();
+        }
         trouble.subject = Some(subject.id);
         trouble.text = format!("{} {}: {}", subject.kind.word(), subject.name, trouble.text);
     }
@@ -98,6 +105,9 @@ impl Diagnosis<'_> {
             index.nodes.values().filter(|it| matches!(it.state, State::Silent | State::Lost))
         {
             let shut = node.seen.heard.is_none() && node.seen.entry.access().closed;
+            if !shut && index.has_exited(&node.peer) {
+                continue;
+            }
             let text = match node.seen.heard {
                 None if shut => {
                     format!("{} is behind a NAT or firewall, and no relay can reach it", node.name)
@@ -139,6 +149,14 @@ impl Diagnosis<'_> {
                 let recent = obstacle.age_ms < REFUSAL_MS;
                 let matters = match (obstacle.cause, state) {
                     (Cause::Unreachable, None) => report.known == 0,
+                    // A node that is exiting refuses connections as if it were at its limit.
+                    (Cause::Busy, _)
+                        if obstacle.by_peer
+                            && report.known > 0
+                            && index.has_exited(&obstacle.peer) =>
+                    {
+                        false
+                    }
                     (Cause::Unreachable | Cause::Busy, Some(state)) => {
                         // Peers do not redial a node immediately after it restarts.
                         let peer =
@@ -161,7 +179,8 @@ impl Diagnosis<'_> {
         let index = self.index;
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
         for obstacle in &index.survey.own.obstacles {
-            if obstacle.cause != Cause::Unreachable && obstacle.age_ms < REFUSAL_MS {
+            let has_exited = obstacle.cause == Cause::Busy && index.has_exited(&obstacle.peer);
+            if obstacle.cause != Cause::Unreachable && obstacle.age_ms < REFUSAL_MS && !has_exited {
                 reasons.entry((obstacle.cause, &obstacle.text)).or_default().push(obstacle.peer);
             }
         }
@@ -352,6 +371,24 @@ impl Diagnosis<'_> {
         for ((cause, text), members) in reasons {
             let text = format!("at {}: {text}", self.names(&members));
             self.add(cause, members, text);
+        }
+    }
+
+    /// Adds the problems that nodes report about their own handles. A group's says when its quorum
+    /// returns, which replaces the advice to recover it.
+    fn own_problems(&mut self, participants: &Participants<'_>) {
+        for participant in participants.live() {
+            let Some((cause, text)) = &participant.topic.problem else { continue };
+            if *cause == Cause::NoQuorum {
+                let of_quorum =
+                    |it: &&mut Problem| matches!(it.cause, Cause::NoQuorum | Cause::Blocked);
+                for trouble in self.found.iter_mut().filter(of_quorum) {
+                    trouble.advice = format!("Wait: {text}.");
+                }
+            } else {
+                let text = format!("at {}: {text}", self.name(&participant.peer));
+                self.add(*cause, [participant.peer], text);
+            }
         }
     }
 

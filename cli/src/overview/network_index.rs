@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use mosaik::{
     Digest, GroupKey, PeerId,
     inspect::{self, Role, Topic},
+    proto::limits,
 };
 use serde::Serialize;
 
@@ -112,6 +113,22 @@ impl<'a> NetworkIndex<'a> {
 
     pub(super) fn is_present(&self, peer: &PeerId) -> bool {
         self.state(peer).is_some_and(State::is_present)
+    }
+
+    /// Returns true if a peer has ended before this client started: it has never responded, and the
+    /// reports show that no running node is connected to it.
+    pub(super) fn has_exited(&self, peer: &PeerId) -> bool {
+        let running =
+            self.nodes.values().filter(|it| it.seen.heard.is_some() && it.state.is_present());
+        let is_apart = |node: &NamedNode<'_>| {
+            let links = node.seen.report.as_ref().map(|report| &report.links);
+            links.is_some_and(|it| {
+                it.len() < limits::FINDINGS && it.iter().all(|it| it.peer != *peer)
+            })
+        };
+        self.nodes.get(peer).is_none_or(|node| node.seen.heard.is_none())
+            && running.clone().next().is_some()
+            && running.clone().all(is_apart)
     }
 
     /// Returns the name that `id` was derived from, or a prefix of the id if that is unknown.

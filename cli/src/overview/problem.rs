@@ -5,6 +5,17 @@ use serde::Serialize;
 
 const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in a program, \
                              --secret-file for this tool, or MOSAIK_SECRET for either.";
+const QUORUM_ADVICE: &str = "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
+    member. If they had no data directory and are known to have ended, the group resumes by itself after \
+    `dead_voter_timeout` (60 s by default). See docs/operations/runbook.md.";
+const SILENCE_ADVICE: &str = "The process has ended without `shutdown()`, a blocking call in a handler or task stalls its runtime \
+    (its log then says so), or the network path to it is down.";
+const FAILING_ADVICE: &str =
+    "The function is reachable. Its callers get the errors, as `CallError::Application`.";
+
+/// The advice for members with different state machines.
+pub(super) const MACHINE_ADVICE: &str = "Open a collection with the same types on every node, and give a \
+    state machine the same `signature()` and commands. Until then, each side may accept writes separately.";
 
 /// A problem that `mosaik top` and `mosaik why` display.
 #[derive(Debug, Serialize)]
@@ -66,19 +77,14 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "disk fault",
             "Free disk space or repair the disk. The member then resumes automatically.",
         ),
-        Cause::NoQuorum => (
-            "no quorum",
-            "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
-             member. See docs/operations/runbook.md.",
-        ),
+        Cause::NoQuorum => ("no quorum", QUORUM_ADVICE),
         Cause::VoterMissing => (
             "voter missing",
             "Start the missing voter. If it is permanently lost, run `mosaik remove-member DATA_DIR PEER` on \
              another member.",
         ),
-        Cause::Silent => {
-            ("no answer", "The process has crashed or hangs, or the network path to it is down.")
-        }
+        Cause::Silent => ("no answer", SILENCE_ADVICE),
+        Cause::Failing => ("calls fail", FAILING_ADVICE),
         Cause::Blocked => (
             "blocked",
             "Writes and strongly consistent reads on these members wait until this is resolved.",
@@ -117,7 +123,10 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "unreachable",
             "Allow UDP between the two nodes, let one accept TCP (`with_tcp_address`, `--listen-tcp`), or run `mosaik node` as a relay on a host that both can reach.",
         ),
-        Cause::Busy => ("limit reached", "Raise that limit, or add nodes that share the work."),
+        Cause::Busy => (
+            "limit reached",
+            "Unless that node is shutting down, raise the limit, or add nodes that share the work.",
+        ),
         Cause::Nobody => (
             "no provider",
             "Start the missing node, and give both nodes a seed with `with_bootstrap`.",

@@ -183,6 +183,7 @@ impl TopicSummary {
             (None, Some(cause)) => {
                 (problem::title(cause).into(), problem::json_state(cause).into())
             }
+            (None, None) if self.is_only_own() => ("needs with_own".into(), word),
             (None, None) => (word.clone(), word),
         };
         self.trouble = trouble;
@@ -195,6 +196,14 @@ impl TopicSummary {
     /// Returns the participants whose reports are current.
     pub(crate) fn live(&self) -> impl Iterator<Item = &Part> {
         self.parts.iter().filter(|part| part.live)
+    }
+
+    /// Returns true if one node has both ends of a stream, and they are not connected.
+    pub(crate) fn is_only_own(&self) -> bool {
+        let ends = (self.kind, self.providers, self.users);
+        ends == (Kind::Stream, 1, 1)
+            && self.unreported.is_empty()
+            && self.live().all(|part| !part.works() && self.live().all(|it| it.id == part.id))
     }
 
     /// Returns true for a function through which an `Api` serves a name.
