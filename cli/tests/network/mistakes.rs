@@ -81,6 +81,29 @@ const ROWS: &[Row] = rows! {
         why: &["different fields"],
         cli: Some((1, &["type mismatch", "with the same type"])),
     }
+    swapped_fields {
+        log: &["WARN", "readings", "`struct { quantity, price }`", "`struct { price, quantity }`"],
+        lines: 2,
+        asked: "readings",
+        why: &["`struct { quantity, price }` in this program"],
+        cli: Some((1, &["type mismatch", "struct { quantity, price }"])),
+        top: Some((1, &["type mismatch"])),
+    }
+    other_integer_type {
+        log: &["WARN", "price", "`request` is", "`i64`", "`u64`"],
+        lines: 2,
+        asked: "price",
+        why: &["`request` is `i64` in this program"],
+        cli: Some((1, &["type mismatch", "`i64`"])),
+        top: Some((1, &["type mismatch"])),
+    }
+    variant_inserted_into_command {
+        log: &["ERROR", "`enum { Charge, Deposit }` in this program but `enum { Deposit }`"],
+        asked: "secret of the ledger",
+        why: &["`enum { Charge, Deposit }` in this program"],
+        cli: Some((1, &["enum { Charge, Deposit }"])),
+        top: Some((1, &["enum { Charge, Deposit }"])),
+    }
     mistyped_stream {
         log: &[MISTAKE, "`reading` is consumed here", "did you mean `readings`?"],
         asked: "reading",

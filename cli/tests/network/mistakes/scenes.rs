@@ -67,6 +67,65 @@ pub(super) async fn added_field(host: &Host) -> Scene {
     Scene::new(&stock, (till, ends))
 }
 
+pub(super) async fn swapped_fields(host: &Host) -> Scene {
+    #[derive(Serialize, Deserialize)]
+    struct Sent {
+        price: u64,
+        quantity: u64,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Read {
+        quantity: u64,
+        price: u64,
+    }
+    let (till, stock) = pair(host).await;
+    let producer = till.streams().producer::<Sent>().with_stream_id("readings").build();
+    let consumer = stock.streams().consumer::<Read>().with_stream_id("readings").build();
+    Scene::new(&stock, (producer.expect("a producer"), consumer, till))
+}
+
+pub(super) async fn other_integer_type(host: &Host) -> Scene {
+    let (till, stock) = pair(host).await;
+    let handler = serve(&till, Ok);
+    let caller = stock.functions().caller::<i64, u64, ()>().with_function_id("price").build();
+    assert!(matches!(soon(caller.call(-4)).await, Err(CallError::Rejected(_))));
+    Scene::new(&stock, (handler, caller, till))
+}
+
+pub(super) async fn variant_inserted_into_command(host: &Host) -> Scene {
+    macro_rules! ledger {
+        ($node:expr, $($variant:ident)*) => {{
+            #[derive(Clone, Serialize, Deserialize)]
+            enum Command { $($variant),* }
+            struct Ledger;
+            impl StateMachine for Ledger {
+                type Command = Command;
+                type Query = ();
+                type QueryResult = ();
+                type StateSync = LogReplaySync<Self>;
+                fn signature(&self) -> UniqueId { UniqueId::from_u8(1) }
+                fn apply(&mut self, _: Command, _: &dyn ApplyContext) {}
+                fn query(&self, (): ()) {}
+                fn state_sync(&self) -> Self::StateSync { LogReplaySync::default() }
+            }
+            let group = $node.groups().with_key(GroupKey::from_secret("secret of the ledger"));
+            (group.with_state_machine(Ledger).join(), Command::Deposit)
+        }};
+    }
+    let start = async || -> Network {
+        host.builder("till").with_data_dir(host.0.join("data")).build().await.expect("a node")
+    };
+    let till = start().await;
+    let (group, deposit) = ledger!(till, Deposit);
+    assert!(soon(group.execute(deposit)).await.is_ok());
+    soon(till.shutdown()).await;
+
+    let till = start().await;
+    let (group, deposit) = ledger!(till, Charge Deposit);
+    assert!(soon(group.execute(deposit)).await.is_err());
+    Scene::new(&till, group)
+}
+
 pub(super) async fn mistyped_stream(host: &Host) -> Scene {
     let (till, stock) = pair(host).await;
     Scene::new(&stock, (produce(&till, "readings"), consume(&stock, "reading"), till))
