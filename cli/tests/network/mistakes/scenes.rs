@@ -321,13 +321,13 @@ pub(super) async fn diskless_majority_restarted(host: &Host) -> Scene {
     let till: Network = host.builder("till").with_founders(3).build().await.expect("a node");
     let seed = till.local().addr().addrs.first().expect("an address").to_string();
     let group = ledger(&till, 1);
-    let mut others = [1, 2].map(|number| start(&format!("member {seed} {number}")));
+    let start_others = || [1, 2].map(|number| start(&format!("member {seed} {number}")));
+    let mut others = start_others();
     soon(group.when().online()).await;
     soon(group.execute(true)).await.expect("accepted");
     soon(group.when().redundant()).await;
     others.iter_mut().for_each(Process::kill);
-    let restarted = (member(host, &seed, 1).await, member(host, &seed, 2).await);
-    Scene::new(&till, (group, restarted))
+    Scene::new(&till, (group, start_others()))
 }
 
 /// Starts a member without a data directory, which has the same key after a restart.
