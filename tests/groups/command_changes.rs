@@ -36,7 +36,7 @@ macro_rules! commands {
 
         impl Booking for $name {
             fn cents(self) -> i64 {
-                match self { $(Self::$variant(cents) => $sign * cents),* }
+                match self { $(Self::$variant(cents) => i64::saturating_mul(cents, $sign)),* }
             }
         }
     )*};
