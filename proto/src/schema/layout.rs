@@ -153,12 +153,18 @@ impl Comparison<'_> {
                 if number(a).zip(number(b)).is_some_and(|(a, b)| a != b) {
                     return misreading();
                 }
+                if a != b && (number(a).is_none() || number(b).is_none()) {
+                    self.coverage = Coverage::Partial;
+                }
                 if (a == "option") != (b == "option") {
                     return Ok(());
                 }
                 self.sequences(ours.content(a), theirs.content(b), depth)
             }
-            _ => Ok(()),
+            _ => {
+                self.coverage = Coverage::Partial;
+                Ok(())
+            }
         }
     }
 }

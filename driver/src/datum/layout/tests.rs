@@ -119,5 +119,10 @@ fn other_mismatches_and_unknown_types_are_left_to_decoding() {
 fn a_layout_covers_an_earlier_one_unless_it_lacks_a_variant() {
     let (short, long) = (of!(enum T { A, B }), of!(enum T { Renamed, B, C }));
     assert!(long.covers(&short) && short.covers(&short) && short.covers(&Layout::default()));
+    // A deployment with an unrelated type must not make a log forget its layout.
+    assert!(!plain::<Cbor<u8>>().covers(&short) && !plain::<String>().covers(&plain::<u64>()));
+    assert!(plain::<u64>().covers(&plain::<u32>()));
+    let (list, longer) = (of!(enum T { A(Vec<Self>) }), of!(enum T { A(Vec<Self>), B }));
+    assert!(longer.covers(&list));
     assert!(!short.covers(&long) && !Layout::default().covers(&short));
 }
