@@ -115,13 +115,17 @@ impl Comparison<'_> {
     ) -> Result<(), Misreading> {
         let ours = Flat::new(self.ours, ours, depth, &mut self.steps_left);
         let theirs = Flat::new(self.theirs, theirs, depth, &mut self.steps_left);
-        // A part that only one side describes may have any length, which hides all later positions.
+        // A part that is not described may have any length, which hides all later positions.
         let pairs = || ours.parts.iter().zip(&theirs.parts);
-        let known = pairs().position(|(a, b)| a.shape.is_some() != b.shape.is_some());
-        let known = known.unwrap_or(usize::MAX);
-        if known != usize::MAX || ours.parts.len() != theirs.parts.len() {
+        let known = pairs().position(|(a, b)| a.shape.is_none() || b.shape.is_none());
+        let is_whole = match known {
+            Some(known) => theirs.parts[known..].iter().all(|part| part.shape.is_none()),
+            None => ours.parts.len() == theirs.parts.len(),
+        };
+        if !is_whole {
             self.coverage = Coverage::Partial;
         }
+        let known = known.unwrap_or(usize::MAX);
         ours.find_moved_field(&theirs, known, &mut self.steps_left)?;
         pairs().take(known).try_for_each(|(ours, theirs)| self.parts(ours, theirs, depth + 1))
     }
@@ -189,9 +193,11 @@ struct Struct<'a> {
     depth: usize,
     /// The positions of its parts.
     span: Range<usize>,
-    /// Each name and alias, with the position at which its field begins.
-    fields: Vec<(&'a str, usize)>,
+    fields: Vec<Field<'a>>,
 }
+
+/// A name or alias, and the position at which its field begins.
+type Field<'a> = (&'a str, usize);
 
 impl<'a> Flat<'a> {
     fn new(schema: &'a Schema, paths: Vec<String>, depth: usize, steps_left: &mut usize) -> Self {
@@ -235,32 +241,36 @@ impl<'a> Flat<'a> {
         }
     }
 
-    /// Fails if two structs that correspond have one name at different positions, up to `known`.
+    /// Fails if two structs that correspond have one name at different positions, of which one is
+    /// before `known`.
     fn find_moved_field(
         &self,
         theirs: &Self,
         known: usize,
         steps_left: &mut usize,
     ) -> Result<(), Misreading> {
+        if !spend(steps_left, self.field_count() * theirs.field_count() / 64) {
+            return Ok(());
+        }
+        let their_twins = Vec::from_iter(theirs.structs.iter().map(|it| self.has_twin_of(it)));
         for ours in &self.structs {
-            if !spend(steps_left, theirs.structs.len() / 64) {
-                break;
-            }
-            for other in theirs.structs.iter().filter(|other| ours.corresponds_to(other)) {
-                if !spend(steps_left, 1 + ours.fields.len() * other.fields.len() / 64) {
-                    break;
-                }
-                // A struct can share a name with the one that it contains.
-                let has_moved = |&(name, here): &(&str, usize)| {
-                    let Some(&(_, there)) = other.fields.iter().find(|it| it.0 == name) else {
-                        return false;
-                    };
-                    here != there
-                        && here.min(there) <= known
-                        && !theirs.has_field(ours.span.start, (name, here))
-                        && !self.has_field(ours.span.start, (name, there))
+            let has_twin = theirs.has_twin_of(ours);
+            for (other, other_has_twin) in theirs.structs.iter().zip(&their_twins) {
+                // A struct without a twin has been formed from fields of the one around it.
+                let corresponds = ours.is_twin_of(other)
+                    || !has_twin && other.contains(ours)
+                    || !other_has_twin && ours.contains(other);
+                let has_moved = |&(name, here): &Field<'_>| {
+                    let there = other.fields.iter().find(|it| is_same_name(it.0, name));
+                    // A struct can share a name with one that it contains.
+                    there.is_some_and(|&(_, there)| {
+                        here != there
+                            && here.min(there) < known
+                            && !theirs.has_field((name, here), steps_left)
+                            && !self.has_field((name, there), steps_left)
+                    })
                 };
-                if ours.fields.iter().any(has_moved) {
+                if corresponds && ours.fields.iter().any(has_moved) {
                     return Err(Misreading::new(&ours.path, ours.shape, other.shape));
                 }
             }
@@ -268,16 +278,31 @@ impl<'a> Flat<'a> {
         Ok(())
     }
 
-    fn has_field(&self, start: usize, field: (&str, usize)) -> bool {
-        self.structs.iter().any(|it| it.span.start == start && it.fields.contains(&field))
+    fn field_count(&self) -> usize {
+        self.structs.iter().map(|it| 1 + it.fields.len()).sum()
+    }
+
+    fn has_twin_of(&self, other: &Struct<'_>) -> bool {
+        self.structs.iter().any(|it| it.is_twin_of(other))
+    }
+
+    /// Also returns true once the steps are used up.
+    fn has_field(&self, (name, position): Field<'_>, steps_left: &mut usize) -> bool {
+        let mut fields = self.structs.iter().flat_map(|it| &it.fields);
+        !spend(steps_left, 1 + self.field_count() / 64)
+            || fields.any(|it| it.1 == position && is_same_name(it.0, name))
     }
 }
 
 impl Struct<'_> {
     /// A struct may have gained fields, or have been wrapped in another.
-    const fn corresponds_to(&self, other: &Self) -> bool {
+    const fn is_twin_of(&self, other: &Self) -> bool {
         self.span.start == other.span.start
             && (self.depth == other.depth || self.span.end == other.span.end)
+    }
+
+    const fn contains(&self, other: &Self) -> bool {
+        self.span.start <= other.span.start && other.span.end <= self.span.end
     }
 }
 
@@ -295,16 +320,25 @@ impl Part<'_> {
 }
 
 fn has_moved_variant(ours: &[String], theirs: &[String], steps_left: &mut usize) -> bool {
-    let shares_name = |a: &str, b: &str| a.split('|').any(|name| b.split('|').any(|it| it == name));
+    let shares_name =
+        |a: &str, b: &str| a.split('|').any(|name| b.split('|').any(|it| is_same_name(it, name)));
     // Most variants are unchanged, which one pass shows.
     let is_in_place = |at: usize| theirs.get(at).is_some_and(|other| *other == ours[at]);
     let their_count = count(theirs);
     let mut changed = (0..ours.len()).filter(|at| !is_in_place(*at));
     changed.any(|at| {
         let mut elsewhere = theirs.iter().enumerate().filter(|(other, _)| *other != at);
-        spend(steps_left, 1 + their_count / 64)
+        spend(steps_left, 1 + count(&ours[at..=at]) * their_count / 64)
             && elsewhere.any(|(_, name)| shares_name(&ours[at], name))
     })
+}
+
+/// Ignores what `rename_all` changes.
+fn is_same_name(a: &str, b: &str) -> bool {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(a).eq(letters(b))
 }
 
 /// How a number is written. Wider integers share an encoding, and fail to decode if they do not fit.

@@ -50,6 +50,16 @@ fn wire_09_a_moved_name_is_refused() {
     assert_refused(of!(struct T { id: u32, x: u32, y: u32 }), point(), "`struct { id, x, y }`");
     assert_refused(of!(struct T { at: P } struct P { y: u32, x: u32 }), point(), "`item.at`");
     assert_refused(
+        of!(struct T { id: u32, level: L } struct L { qty: u32, price: u32 }),
+        of!(struct T { id: u32, price: u32, qty: u32 }),
+        "`item.level`",
+    );
+    assert_refused(
+        of!(#[serde(rename_all = "snake_case")] enum T { Buy(u64), Cancel(u64), Sell(u64) }),
+        order(),
+        "enum { buy, cancel, sell }",
+    );
+    assert_refused(
         of!(enum T { Renamed(Option<Vec<P>>) } struct P { y: u32, x: u32 }),
         of!(enum T { Former(Option<Vec<P>>) } struct P { x: u32, y: u32 }),
         "`item::Renamed?[]`",
@@ -96,6 +106,13 @@ fn wire_09_what_is_read_correctly_is_compatible() {
         of!(struct T { user: U, title: String } struct U { name: String }),
         of!(struct T { user: U, name: String } struct U { login: String }),
     );
+    assert_compatible(
+        of!(struct T { id: u32, user: U } struct U { id: u32, name: String }),
+        of!(struct T { id: u32, user_id: u32, name: String }),
+    );
+    let tree = || of!(struct T { a: u8, b: i8, kids: Vec<Self> });
+    assert_compatible(tree(), of!(struct T { g: G, kids: Vec<Self> } struct G { a: u8, b: i8 }));
+    assert_compatible(tree(), of!(struct T { unit: (), a: u8, b: i8, kids: Vec<Self> }));
     assert_compatible(plain::<Vec<u32>>(), plain::<VecDeque<u64>>());
     assert_compatible(plain::<[u8; 32]>(), plain::<([u8; 16], [u8; 16])>());
     assert_compatible(
