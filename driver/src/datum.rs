@@ -193,7 +193,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn layout(root: &str) -> Layout {
-        layout::derive(root, |route| schema_probe::run::<T>(route, None))
+        layout::derive(root, |route, sample| schema_probe::run::<T>(route, None, sample))
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {

@@ -4,7 +4,7 @@
 //! once per enum variant. If the type rejects a placeholder, the recording ends there, at the same
 //! point in every program.
 
-use super::forward_macros::{deserializer_defaults, variant_defaults};
+use super::forward_macros::variant_defaults;
 use crate::panic_scope::PanicScope::TypeProbe;
 
 use mosaik_proto::Digest;
@@ -45,10 +45,40 @@ pub(super) fn former_fields<T: DeserializeOwned>(enums: &[(&[String], usize)]) -
     hash.as_bytes()[..8].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
+/// The values that a [`placeholder`] offers to types that parse them.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sample {
+    text: &'static str,
+    bytes: &'static [u8],
+    /// Makes a `Cbor` read its content directly, instead of from the bytes.
+    is_human_readable: bool,
+}
+
+impl Sample {
+    /// The default, and then values for times, dates, URLs, decimals and UUIDs.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        const TEXTS: [&str; 7] = [
+            "1970-01-01T00:00:00Z",
+            "1970-01-01T00:00:00",
+            "1970-01-01",
+            "00:00:00",
+            "http://a/",
+            "1",
+            "00000000-0000-0000-0000-000000000000",
+        ];
+        let with =
+            |is_human_readable| TEXTS.map(|text| Self { text, bytes: &[0; 16], is_human_readable });
+        [Self::default()].into_iter().chain([false, true].into_iter().flat_map(with))
+    }
+}
+
 /// Deserializes a placeholder: the simplest value of a type.
-pub(super) fn placeholder<'de, T: DeserializeSeed<'de>>(seed: T) -> Result<T::Value, Stop> {
+pub(super) fn placeholder<'de, T: DeserializeSeed<'de>>(
+    seed: T,
+    sample: Sample,
+) -> Result<T::Value, Stop> {
     // Starting half way down makes options and collections empty, so their content cannot fail.
-    let list = &mut List { left: MAX_REQUESTS, ..List::default() };
+    let list = &mut List { left: MAX_REQUESTS, sample, ..List::default() };
     seed.deserialize(Recorder { list, depth: DEPTH / 2 })
 }
 
@@ -63,6 +93,7 @@ struct List {
     variants: usize,
     /// Enums, identified by their variant names, and how many of those variants to include.
     cuts: Vec<(Vec<String>, usize)>,
+    sample: Sample,
 }
 
 /// A deserializer that records each call and returns a placeholder value.
@@ -125,14 +156,22 @@ impl<'de> Deserializer<'de> for Recorder<'_> {
         deserialize_f32 visit_f32 1.0,
         deserialize_f64 visit_f64 1.0,
         deserialize_char visit_char 'a',
-        deserialize_bytes visit_bytes b"",
-        deserialize_byte_buf visit_bytes b"",
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Stop> {
+        self.record("bytes", &[])?;
+        visitor.visit_bytes(self.list.sample.bytes)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Stop> {
+        self.record("byte_buf", &[])?;
+        visitor.visit_bytes(self.list.sample.bytes)
     }
 
     /// A `str` and a `String` are the same on the wire.
     fn deserialize_str<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Stop> {
         self.record("str", &[])?;
-        visitor.visit_str("")
+        visitor.visit_str(self.list.sample.text)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -182,7 +221,18 @@ impl<'de> Deserializer<'de> for Recorder<'_> {
         visitor.visit_seq(Items { blank: self, left: len })
     }
 
-    deserializer_defaults!();
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.deserialize_tuple(len, visitor)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        self.list.sample.is_human_readable
+    }
 
     fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Stop> {
         self.record("map", &[])?;

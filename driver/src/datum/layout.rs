@@ -16,6 +16,7 @@ use mosaik_proto::{
 
 use super::{
     Datum,
+    field_hash::Sample,
     schema_probe::{Found, PATHS},
 };
 use crate::sync::watch::lock;
@@ -47,8 +48,10 @@ struct Pending {
     outer: Vec<&'static str>,
 }
 
-/// Describes a type breadth first. `probe` finds the part at the end of a route.
-pub(super) fn derive(root: &str, probe: fn(&[usize]) -> Option<Found>) -> Layout {
+/// Describes a type breadth first. `run` finds the part at the end of a route.
+pub(super) fn derive(root: &str, run: fn(&[usize], Sample) -> Option<Found>) -> Layout {
+    // An element of a tuple is reached only through values for those before it.
+    let probe = |route: &[usize]| Sample::all().find_map(|sample| run(route, sample));
     let mut schema = Schema::default();
     let first = |found| Pending { path: root.into(), route: Vec::new(), found, outer: Vec::new() };
     let mut pending = VecDeque::from_iter(probe(&[]).map(first));

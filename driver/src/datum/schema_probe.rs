@@ -20,7 +20,7 @@ use serde::{
 };
 
 use super::{
-    field_hash::{Stop, placeholder},
+    field_hash::{Sample, Stop, placeholder},
     forward_macros::{deserializer_defaults, variant_defaults},
 };
 use crate::panic_scope::PanicScope::TypeProbe;
@@ -42,12 +42,15 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
     let mut pending = VecDeque::from([(root.to_owned(), Vec::new(), Vec::new())]);
     for _ in 0..PATHS {
         let Some((path, route, mut outer)) = pending.pop_front() else { return };
-        let Some(Found { mut shape, children, visitor, decodes, .. }) = run::<T>(&route, None)
+        let Some(Found { mut shape, children, visitor, decodes, .. }) =
+            run::<T>(&route, None, Sample::default())
         else {
             continue;
         };
         if decodes && let Shape::Fields { names, required } = &mut shape {
-            let needs = |at| run::<T>(&route, Some(at)).is_some_and(|found| !found.decodes);
+            let needs = |at| {
+                run::<T>(&route, Some(at), Sample::default()).is_some_and(|found| !found.decodes)
+            };
             required.extend((0..names.len()).filter(|at| needs(*at)).map(|at| names[at].clone()));
         }
         if !schema.insert(path.clone(), shape) {
@@ -68,7 +71,11 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
     }
 }
 
-pub(super) fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) -> Option<Found> {
+pub(super) fn run<T: DeserializeOwned>(
+    route: &[usize],
+    omitted: Option<usize>,
+    sample: Sample,
+) -> Option<Found> {
     let mut found = None;
     // A run always ends in an error. A panic leaves its path undescribed.
     let _ = TypeProbe.catch(|| {
@@ -78,6 +85,7 @@ pub(super) fn run<T: DeserializeOwned>(route: &[usize], omitted: Option<usize>) 
             depth: 0,
             cbor: false,
             omitted,
+            sample,
             key: None,
         })
         .is_ok()
@@ -109,6 +117,8 @@ struct Probe<'a> {
     cbor: bool,
     /// The field to leave out of a struct in CBOR at the end of the route.
     omitted: Option<usize>,
+    /// For the elements of a tuple or map that precede the one on the route.
+    sample: Sample,
     /// See [`Found::key`].
     key: Option<u64>,
 }
@@ -287,7 +297,7 @@ impl<'a> Parts<'a> {
     fn next<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
         if let Some(before) = self.before.checked_sub(1) {
             self.before = before;
-            return placeholder(seed);
+            return placeholder(seed, self.probe.as_ref().ok_or(Stop)?.sample);
         }
         seed.deserialize(self.probe.take().ok_or(Stop)?)
     }
@@ -333,7 +343,7 @@ impl<'de, I: Iterator<Item = &'static str>> MapAccess<'de> for PlaceholderFields
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Stop> {
-        placeholder(seed)
+        placeholder(seed, Sample::default())
     }
 }
 

@@ -79,6 +79,10 @@ fn wire_09_a_number_with_another_encoding_is_refused() {
     assert_refused(plain::<f32>(), plain::<f64>(), "`f32`");
     assert_refused(plain::<[i32; 32]>(), plain::<[u32; 32]>(), "`i32`");
     assert_refused(plain::<BTreeMap<u8, i32>>(), plain::<Vec<(u8, u32)>>(), "`item[value]`");
+    type Time = chrono::DateTime<chrono::Utc>;
+    assert_refused(plain::<(Time, i64)>(), plain::<(Time, u64)>(), "`item.1`");
+    assert_refused(plain::<(Cbor<String>, Time, i64)>(), plain::<(Cbor<String>, Time, u64)>(), "`item.2`");
+    assert_refused(plain::<BTreeMap<chrono::NaiveDate, i8>>(), plain::<BTreeMap<String, u8>>(), "`item[value]`");
     assert_refused(of!(struct T { a: String, b: i64 }), plain::<(String, u64)>(), "`item.b`");
 }
 
