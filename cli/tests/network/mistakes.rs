@@ -101,7 +101,7 @@ const ROWS: &[Row] = rows! {
         log: &["ERROR", "`enum { Charge, Deposit }` in this program but `enum { Deposit }`"],
         asked: "secret of the ledger",
         why: &["`enum { Charge, Deposit }` in this program"],
-        cli: Some((1, &["enum { Charge, Deposit }"])),
+        cli: Some((1, &["type mismatch", "enum { Charge, Deposit }"])),
         top: Some((1, &["enum { Charge, Deposit }"])),
     }
     mistyped_stream {
@@ -280,6 +280,7 @@ impl Row {
         }
         assert!(self.log.is_empty() || lines(self.log) == self.lines, "each node logs it once");
         assert!(self.log.contains(&MISTAKE) || lines(&[MISTAKE]) == 0, "there is no evidence");
+        assert_eq!(lines(&[WAITING, "incompatible type change"]), 0);
         assert_eq!(lines(&["secret of the ledger"]), 0);
         println!("the row has passed");
     }

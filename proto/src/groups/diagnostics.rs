@@ -4,6 +4,7 @@ use alloc::{format, vec::Vec};
 
 use super::{Env, GroupsCore};
 use crate::{
+    discovery::Abilities,
     ids::{ChannelId, GroupId, PeerId},
     inspect,
     links::DownReason,
@@ -57,6 +58,7 @@ impl GroupsCore {
     ) -> Topic {
         let mut findings = Findings::default();
         let bonds = self.groups.get(id).map(|group| &group.member.bonds);
+        let mut refuser = None;
         for entry in env.catalog.peers() {
             let peer = entry.id();
             let bonded = bonds.is_some_and(|bonds| bonds.get(&peer).is_some());
@@ -65,6 +67,9 @@ impl GroupsCore {
             let reason = if bonded {
                 Reason::Connected
             } else if listed {
+                if entry.abilities().has(Abilities::REFUSED_LOG) {
+                    refuser = Some(peer);
+                }
                 match self.shared.refusals.get(&(*id, peer)) {
                     Some(refusal) => Reason::Refused(refusal),
                     None if env.paths.get(&peer).is_none() => link(&peer),
@@ -85,6 +90,12 @@ impl GroupsCore {
                  {seconds} s; `mosaik recover` only shortens that wait"
             )
         });
-        Topic { problem, ..findings.of(What::Joined(*id)) }
+        let refusal = refuser.map(|peer| {
+            format!(
+                "member {peer} has refused to open a log, because its `Command` type has changed. \
+                 Its data is intact, so deploy the previous program there, and do not run `mosaik recover`"
+            )
+        });
+        Topic { problem: refusal.or(problem), ..findings.of(What::Joined(*id)) }
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     discovery::rejection::Refused,
-    groups::Blocked,
+    groups::{Blocked, Mismatch, StoreFault},
     ids::PeerId,
     support::refusals::By,
     tickets,
@@ -165,7 +165,7 @@ impl Cause {
     }
 
     /// Returns the category of the reason why a group is unavailable.
-    pub(super) const fn of_blocked(blocked: &Blocked) -> Self {
+    pub(super) fn of_blocked(blocked: &Blocked) -> Self {
         match blocked {
             Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. } | Blocked::Founders => {
                 Self::NoQuorum
@@ -174,6 +174,9 @@ impl Cause {
             | Blocked::Undecided { .. }
             | Blocked::Stopped(_)
             | Blocked::OtherCluster { .. } => Self::TwoHistories,
+            Blocked::StoreFailed(StoreFault::Failed(why)) if Mismatch::is_explanation(why) => {
+                Self::OtherType
+            }
             Blocked::StoreFailed(_) | Blocked::StoreStalled => Self::Disk,
             _ => Self::Blocked,
         }

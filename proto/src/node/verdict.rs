@@ -17,7 +17,7 @@ use crate::{
 /// The state of a handle, with the explanation if it does not work.
 #[derive(Debug)]
 pub enum Verdict {
-    /// The handle has a peer, or needs none.
+    /// The handle has a peer, needs none, or has had its refusal logged.
     Works,
     /// The handle has no peer, which is normal while nodes start or change their roles.
     Waits(Why),
@@ -144,6 +144,8 @@ impl NodeCore {
 /// call, still takes the next one.
 fn is_served(role: Role, reason: Reason) -> bool {
     match reason {
+        // STR-65: the warning is logged already.
+        Reason::Refused(refusal) if refusal.code.is_about_layout() => true,
         Reason::Refused(refusal) => role == Role::Caller && !refusal.code.denies_access(),
         reason => reason.is_connected(),
     }
