@@ -65,6 +65,8 @@ use crate::{
     telemetry::metrics::NodeMetrics,
 };
 
+/// How long after its last failure a handler or worker is reported as failing (INS-07).
+pub(crate) const PROBLEM_LIFETIME: Duration = Duration::from_secs(60);
 /// The maximum number of peers found in address books that can be queued for the event loop.
 const MAX_FOUND_PEERS: usize = 1_024;
 

@@ -237,7 +237,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function);
         let reported = self.zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
-        let stats = Arc::new(Stats::new(metrics, reported, layouts));
+        let clock = self.registry.shared.clock.clone();
+        let stats = Arc::new(Stats::new(metrics, reported, layouts, clock));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
         let terms = (self.demands, self.max_concurrent, self.keyed_timeout);

@@ -1,6 +1,7 @@
 //! The statistics of a handler: running, served and failed calls.
 
 use std::{
+    panic::AssertUnwindSafe,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -11,6 +12,7 @@ use std::{
 use mosaik_proto::{functions::Returned, internal::Layouts, wire::CloseCode};
 
 use super::metrics::HandlerMetrics;
+use crate::{runtime::clock::Clock, shared::PROBLEM_LIFETIME};
 
 /// The longest first poll for which a function may still share a task with other invocations.
 const SLOW_POLL: Duration = Duration::from_micros(50);
@@ -27,6 +29,10 @@ pub struct Stats {
     inflight: AtomicU64,
     /// The number of application errors since the last successful call.
     errors_in_a_row: AtomicU64,
+    /// The time of the last application error, in milliseconds of the monotonic clock.
+    last_error_ms: AtomicU64,
+    /// Reading it cannot observe a broken invariant, so `Stats` stays unwind safe.
+    clock: AssertUnwindSafe<Clock>,
     /// True if the function's most recent first poll was slow.
     slow: AtomicBool,
     /// The number of retirements for which the handler refuses calls.
@@ -44,6 +50,7 @@ impl Stats {
         metrics: HandlerMetrics,
         reported: Option<&'static str>,
         layouts: Arc<Layouts>,
+        clock: Clock,
     ) -> Self {
         let [served, failed, inflight, suspensions] = [0; 4].map(AtomicU64::new);
         Self {
@@ -51,6 +58,8 @@ impl Stats {
             failed,
             inflight,
             errors_in_a_row: AtomicU64::new(0),
+            last_error_ms: AtomicU64::new(0),
+            clock: AssertUnwindSafe(clock),
             slow: AtomicBool::new(false),
             suspensions,
             metrics,
@@ -84,7 +93,9 @@ impl Stats {
     pub(super) fn persistent_errors(&self) -> Option<u64> {
         let errors = self.errors_in_a_row.load(Ordering::Relaxed);
         let limit = if errors >= self.served() { FIRST_ERRORS } else { LATER_ERRORS };
-        (errors >= limit).then_some(errors)
+        let last_ms = self.last_error_ms.load(Ordering::Relaxed);
+        let age = Duration::from_millis(self.clock.mono().as_millis().saturating_sub(last_ms));
+        (errors >= limit && age < PROBLEM_LIFETIME).then_some(errors)
     }
 
     /// Records the duration of the function's first poll, and returns whether it was slow.
@@ -133,7 +144,12 @@ impl InFlightGuard {
         self.served = outcome.is_ok();
         let errors = &self.stats.errors_in_a_row;
         match outcome {
-            Ok(Returned::Err(_)) => _ = errors.fetch_add(1, Ordering::Relaxed),
+            Ok(Returned::Err(_)) => {
+                self.stats
+                    .last_error_ms
+                    .store(self.stats.clock.mono().as_millis(), Ordering::Relaxed);
+                errors.fetch_add(1, Ordering::Relaxed);
+            }
             Ok(Returned::Ok(_)) if errors.load(Ordering::Relaxed) > 0 => {
                 errors.store(0, Ordering::Relaxed)
             }

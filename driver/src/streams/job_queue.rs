@@ -14,9 +14,11 @@ use mosaik_proto::{
     internal::sorted::{SortedMap, SortedSet},
     node,
     streams::{Claim, JobStatus, JobUpdate, Jobs, Request, item},
+    time::Instant,
 };
 
 use super::corridor::stage_inputs::StageInputs;
+use crate::shared::PROBLEM_LIFETIME;
 use crate::sync::receive_queue::{ReceiveQueue, State};
 
 /// The settings of a worker.
@@ -91,8 +93,8 @@ struct Bookkeeping {
 enum Record {
     #[default]
     Unknown,
-    /// It has dropped a job that had come back before.
-    DropsAgain,
+    /// It has dropped so many jobs that had come back before, the last one at this time.
+    DropsAgain(usize, Instant),
     Confirms,
 }
 
@@ -121,9 +123,13 @@ impl JobQueue {
         self.arrived.lock().extra.stopped
     }
 
-    /// Returns true if the worker has confirmed no job, and has dropped a redelivered one.
-    pub(crate) fn never_confirms(&self) -> bool {
-        self.stage().is_none() && self.arrived.lock().extra.record == Record::DropsAgain
+    /// Returns true if the worker has confirmed no job, and keeps dropping redelivered ones.
+    pub(crate) fn never_confirms(&self, now: Instant) -> bool {
+        /// More than a single job that fails until it is a dead letter usually causes.
+        const DROPS: usize = 5;
+        self.stage().is_none()
+            && matches!(self.arrived.lock().extra.record,
+                Record::DropsAgain(DROPS.., at) if now.since(at) < PROBLEM_LIFETIME)
     }
 
     /// Splits a batch into jobs and queues them, so that each can be acknowledged separately.
@@ -297,15 +303,22 @@ impl JobQueue {
     }
 
     /// Moves the pending acknowledgements and job updates into `events`.
-    pub(crate) fn requests(&self, consumer: ConsumerId, events: &mut VecDeque<node::Event>) {
+    pub(crate) fn requests(
+        &self,
+        consumer: ConsumerId,
+        now: impl Fn() -> Instant,
+        events: &mut VecDeque<node::Event>,
+    ) {
         let bookkeeping = &mut self.arrived.lock().extra;
         let outcomes = std::mem::take(&mut bookkeeping.outcomes);
         if bookkeeping.record != Record::Confirms {
-            if outcomes.iter().any(|outcome| outcome.done) {
-                bookkeeping.record = Record::Confirms;
-            } else if outcomes.iter().any(|outcome| outcome.from.deliveries > 1) {
-                bookkeeping.record = Record::DropsAgain;
-            }
+            let again = outcomes.iter().filter(|outcome| outcome.from.deliveries > 1).count();
+            bookkeeping.record = match bookkeeping.record {
+                _ if outcomes.iter().any(|outcome| outcome.done) => Record::Confirms,
+                record if again == 0 => record,
+                Record::DropsAgain(before, _) => Record::DropsAgain(before + again, now()),
+                _ => Record::DropsAgain(again, now()),
+            };
         }
         events.extend(outcomes.into_iter().map(|Outcome { from, last, done }| {
             let Claim { subscription, incarnation, number: first, deliveries } = from;
@@ -407,7 +420,7 @@ mod tests {
         }
         job_queue.settle(claim(8, 2), true);
         let mut events = VecDeque::new();
-        job_queue.requests(ConsumerId(1), &mut events);
+        job_queue.requests(ConsumerId(1), || Instant::ZERO, &mut events);
         let reported = events.into_iter().map(|event| match event {
             node::Event::Streams(Request::Settle { first, last, done, deliveries, .. }) => {
                 (first, last, done, deliveries)

@@ -245,7 +245,7 @@ impl ConsumerState {
         self.progress(queue, events);
         events.extend(queue.requests.drain(..).map(node::Event::Streams));
         if let Some(job_queue) = &self.job_queue {
-            job_queue.requests(consumer, events);
+            job_queue.requests(consumer, || self.subscriptions.clock.mono(), events);
         }
         if queue.handle != Handle::Open {
             queue.close_reported = true;
@@ -407,7 +407,9 @@ impl ConsumerState {
     }
 
     pub(crate) fn never_confirms(&self) -> bool {
-        self.job_queue.as_ref().is_some_and(JobQueue::never_confirms)
+        self.job_queue
+            .as_ref()
+            .is_some_and(|jobs| jobs.never_confirms(self.subscriptions.clock.mono()))
     }
 
     pub(crate) const fn is_worker(&self) -> bool {
