@@ -150,6 +150,9 @@ const ROWS: &[Row] = rows! {
         cli: Some((1, &["stuck consumer", "at stock", "call `confirm()`"])),
         top: Some((1, &["call `confirm()`"])),
     }
+    no_confirm_in_a_queue {
+        log: &["WARN", "probable mistake: the workers of a queue", "call `confirm()`"],
+    }
     network_dropped {
         log: &["WARN", "its last `Network` was dropped"],
     }

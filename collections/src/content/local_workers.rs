@@ -31,6 +31,19 @@ const REFUSED_JOBS: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct LocalWorkers(Mutex<State>);
 
+#[derive(Debug)]
+enum Drops {
+    Counting(u32),
+    /// The program knows how to end a delivery, or has been told.
+    Done,
+}
+
+impl Default for Drops {
+    fn default() -> Self {
+        Self::Counting(0)
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
     created: u32,
@@ -40,6 +53,8 @@ struct State {
     pending: Vec<Pending>,
     /// How often the confirmation of a job was refused for the writes of others.
     refusals: SortedMap<JobId, u32>,
+    /// The jobs that the application has dropped, until a delivery ends in another way.
+    drops: Drops,
     next_check: Instant,
     /// The time at which a stopping member has returned its running jobs.
     released_at: Option<Instant>,
@@ -57,6 +72,18 @@ struct Pending {
 }
 
 impl LocalWorkers {
+    /// INS-07: notes how a delivery has ended. Returns true once if all jobs are just dropped.
+    pub(crate) fn never_confirm(&self, is_dropped: bool) -> bool {
+        const DROPS: u32 = 6;
+        let drops = &mut self.lock().drops;
+        let count = match drops {
+            Drops::Counting(before) if is_dropped => *before + 1,
+            _ => 0,
+        };
+        *drops = if (1..DROPS).contains(&count) { Drops::Counting(count) } else { Drops::Done };
+        count == DROPS
+    }
+
     /// Returns the id of a new worker. `generation` counts the replicas that this node has discarded.
     pub(crate) fn open(&self, session: SessionNumber, generation: u64) -> WorkerId {
         let mut state = self.lock();

@@ -400,6 +400,16 @@ impl<T: Value> Claim<T> {
 
 impl<T: Value> Drop for Claim<T> {
     fn drop(&mut self) {
+        let is_dropped = matches!(self.on_drop, OnDrop::Release)
+            && self.is_running()
+            && !self.handle.admin().is_stopping();
+        if self.scope.is_some() && self.local.never_confirm(is_dropped) {
+            tracing::warn!(
+                jobs = std::any::type_name::<T>(),
+                "probable mistake: the workers of a queue have confirmed no job, so its jobs are \
+                 delivered again; call `confirm()` on each job that is done"
+            );
+        }
         let command = match std::mem::replace(&mut self.on_drop, OnDrop::Nothing) {
             OnDrop::Nothing => return,
             _ if !self.is_running() => return,

@@ -4,7 +4,7 @@ use std::{sync::mpsc, time::Duration};
 
 use mosaik::{
     Group, GroupKey, Network, PeerId, SecretKey, Tag, UniqueId,
-    collections::Map,
+    collections::{Map, Queue},
     functions::{CallError, Caller, Handler},
     groups::{ApplyContext, ConsensusConfig, LogReplaySync, StateMachine},
     streams::{Consumer, Producer},
@@ -180,6 +180,18 @@ pub(super) async fn no_confirm(host: &Host) -> Scene {
     tokio::spawn(async move { while worker.next().await.is_some() {} });
     soon(producer.send(1)).await.expect("accepted");
     Scene::new(&stock, (producer, till))
+}
+
+pub(super) async fn no_confirm_in_a_queue(host: &Host) -> Scene {
+    let till = host.node("till", &[]).await;
+    let queue = Queue::<u8>::new(&till, "mails");
+    soon(queue.when().online()).await;
+    let mut worker = queue.worker(1);
+    for job in 0..8 {
+        soon(queue.push(job)).await.expect("accepted");
+        drop(soon(worker.next()).await);
+    }
+    Scene::empty()
 }
 
 /// The program ends with its consumer, before the node has stopped.
