@@ -154,8 +154,9 @@ pub(crate) struct Shared {
     pub(crate) is_draining: Watched<bool>,
     /// True once the event loop has ended, which is before the node has stopped.
     pub(crate) has_ended: Watched<bool>,
-    /// True from a shutdown by the drop of the last `Network`, until that is logged.
+    /// True if the drop of the last `Network` has begun the shutdown.
     pub(crate) was_dropped: AtomicBool,
+    drop_warning: Once,
     pub(crate) metrics: NodeMetrics,
     pub(crate) memory: Arc<Memory>,
     /// The data directory, if the node has one.
@@ -237,6 +238,7 @@ impl Shared {
             is_draining: Watched::new(false),
             has_ended: Watched::new(false),
             was_dropped: AtomicBool::new(false),
+            drop_warning: Once::new(),
             metrics,
             data_dir,
             founders,
@@ -585,13 +587,17 @@ impl Shared {
     /// INS-08: warns once that a handle has outlived the last `Network`, if that ended the node.
     #[cold]
     pub(crate) fn warn_if_dropped(&self) {
-        if self.was_dropped.swap(false, Ordering::Relaxed) {
+        if !self.was_dropped.load(Ordering::Relaxed) {
+            return;
+        }
+        // A second caller waits for the line, because its program may exit next.
+        self.drop_warning.call_once(|| {
             tracing::warn!(
                 "the node has shut down because its last `Network` was dropped, so its open \
                  streams, functions and collections no longer work; keep a `Network` for as long \
                  as they are used, or call `shutdown`"
             );
-        }
+        });
     }
 
     /// Releases the data directory after all tasks have finished, and then marks the node as
