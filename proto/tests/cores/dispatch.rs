@@ -26,7 +26,7 @@ fn no_report_is_hidden_from_the_drivers_lint() {
         enums.iter().flat_map(|(text, name)| hidden_variants(text, name)).collect();
     assert_eq!(
         hidden,
-        ["MembersMemory", "IndexFloors", "ProbeUdp", "DialTcp"],
+        ["Difference", "Layouts", "MembersMemory", "IndexFloors", "ProbeUdp", "DialTcp"],
         "`wildcard_enum_match_arm` ignores hidden variants: give a new one its arm in the driver, and list it here"
     );
 }
