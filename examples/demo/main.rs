@@ -204,7 +204,9 @@ fn interruption() -> io::Result<impl Future<Output = ()>> {
         use signal::windows::{ctrl_break, ctrl_c, ctrl_close};
         (ctrl_c(), ctrl_break(), ctrl_close())
     };
-    let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
+    let mut interrupt = interrupt?;
+    let mut terminate = terminate?;
+    let mut hangup = hangup?;
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}

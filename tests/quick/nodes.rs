@@ -7,7 +7,7 @@ use mosaik::{
 };
 use mosaik_testkit::soon;
 
-/// Returns the builder of a node that finds only the peers that it is told of.
+/// Returns the builder of a node that finds only its seeds and the peers that it dials.
 pub(crate) fn isolated(id: NetworkId) -> NetworkBuilder {
     Network::builder(id).with_books(Books::isolated())
 }

@@ -42,7 +42,9 @@ fn insert(member: &mut Process, number: u64) -> Vec<u64> {
 
 #[test]
 fn a_map_survives_the_kill_of_each_member_and_of_all() -> anyhow::Result<()> {
-    let (id, dir, program) = (NetworkId::random(), TempDir::new(), env::current_exe()?);
+    let id = NetworkId::random();
+    let dir = TempDir::new();
+    let program = env::current_exe()?;
     let start = |index: usize| {
         let role = format!("{id} {index}");
         let mut command = child_role::configure(Command::new(&program), module_path!(), &role);

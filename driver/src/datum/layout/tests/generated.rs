@@ -72,7 +72,8 @@ impl Source {
 
     /// Changes one random place of the type.
     fn change(&mut self, of: &mut Type) {
-        let (choice, a, b) = (self.below(10), self.below(2), self.below(2));
+        let choice = self.below(10);
+        let [a, b] = [self.below(2), self.below(2)];
         match (of, choice) {
             (of, 0) => *of = Type::Newtype(Box::new(of.clone())),
             (of, 1) => *of = Type::Struct(vec![(self.name(), of.clone())]),
