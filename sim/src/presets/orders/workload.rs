@@ -151,7 +151,8 @@ async fn process(shop: Arc<Shop>, line: Line, job: Job<Order>) {
             }
             return;
         }
-        2 => shop.node.host().sleep(ACK_TIMEOUT + millis(&mut rng, 0, 100)).await,
+        // The confirmation comes before or after the end of the deadline's grace (QUE-45).
+        2 => shop.node.host().sleep(ACK_TIMEOUT + millis(&mut rng, 0, 1_500)).await,
         3 => {
             shop.node.host().sleep(ACK_TIMEOUT / 2).await;
             let _ = job.extend_deadline(ACK_TIMEOUT).await;
