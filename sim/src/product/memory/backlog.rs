@@ -88,6 +88,11 @@ impl Plan {
             incident: incidents[rng.below(3) as usize],
         }
     }
+
+    /// Returns true if durable workers alone limit the backlog while the first worker is away.
+    fn others_are_durable(&self) -> bool {
+        self.workers.len() > 1 && !self.workers[1..].contains(&Role::Client)
+    }
 }
 
 impl Backlog {
@@ -143,6 +148,14 @@ impl Backlog {
                 self.cluster.crash(host);
                 self.pass(8 * SECOND)?;
                 self.burst()?;
+                if self.plan.workers[0] == Role::Client && self.plan.others_are_durable() {
+                    // The backlog may not fit the worker, which must resume once they have drained it.
+                    let network = self.cluster.start(host);
+                    let _store = self.plan.is_in_store.then(|| <Store>::new(&network, "shop"));
+                    let _queue = (!self.plan.is_in_store).then(|| self.open(host)).transpose()?;
+                    self.work_off()?;
+                    return self.start_worker(host);
+                }
                 self.start_worker(host)
             }
             Incident::Replacement => {
