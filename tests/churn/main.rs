@@ -38,13 +38,17 @@ const ROWS: &[Row] = &[
     Row::new("eventual keys", keys::eventual).warm_up(72).operations(24),
     Row::new("watchers", collections::watchers),
     Row::new("collections", collections::replicated).operations(24).settle(15),
-    Row::new("eventual collections", collections::eventual).operations(24).settle(15),
+    Row::new("eventual collections", collections::eventual).warm_up(48).operations(24).settle(15),
     Row::new("parts of a store", collections::store_parts).warm_up(70),
     // An empty part exists until it is deleted, and keeps its record in the catalog. The warm-up
     // fills the tail of the log.
     Row::new("emptied parts", collections::emptied_parts).warm_up(450).history(2 * RESULTS),
-    // Up to `TOMBSTONES`, in the store and on each node.
-    Row::new("deleted parts", collections::deleted_parts).warm_up(70).history(2 * RESULTS),
+    // Up to `TOMBSTONES`, in the store and on each node. A period spans enough compactions that one
+    // more does not look like growth.
+    Row::new("deleted parts", collections::deleted_parts)
+        .warm_up(70)
+        .operations(96)
+        .history(2 * RESULTS),
     Row::new("created names", names::created).warm_up(NAMES).operations(40).history(2 * RESULTS),
     Row::new("deleted collections", collections::deleted).operations(24).history(2 * RESULTS),
     Row::new("one collection, reopened", collections::reopened).operations(24),
@@ -59,7 +63,8 @@ const ROWS: &[Row] = &[
     Row::new("producers", streams::producers).warm_up(300),
     Row::new("consumer groups", streams::consumer_groups).warm_up(330),
     Row::new("jobs that fail", streams::failing_jobs).warm_up(300),
-    Row::new("functions", functions::functions).warm_up(NAMES),
+    // Up to `LAYOUTS_HELD` of declared types, at both ends of a channel.
+    Row::new("functions", functions::functions).warm_up(NAMES).history(50),
     Row::new("calls with long timeouts", functions::long_timeouts).operations(200),
     // Up to `KEYS_KEPT`, at the caller and at the handler.
     Row::new("idempotency keys", functions::idempotency_keys).operations(200).history(600),
