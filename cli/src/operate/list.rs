@@ -55,7 +55,7 @@ pub(crate) struct Members {
 enum Goal {
     /// Up to date and accepting writes
     Online,
-    /// Online, and able to lose any one voter: each that counts has just stored a write. Closed groups are checked too
+    /// Online, and able to lose any one voter: each that counts has just stored a write. Closed groups are checked too. Before its first write, a group passes with one voter and three members
     Redundant,
 }
 
