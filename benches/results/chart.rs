@@ -1,6 +1,6 @@
 //! The chart: mosaik's lead over the best other system, in every line of the [`SECTIONS`].
 //!
-//! No line is left out, so the chart has the wins and losses of those tables.
+//! No line or system is left out, so the chart has every loss of those tables.
 
 use crate::{
     comparison::Comparison,
@@ -21,6 +21,9 @@ const NAME_LEFT: usize = 398;
 /// The space of the bars, without their labels.
 const BARS_LEFT: f64 = 530.0;
 const BARS_WIDTH: f64 = 205.0;
+
+const OMISSIONS: &str = "Hosts are network namespaces on one machine. \
+    The page has further benchmarks, such as tail latency, and lists their losses.";
 
 /// The opaque background keeps the text legible if the page ignores the colour scheme.
 const STYLE: &str = "  <style>
@@ -58,6 +61,7 @@ pub(crate) fn draw(records: &Records) -> Option<String> {
     for (section, comparisons) in sections.iter().filter(|(_, found)| !found.is_empty()) {
         lines.top += GAP;
         lines.add(&heading(*section, scale));
+        lines.add(&text(MARGIN, "note", section.setup));
         for comparison in comparisons {
             lines.add(&row(comparison, scale));
         }
@@ -117,7 +121,7 @@ fn notes(all: &[&Comparison<'_>]) -> Vec<String> {
     let sides = all.iter().flat_map(|it| [&it.ours, &it.theirs]);
     let machines = distinct(sides.map(|side| format!("{}.", side.record.run.machine)));
     let versions = distinct(commits.chain(products)).join(", ") + ".";
-    [legend, versions].into_iter().chain(machines).collect()
+    [legend, OMISSIONS.to_owned(), versions].into_iter().chain(machines).collect()
 }
 
 fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
@@ -172,12 +176,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_has_a_bar_against_the_best_system_of_its_table() {
+    fn every_line_has_a_bar_against_the_best_of_all_systems() {
         let records = Records::sample(&[
             "lan/pubsub/1KiB/1:1 mosaik abc =40",
             "lan/pubsub/1KiB/1:1 nats abc =10",
             "lan/pubsub/1KiB/1:1 zenoh abc =20",
-            "lan/pubsub/1KiB/1:1 mosaik-udp abc =4",
+            "lan/pubsub/1KiB/1:1 mosaik-udp abc =10",
             "lan/pubsub/1KiB/1:1 quinn abc =8",
             "lan/roundtrip mosaik abc p50=50",
             "lan/roundtrip zenoh-tls abc p50=100",
@@ -187,7 +191,8 @@ mod tests {
             ("x=\"632.5\" y=\"3\" width=\"102.5\" height=\"14\" class=\"ahead\"", 2),
             ("x=\"530.0\" y=\"3\" width=\"102.5\" height=\"14\" class=\"behind\"", 1),
             ("Orange", 1),
-            (">mosaik abc, zenoh 1.0, quinn 1.0.<", 1),
+            ("mosaik has no TCP", 1),
+            (">mosaik abc, zenoh 1.0.<", 1),
             ("abc", 1),
         ] {
             assert_eq!(svg.matches(part).count(), count, "{part} in {svg}");

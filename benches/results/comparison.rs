@@ -1,7 +1,7 @@
 //! A figure of mosaik beside that of another system.
 
 use crate::{
-    layout::{Line, Peer, Section},
+    layout::{Line, Peer, Section, all_peers},
     records::{Record, Records},
     statistics::Summary,
 };
@@ -29,11 +29,18 @@ impl<'a> Comparison<'a> {
         Some(Self { line, ours: side(ours, "mosaik")?, theirs: side(peer.0, peer.1)? })
     }
 
-    /// Compares mosaik with the best other system of a section.
+    /// Compares mosaik, in the setup of a section, with each other system that has the figure.
+    pub(crate) fn with_each(
+        records: &'a Records,
+        section: Section,
+        line: Line,
+    ) -> impl Iterator<Item = Self> {
+        all_peers().filter_map(move |peer| Self::new(records, line, section.ours, peer))
+    }
+
+    /// Returns the least favourable of [`Self::with_each`].
     pub(crate) fn with_best(records: &'a Records, section: Section, line: Line) -> Option<Self> {
-        let all =
-            section.peers.iter().filter_map(|peer| Self::new(records, line, section.ours, *peer));
-        all.min_by(|a, b| a.lead().total_cmp(&b.lead()))
+        Self::with_each(records, section, line).min_by(|a, b| a.lead().total_cmp(&b.lead()))
     }
 
     /// Returns the factor by which mosaik's median is better. It is below 1 if mosaik is behind.

@@ -1,16 +1,20 @@
 //! The rows of the tables and of the chart, and their labels.
 
-/// mosaik, and mosaik with its bulk data on UDP, as the records name them.
+/// mosaik with all ports open, as the records name it.
 pub(crate) const MOSAIK: &str = "mosaik";
-pub(crate) const UDP_ONLY: &str = "mosaik-udp";
 
 /// Another system: its name in the records, and for readers. The first word names the product.
 pub(crate) type Peer = (&'static str, &'static str);
 
-/// The systems that mosaik is compared with when it may use TCP.
+/// The systems that use TCP.
 pub(crate) const PEERS: [Peer; 4] =
     [("zenoh", "zenoh"), ("zenoh-tls", "zenoh TLS"), ("nats", "NATS"), ("etcd", "etcd")];
 const QUIC_PEERS: [Peer; 2] = [("zenoh-quic", "zenoh QUIC"), ("quinn", "quinn")];
+
+/// Returns all other systems. Whatever its setup, mosaik is behind if any of them is better.
+pub(crate) fn all_peers() -> impl Iterator<Item = Peer> {
+    PEERS.into_iter().chain(QUIC_PEERS)
+}
 
 /// The tables with a column for each system. The chart shows all their lines.
 pub(crate) const SECTIONS: [Section; 4] = [MESSAGING, MESSAGING_UDP, DURABLE, PIPELINE];
@@ -22,7 +26,10 @@ pub(crate) struct Section {
     pub(crate) title: &'static str,
     /// The anchor of that heading, and the name of the table's markers.
     pub(crate) anchor: &'static str,
+    /// The conditions, which the chart states below the heading.
+    pub(crate) setup: &'static str,
     pub(crate) ours: &'static str,
+    /// The columns of the table.
     pub(crate) peers: &'static [Peer],
     pub(crate) lines: &'static [Line],
 }
@@ -30,6 +37,7 @@ pub(crate) struct Section {
 pub(crate) const MESSAGING: Section = Section {
     title: "Messaging",
     anchor: "messaging",
+    setup: "All UDP and TCP ports are open. Of the others, only those with TLS or QUIC, and quinn, encrypt.",
     ours: MOSAIK,
     peers: &PEERS,
     lines: &MESSAGES,
@@ -37,7 +45,8 @@ pub(crate) const MESSAGING: Section = Section {
 pub(crate) const MESSAGING_UDP: Section = Section {
     title: "UDP only",
     anchor: "udp-only",
-    ours: UDP_ONLY,
+    setup: "mosaik has no TCP, so its bulk data uses QUIC. The others keep their transports.",
+    ours: "mosaik-udp",
     peers: &QUIC_PEERS,
     lines: &MESSAGES,
 };
@@ -45,6 +54,7 @@ pub(crate) const MESSAGING_UDP: Section = Section {
 pub(crate) const ONE_PORT: Section = Section {
     title: "One open port",
     anchor: "one-open-port",
+    setup: "mosaik's firewalls admit one port, for UDP and TCP, as the checklist recommends.",
     ours: "mosaik-one-port",
     peers: &[("mosaik-open", "with all ports open")],
     lines: &MESSAGES,
@@ -52,12 +62,19 @@ pub(crate) const ONE_PORT: Section = Section {
 pub(crate) const DURABLE: Section = Section {
     title: "Durable writes",
     anchor: "durable-writes",
+    setup: "Three members on one disk. Callers run inside a mosaik member, but are clients of the others. NATS does not sync.",
     ours: MOSAIK,
     peers: &PEERS,
     lines: &WRITES,
 };
-const PIPELINE: Section =
-    Section { title: "Pipeline", anchor: "pipeline", ours: MOSAIK, peers: &PEERS, lines: &ORDERS };
+const PIPELINE: Section = Section {
+    title: "Pipeline",
+    anchor: "pipeline",
+    setup: "Orders pass three replicated matchers. Only mosaik syncs, encrypts and commits in batches.",
+    ours: MOSAIK,
+    peers: &PEERS,
+    lines: &ORDERS,
+};
 
 /// One figure of a row, in which mosaik is compared with other systems.
 #[derive(Clone, Copy)]
@@ -100,10 +117,12 @@ const WRITES: [Line; 6] = [
     Line::rate("jobs/s, 64 callers", "lan/durable/jobs/64", ""),
 ];
 
-const ORDERS: [Line; 3] = [
+const ORDERS: [Line; 5] = [
     Line::rate("orders/s", "lan/pipeline", ""),
     Line::time("p50 at 2,000 orders/s, ms", "lan/pipeline", "p50"),
     Line::time("p99 at 2,000 orders/s, ms", "lan/pipeline", "p99"),
+    Line::time("p99.9 at 2,000 orders/s, ms", "lan/pipeline", "p99.9"),
+    Line::time("max at 2,000 orders/s, ms", "lan/pipeline", "max"),
 ];
 
 /// The open loops: their name, their values, and the size of their content by default.

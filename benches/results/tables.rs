@@ -2,7 +2,7 @@
 
 use crate::{
     comparison::Comparison,
-    layout::{MOSAIK, ONE_PORT, OPEN_LOOPS, PEERS, PHASES, SECTIONS, Section, UDP_ONLY},
+    layout::{MOSAIK, ONE_PORT, OPEN_LOOPS, PEERS, PHASES, SECTIONS, Section},
     records::{Record, Records, Run},
     statistics::{Summary, number},
 };
@@ -78,12 +78,9 @@ fn latencies(records: &Records) -> String {
 fn losses(records: &Records) -> String {
     let mut list = String::new();
     for section in SECTIONS {
-        // A user who cannot open a TCP port also loses to the systems that use one.
-        let over_tcp = if section.ours == UDP_ONLY { &PEERS[..] } else { &[] };
         let mut rows = String::new();
         for line in section.lines {
-            let peers = section.peers.iter().chain(over_tcp);
-            let all = peers.filter_map(|peer| Comparison::new(records, *line, section.ours, *peer));
+            let all = Comparison::with_each(records, section, *line);
             let ahead = Vec::from_iter(all.filter(|it| it.lead() < 1.0).map(|it| it.theirs.name));
             if !ahead.is_empty() {
                 rows += &format!("  - {}: {}\n", line.label, ahead.join(", "));
@@ -274,7 +271,7 @@ mod tests {
             "Commit c, 2026-01-02, 3 rounds, zenoh 1.0, quinn 1.0; a machine.",
         ];
         assert_has_lines(&comparisons(&records, MESSAGING_UDP), &expected);
-        let expected = "- [UDP only](#udp-only)\n  - items/s of 64 KiB: quinn, zenoh\n";
+        let expected = "- [UDP only](#udp-only)\n  - items/s of 64 KiB: zenoh, quinn\n";
         assert_eq!(losses(&records), expected);
     }
 
