@@ -27,6 +27,20 @@ fn grp_153_no_report_clears_another() {
 }
 
 #[test]
+fn grp_157_a_kept_future_does_not_stand_in_for_the_failure_of_a_dropped_insertion() {
+    let (mut cluster, _network, store) = server();
+    let rows = store.vec::<u8>("rows");
+    let kept = rows.insert(9, 0);
+    assert!(matches!(cluster.wait(store.counter("requests").add(1)), Err(Error::Unknown(_))));
+    drop(rows.insert(9, 0));
+    cluster.pass(SECOND);
+    assert!(matches!(cluster.wait(kept), Err(Error::OutOfRange(_))));
+    assert_reported(&cluster.wait(store.counter("requests").add(1)));
+    assert_reported(&cluster.wait(rows.push_back(0)));
+    cluster.wait(rows.push_back(0)).expect("all have reported");
+}
+
+#[test]
 fn grp_153_an_empty_last_write_reports_too() {
     let (mut cluster, _network, store) = server();
     let rows = store.vec::<u8>("rows");

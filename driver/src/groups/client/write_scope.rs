@@ -180,6 +180,13 @@ impl WriteScope {
             || origin.follows_overflow()
     }
 
+    /// Returns true if that failure stays until a write reports it. That of a kept future also ends
+    /// when the future is polled (GRP-155).
+    #[must_use]
+    pub fn has_lasting_failure(&self) -> bool {
+        !self.inner.failures.is_empty() && self.origin(false).follows_failure(u64::MAX)
+    }
+
     /// Returns true if that failure is an overflow of the queue.
     #[must_use]
     pub fn has_overflow(&self) -> bool {
