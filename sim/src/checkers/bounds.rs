@@ -15,6 +15,8 @@ use crate::net::Process;
 const FRAME: u64 = limits::SYNC_FRAME_BYTES as u64 + 64;
 /// The room for short control frames, such as a flush's request, behind a large item.
 const CONTROL: u64 = 4 * 1024;
+/// The kind of frame that carries a packet of a relayed connection.
+const TUNNEL_PACKET: u8 = 55;
 /// The maximum number of actions that one step may emit.
 const ACTIONS: u64 = 200_000;
 
@@ -39,8 +41,8 @@ struct Debt {
 pub struct Bounds {
     debts: SortedMap<(Process, ChannelId), Debt>,
     channels: SortedMap<(Process, LinkId, ChannelId), ()>,
-    /// Channels of groups, which have a bound of their own.
-    groups: SortedSet<(Process, ChannelId)>,
+    /// The protocol of each channel, on which its bound depends.
+    protocols: SortedMap<(Process, ChannelId), Protocol>,
     /// Incoming channels whose first byte, which names the protocol, has not arrived yet.
     unnamed: SortedSet<(Process, ChannelId)>,
     producers: SortedMap<(Process, ProducerId), Producer>,
@@ -77,9 +79,10 @@ impl Bounds {
             }
             Event::Data { channel, chunk } => {
                 let channel = (process, *channel);
-                let group = chunk.first() == Some(&(Protocol::Group as u8));
-                if self.unnamed.remove(&channel) && group {
-                    self.groups.insert(channel);
+                if self.unnamed.remove(&channel)
+                    && let Some(protocol) = chunk.first().copied().and_then(Protocol::from_byte)
+                {
+                    self.protocols.insert(channel, protocol);
                 }
             }
             Event::ChannelDown { channel, .. } => {
@@ -122,19 +125,20 @@ impl Bounds {
         match action {
             Action::OpenChannel { link, channel, protocol } => {
                 self.channels.insert((process, *link, *channel), ());
-                if *protocol == Protocol::Group {
-                    self.groups.insert((process, *channel));
-                }
+                self.protocols.insert((process, *channel), *protocol);
             }
             Action::Write { channel, head, body } => {
                 let Debt { bytes: debt, last_frame } =
                     self.debts.entry((process, *channel)).or_default();
                 let size = (head.len() + body.len()) as u64;
-                let bound = if self.groups.contains(&(process, *channel)) {
+                let protocol = self.protocols.get(&(process, *channel));
+                let bound = match (protocol, head.as_slice().first()) {
                     // A group may write one more message after its send queue reaches the limit.
-                    limits::BOND_DEBT + 2 * limits::APPEND_BYTES as u64
-                } else {
-                    limits::CHANNEL_DEBT
+                    (Some(Protocol::Group), _) => {
+                        limits::BOND_DEBT + 2 * limits::APPEND_BYTES as u64
+                    }
+                    (Some(Protocol::Control), Some(&TUNNEL_PACKET)) => limits::TUNNEL_DEBT,
+                    _ => limits::CHANNEL_DEBT,
                 };
                 if *debt < bound {
                     *last_frame = size;
@@ -178,13 +182,13 @@ impl Bounds {
         self.debts.retain(|(of, _), _| *of != process);
         self.channels.retain(|(of, _, _), ()| *of != process);
         self.producers.retain(|(of, _), _| *of != process);
-        self.groups.retain(|(of, _)| *of != process);
+        self.protocols.retain(|(of, _), _| *of != process);
         self.unnamed.retain(|(of, _)| *of != process);
     }
 
     fn forget(&mut self, process: Process, channel: ChannelId) {
         self.debts.remove(&(process, channel));
-        self.groups.remove(&(process, channel));
+        self.protocols.remove(&(process, channel));
         self.unnamed.remove(&(process, channel));
     }
 

@@ -9,12 +9,12 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::{Change, LocalEntry, PeerEntryVersion},
     groups::{GroupConfig, Input, Output},
-    ids::{ChannelId, ConsumerId, ProducerId, StreamId, SubscriptionId},
+    ids::{ChannelId, ConsumerId, LinkId, ProducerId, StreamId, SubscriptionId},
     limits,
     node::{Action, Event},
     streams::ProducerConfig,
     time::{Instant, UnixMillis},
-    wire::Head,
+    wire::{Head, Protocol, header},
 };
 use mosaik_sim::{
     HostId,
@@ -126,6 +126,21 @@ fn credit_refuses_what_was_not_granted() {
     credit.consumed(place(1), 9, 900);
     assert!(credit.delivered(place(1), &items(1)).is_err(), "more taken than came");
     assert!(Credit::default().delivered(place(1), &items(1)).is_err(), "not open");
+}
+
+#[test]
+fn only_a_tunnel_may_queue_as_much_as_a_tunnel() {
+    let accepted_bytes = |protocol| {
+        let (mut bounds, link, channel) = (Bounds::default(), LinkId(1), ChannelId::core(1));
+        bounds.action(PROCESS, &Action::OpenChannel { link, channel, protocol }).unwrap();
+        let head = Head::new().with(&header(55, 6_000));
+        let packet = Action::Write { channel, head, body: vec![0; 6_000].into() };
+        (0..1_000).take_while(|_| bounds.action(PROCESS, &packet).is_ok()).count() as u64 * 6_005
+    };
+    assert!(
+        (limits::TUNNEL_DEBT..2 * limits::TUNNEL_DEBT).contains(&accepted_bytes(Protocol::Control))
+    );
+    assert!(accepted_bytes(Protocol::Stream) < limits::TUNNEL_DEBT);
 }
 
 #[test]
