@@ -1,9 +1,11 @@
 //! Builds and runs the examples of a released commit with the current crates.
 
+use std::{collections::BTreeSet, fs, path::Path};
+
 use super::{
     Checked,
     current::Current,
-    history::{changed_examples, folder, sources},
+    history::{changed_examples, folder, read, sources},
     program,
     release::Release,
 };
@@ -29,7 +31,29 @@ pub(super) fn check(current: &Current, release: &Release) -> Checked {
         }
         Ok(())
     };
-    let changed = changed_examples(&current.root, release.commit)?;
+    let mut changed = BTreeSet::new();
+    for name in changed_examples(&current.root, release.commit)? {
+        if examples.join(&name).join("mod.rs").exists() {
+            changed.extend(users_of(&examples, &name)?);
+        } else {
+            changed.insert(name);
+        }
+    }
     println!("{} examples have changed", changed.len());
     Ok(changed.iter().filter_map(|name| check(name).err()).collect())
+}
+
+/// Returns the examples that include a shared module, which is no program itself.
+fn users_of(examples: &Path, module: &str) -> Result<Vec<String>, Finding> {
+    let unreadable = |error| Finding::new(examples.display().to_string(), format!("{error}"));
+    let mut users = Vec::new();
+    for entry in fs::read_dir(examples).map_err(unreadable)? {
+        let entry = entry.map_err(unreadable)?;
+        if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".rs")
+            && read(&entry.path())?.contains(&format!("mod {module};"))
+        {
+            users.push(name.to_owned());
+        }
+    }
+    Ok(users)
 }
