@@ -237,12 +237,12 @@ impl<T: Value> Vec<T, true> {
     pub fn insert(&self, index: u64, value: T) -> WriteFuture<T> {
         let command = encode_value(&value).map(|value| Command::Insert(index, value));
         // GRP-157: a task that has no failure left to learn of gets the write's own error first, as
-        // for a value that is too large. The handle's report stays for the next write, and covers
-        // this one too if it is dropped.
+        // for a value that is too large. The handle's report stays for the next write.
         let scope = self.0.scope();
         let expects_refusal =
-            scope.has_lasting_failure() && index > self.len() as u64 && !scope.has_overflow();
-        let of_task = expects_refusal.then(|| scope.joint(&[])).filter(|it| !it.has_failure());
+            scope.has_failure() && index > self.len() as u64 && !scope.has_overflow();
+        let of_task =
+            expects_refusal.then(|| scope.reporting_for_task()).filter(|it| !it.has_failure());
         let skips_report = of_task.is_some();
         let scope = of_task.as_ref().unwrap_or(scope);
         self.0.call_in(scope, value, command, move |version, outcome, value| match outcome {

@@ -32,12 +32,28 @@ fn grp_157_a_kept_future_does_not_stand_in_for_the_failure_of_a_dropped_insertio
     let rows = store.vec::<u8>("rows");
     let kept = rows.insert(9, 0);
     assert!(matches!(cluster.wait(store.counter("requests").add(1)), Err(Error::Unknown(_))));
+    assert!(matches!(cluster.wait(rows.insert(9, 0)), Err(Error::OutOfRange(_))));
     drop(rows.insert(9, 0));
     cluster.pass(SECOND);
     assert!(matches!(cluster.wait(kept), Err(Error::OutOfRange(_))));
     assert_reported(&cluster.wait(store.counter("requests").add(1)));
     assert_reported(&cluster.wait(rows.push_back(0)));
     cluster.wait(rows.push_back(0)).expect("all have reported");
+}
+
+#[test]
+fn grp_157_an_inherited_failure_does_not_stand_in_for_that_of_a_dropped_insertion() {
+    let (mut cluster, _network, store) = server();
+    let rows = store.vec::<u8>("rows");
+    drop(rows.clone().insert(9, 0));
+    cluster.pass(SECOND);
+    assert_reported(&cluster.wait(store.counter("requests").add(1)));
+    let heir = rows.clone();
+    drop(heir.insert(9, 0));
+    cluster.pass(SECOND);
+    assert_reported(&cluster.wait(rows.push_back(0)));
+    assert_reported(&cluster.wait(heir.push_back(0)));
+    cluster.wait(heir.push_back(0)).expect("all have reported");
 }
 
 #[test]

@@ -46,6 +46,8 @@ struct Inner {
 enum Handles {
     One(Arc<Handle>),
     Many(Vec<Arc<Handle>>),
+    /// They keep the failures of the writes, which do not report theirs (GRP-157).
+    Unreported(Vec<Arc<Handle>>),
     /// None, and the writes do not belong to their task either.
     Detached,
 }
@@ -109,6 +111,12 @@ impl WriteScope {
     #[must_use]
     pub fn detached(&self) -> Self {
         self.with(Handles::Detached, Vec::new())
+    }
+
+    /// Returns a scope whose writes leave failures to these handles, but report only their task's.
+    #[must_use]
+    pub fn reporting_for_task(&self) -> Self {
+        self.with(Handles::Unreported(self.inner.handles().to_vec()), Vec::new())
     }
 
     /// Returns the scope of a transaction that writes through these scopes. It ignores those of
@@ -180,13 +188,6 @@ impl WriteScope {
             || origin.follows_overflow()
     }
 
-    /// Returns true if that failure stays until a write reports it. That of a kept future also ends
-    /// when the future is polled (GRP-155).
-    #[must_use]
-    pub fn has_lasting_failure(&self) -> bool {
-        !self.inner.failures.is_empty() && self.origin(false).follows_failure(u64::MAX)
-    }
-
     /// Returns true if that failure is an overflow of the queue.
     #[must_use]
     pub fn has_overflow(&self) -> bool {
@@ -220,7 +221,7 @@ impl Inner {
     fn handles(&self) -> &[Arc<Handle>] {
         match &self.handles {
             Handles::One(handle) => std::slice::from_ref(handle),
-            Handles::Many(handles) => handles,
+            Handles::Many(handles) | Handles::Unreported(handles) => handles,
             Handles::Detached => &[],
         }
     }

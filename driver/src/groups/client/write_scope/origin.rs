@@ -12,7 +12,7 @@ use std::{
 
 use mosaik_proto::groups::Rejection;
 
-use super::{Denied, Inner, Job, QueueState, handle::Handle};
+use super::{Denied, Handles, Inner, Job, QueueState, handle::Handle};
 use crate::{
     groups::client::{
         caller::{Caller, WriteLoad},
@@ -360,7 +360,8 @@ impl WriteOrigin {
     }
 
     fn handle_keys(&self, tables: &Tables) -> Vec<Key> {
-        self.handles().iter().flat_map(|handle| handle.keys(&tables.handles)).collect()
+        let reported = self.handles().iter().filter(|it| self.speaks_for(Reporter::Handle(it.id)));
+        reported.flat_map(|handle| handle.keys(&tables.handles)).collect()
     }
 
     /// A task also reports the failures whose task is not known.
@@ -385,9 +386,14 @@ impl WriteOrigin {
         handles.chain([Reporter::Task, Reporter::Sessions])
     }
 
-    /// GRP-154: a lock or a worker does not take the report from the task's other writes.
+    /// Returns true if this write reports the failures that `reporter` has to.
     fn speaks_for(&self, reporter: Reporter) -> bool {
-        !self.of_session || reporter != Reporter::Task
+        match reporter {
+            Reporter::Handle(_) => !matches!(self.scope.handles, Handles::Unreported(_)),
+            // GRP-154: a lock or a worker does not take the report from the task's other writes.
+            Reporter::Task => !self.of_session,
+            Reporter::Sessions => true,
+        }
     }
 
     const fn role(&self) -> Reporter {
