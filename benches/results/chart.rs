@@ -191,7 +191,7 @@ mod tests {
             ("x=\"632.5\" y=\"3\" width=\"102.5\" height=\"14\" class=\"ahead\"", 2),
             ("x=\"530.0\" y=\"3\" width=\"102.5\" height=\"14\" class=\"behind\"", 1),
             ("Orange", 1),
-            ("mosaik has no TCP", 1),
+            ("mosaik's TCP is off", 1),
             (">mosaik abc, zenoh 1.0.<", 1),
             ("abc", 1),
         ] {

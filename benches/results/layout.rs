@@ -45,7 +45,7 @@ pub(crate) const MESSAGING: Section = Section {
 pub(crate) const MESSAGING_UDP: Section = Section {
     title: "UDP only",
     anchor: "udp-only",
-    setup: "mosaik has no TCP, so its bulk data uses QUIC. The others keep their transports.",
+    setup: "mosaik's TCP is off, so its bulk data uses QUIC. The others keep their transports.",
     ours: "mosaik-udp",
     peers: &QUIC_PEERS,
     lines: &MESSAGES,
