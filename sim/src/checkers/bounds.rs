@@ -15,6 +15,8 @@ use crate::net::Process;
 const FRAME: u64 = limits::SYNC_FRAME_BYTES as u64 + 64;
 /// The room for short control frames, such as a flush's request, behind a large item.
 const CONTROL: u64 = 4 * 1024;
+/// The first byte of a channel of NAT traversal, which its opener counts as `Protocol::Control`.
+const REACH: u8 = 4;
 /// The kind of frame that carries a packet of a relayed connection.
 const TUNNEL_PACKET: u8 = 55;
 /// The maximum number of actions that one step may emit.
@@ -80,7 +82,7 @@ impl Bounds {
             Event::Data { channel, chunk } => {
                 let channel = (process, *channel);
                 if self.unnamed.remove(&channel)
-                    && let Some(protocol) = chunk.first().copied().and_then(Protocol::from_byte)
+                    && let Some(protocol) = chunk.first().copied().and_then(protocol_of)
                 {
                     self.protocols.insert(channel, protocol);
                 }
@@ -200,4 +202,8 @@ impl Bounds {
             self.forget(process, key.2);
         }
     }
+}
+
+const fn protocol_of(first_byte: u8) -> Option<Protocol> {
+    if first_byte == REACH { Some(Protocol::Control) } else { Protocol::from_byte(first_byte) }
 }
