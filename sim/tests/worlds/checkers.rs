@@ -131,7 +131,9 @@ fn credit_refuses_what_was_not_granted() {
 #[test]
 fn only_a_tunnel_may_queue_as_much_as_a_tunnel() {
     let accepted_bytes = |protocol| {
-        let (mut bounds, link, channel) = (Bounds::default(), LinkId(1), ChannelId::core(1));
+        let mut bounds = Bounds::default();
+        let link = LinkId(1);
+        let channel = ChannelId::core(1);
         bounds.action(PROCESS, &Action::OpenChannel { link, channel, protocol }).unwrap();
         let head = Head::new().with(&header(55, 6_000));
         let packet = Action::Write { channel, head, body: vec![0; 6_000].into() };
