@@ -34,8 +34,8 @@ const HEADLINE: [(&str, &[&str]); 3] = [
 ];
 const HEADLINE_SYSTEMS: [&str; 4] = ["mosaik", "zenoh", "nats", "etcd"];
 /// The systems that `--headline` adds on the LAN, where encryption and transport limit the rate.
-const HEADLINE_BULK_SYSTEMS: [&str; 6] =
-    ["mosaik-udp", "mosaik-one-port", "mosaik-open", "zenoh-tls", "zenoh-quic", "quinn"];
+const HEADLINE_BULK_SYSTEMS: [&str; 5] =
+    ["mosaik-udp", "mosaik-one-port", "zenoh-tls", "zenoh-quic", "quinn"];
 
 /// Benchmarks of mosaik and other systems between hosts.
 #[derive(Clone, Parser)]
@@ -146,7 +146,7 @@ impl Options {
 
     /// True if a case runs on a selected system.
     pub(crate) fn measures(&self, case: Case, system: System) -> bool {
-        if matches!(system, System::MosaikOnePort | System::MosaikOpen) && case.link != Link::Lan {
+        if system == System::MosaikOnePort && case.link != Link::Lan {
             return false;
         }
         let name = system.to_string();

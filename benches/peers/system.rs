@@ -12,8 +12,6 @@ pub(crate) enum System {
     MosaikUdp,
     // mosaik with a UDP and a TCP address on one port, behind firewalls that admit no other.
     MosaikOnePort,
-    // The same as `Mosaik`. It has records of its own, from the runs of `MosaikOnePort`.
-    MosaikOpen,
     #[cfg(feature = "peers")]
     Zenoh,
     #[cfg(feature = "peers")]
@@ -40,13 +38,13 @@ pub(crate) enum System {
 
 impl System {
     pub(crate) fn is_mosaik(self) -> bool {
-        matches!(self, Self::Mosaik | Self::MosaikUdp | Self::MosaikOnePort | Self::MosaikOpen)
+        matches!(self, Self::Mosaik | Self::MosaikUdp | Self::MosaikOnePort)
     }
 
     /// Returns `quic` for QUIC with its built-in TLS, `tls` for TLS over TCP, or `none`.
     pub(crate) fn encryption(self) -> &'static str {
         match self {
-            Self::Mosaik | Self::MosaikUdp | Self::MosaikOnePort | Self::MosaikOpen => "quic",
+            Self::Mosaik | Self::MosaikUdp | Self::MosaikOnePort => "quic",
             #[cfg(feature = "peers")]
             Self::ZenohQuic | Self::Quinn | Self::Iroh => "quic",
             #[cfg(feature = "nats")]

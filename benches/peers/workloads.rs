@@ -138,7 +138,7 @@ impl Workload {
             matches!(self, Self::PubSub { .. } | Self::RoundTrip | Self::Calls | Self::LargeCalls);
         match system {
             System::Mosaik => true,
-            System::MosaikUdp | System::MosaikOnePort | System::MosaikOpen => messages,
+            System::MosaikUdp | System::MosaikOnePort => messages,
             // In `cubic`, zenoh shows how the kernel's default TCP shares the link.
             #[cfg(feature = "peers")]
             System::Zenoh => messages || self == Self::Cubic,
@@ -180,10 +180,9 @@ impl Workload {
                 pipeline::run::<JetStreamMatcher, JetStreamTraders>(end).await
             }
             (Self::Commits | Self::CatchUp, System::Mosaik) => self.store::<MosaikMap>(end).await,
-            (
-                _,
-                System::Mosaik | System::MosaikUdp | System::MosaikOnePort | System::MosaikOpen,
-            ) => self.message::<Mosaik>(end).await,
+            (_, System::Mosaik | System::MosaikUdp | System::MosaikOnePort) => {
+                self.message::<Mosaik>(end).await
+            }
             #[cfg(feature = "nats")]
             (_, System::Nats | System::NatsTls) => self.message::<Nats>(end).await,
             #[cfg(feature = "peers")]

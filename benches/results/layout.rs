@@ -17,7 +17,7 @@ pub(crate) fn all_peers() -> impl Iterator<Item = Peer> {
 }
 
 /// The tables with a column for each system. The chart shows all their lines.
-pub(crate) const SECTIONS: [Section; 4] = [MESSAGING, MESSAGING_UDP, DURABLE, PIPELINE];
+pub(crate) const SECTIONS: [Section; 5] = [MESSAGING, ONE_PORT, MESSAGING_UDP, DURABLE, PIPELINE];
 
 /// A table in which each line compares mosaik with the same systems.
 #[derive(Clone, Copy)]
@@ -50,13 +50,12 @@ pub(crate) const MESSAGING_UDP: Section = Section {
     peers: &QUIC_PEERS,
     lines: &MESSAGES,
 };
-/// mosaik beside itself, so the chart and the list of losses leave it out.
 pub(crate) const ONE_PORT: Section = Section {
     title: "One open port",
     anchor: "one-open-port",
     setup: "mosaik's firewalls admit one port, for UDP and TCP, as the checklist recommends.",
     ours: "mosaik-one-port",
-    peers: &[("mosaik-open", "with all ports open")],
+    peers: &[(MOSAIK, "with all ports open")],
     lines: &MESSAGES,
 };
 pub(crate) const DURABLE: Section = Section {

@@ -2,7 +2,7 @@
 
 use crate::{
     comparison::Comparison,
-    layout::{MOSAIK, ONE_PORT, OPEN_LOOPS, PEERS, PHASES, SECTIONS, Section},
+    layout::{MOSAIK, OPEN_LOOPS, PEERS, PHASES, SECTIONS, Section},
     records::{Record, Records, Run},
     statistics::{Summary, number},
 };
@@ -11,8 +11,8 @@ const PERCENTILES: [&str; 4] = ["p50", "p99", "p99.9", "max"];
 
 /// Returns each table with the name of its markers.
 pub(crate) fn all(records: &Records) -> Vec<(&'static str, String)> {
-    let sections = SECTIONS.into_iter().chain([ONE_PORT]);
-    sections
+    SECTIONS
+        .into_iter()
         .map(|section| (section.anchor, comparisons(records, section)))
         .chain([("tail", latencies(records)), ("behind", losses(records))])
         .collect()
@@ -227,7 +227,7 @@ impl<'a> Table<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::{DURABLE, MESSAGING, MESSAGING_UDP};
+    use crate::layout::{DURABLE, MESSAGING, MESSAGING_UDP, ONE_PORT};
 
     fn assert_has_lines(table: &str, expected: &[&str]) {
         let found = Vec::from_iter(table.lines().filter(|line| expected.contains(line)));
@@ -276,19 +276,20 @@ mod tests {
     }
 
     #[test]
-    fn one_open_port_is_compared_only_with_the_open_ports_of_its_own_run() {
+    fn one_open_port_is_compared_with_open_ports_but_loses_only_to_other_systems() {
         let records = Records::sample(&[
-            "lan/pubsub/64KiB/1:1 mosaik old =50,50,50",
-            "lan/pubsub/64KiB/1:1 mosaik-one-port new =9,9,9",
-            "lan/pubsub/64KiB/1:1 mosaik-open new =10,10,10",
+            "lan/pubsub/64KiB/1:1 mosaik c =10,10,10",
+            "lan/pubsub/64KiB/1:1 mosaik-one-port c =8,8,8",
+            "lan/pubsub/64KiB/1:1 zenoh c =9,9,9",
         ]);
         let expected = [
             "|  | mosaik | with all ports open |",
-            "| items/s of 64 KiB | 9 | 10<br>**0.90×** |",
-            "Commit new, 2026-01-02, 3 rounds; a machine.",
+            "| items/s of 64 KiB | 8 | 10<br>**0.80×** |",
+            "Commit c, 2026-01-02, 3 rounds; a machine.",
         ];
         assert_has_lines(&comparisons(&records, ONE_PORT), &expected);
-        assert_eq!(losses(&records), "None.\n");
+        let expected = "- [One open port](#one-open-port)\n  - items/s of 64 KiB: zenoh\n";
+        assert_eq!(losses(&records), expected);
     }
 
     #[test]
