@@ -8,6 +8,7 @@ mod dht;
 mod full_size;
 mod fuzz;
 mod instructions;
+mod known_seeds;
 mod options;
 mod record;
 mod run;

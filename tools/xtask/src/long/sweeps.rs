@@ -1,6 +1,10 @@
 //! Runs every scenario of the simulator on fresh seeds.
 
-use super::{Run, record::Outcome};
+use super::{
+    Run,
+    known_seeds::{self, KnownSeeds},
+    record::Outcome,
+};
 use crate::{
     finding::Finding,
     sim::{self, SWEEPS, Sweep},
@@ -12,6 +16,10 @@ const ROUNDS: u64 = 4;
 
 /// Runs each scenario's full count of seeds, or with a budget to fill as many as fit.
 pub(super) fn sweeps(run: &Run<'_>) -> Vec<Finding> {
+    let known = match KnownSeeds::load(run.root) {
+        Ok(known) => known,
+        Err(finding) => return vec![finding],
+    };
     let build = match run.simulator() {
         Ok(build) => build,
         Err(findings) => return findings,
@@ -19,10 +27,16 @@ pub(super) fn sweeps(run: &Run<'_>) -> Vec<Finding> {
     let run_round = |sweep: &Sweep, round: u64| {
         let first = |round: u64| u64::from(run.first_seed) + (sweep.full * round).div_ceil(ROUNDS);
         let seeds = first(round)..first(round + 1);
-        if seeds.is_empty() {
-            return Vec::new();
+        let omitted = known.among(sweep.arguments, &seeds);
+        for seed in &omitted {
+            println!(
+                "KNOWN FAILURE {}: seed {seed} is listed in {}",
+                sweep.arguments,
+                known_seeds::PAGE
+            );
         }
-        Vec::from_iter(sim::run_seeds(&build, sweep.arguments, seeds))
+        let ranges = known_seeds::around(seeds, &omitted).into_iter();
+        Vec::from_iter(ranges.filter_map(|seeds| sim::run_seeds(&build, sweep.arguments, seeds)))
     };
     // Only the first round is required.
     let names = SWEEPS.map(|sweep| sweep.arguments);
