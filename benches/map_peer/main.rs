@@ -58,7 +58,9 @@ async fn run(rounds: usize) {
     let (writer, client) = (Arc::clone(&map), Arc::clone(&theirs));
     let insert = move |at: usize| {
         let map = Arc::clone(&writer);
-        async move { drop(map.insert(key(at), at as u64).await.expect("the write commits")) }
+        async move {
+            map.insert(key(at), at as u64).await.expect("the write commits");
+        }
     };
     let put = move |at: usize| {
         let client = Arc::clone(&client);
