@@ -34,7 +34,7 @@ const HEADLINE: [(&str, &[&str]); 3] = [
 ];
 const HEADLINE_SYSTEMS: [&str; 4] = ["mosaik", "zenoh", "nats", "etcd"];
 /// The systems that `--headline` adds on the LAN, where encryption and transport limit the rate.
-const HEADLINE_BULK_SYSTEMS: [&str; 5] =
+const HEADLINE_LAN_SYSTEMS: [&str; 5] =
     ["mosaik-udp", "mosaik-one-port", "zenoh-tls", "zenoh-quic", "quinn"];
 
 /// Benchmarks of mosaik and other systems between hosts.
@@ -150,10 +150,8 @@ impl Options {
             return false;
         }
         let name = system.to_string();
-        let is_bulk =
-            case.link == Link::Lan && !matches!(case.workload, Workload::PubSub { size: 32, .. });
         let is_shown = HEADLINE_SYSTEMS.contains(&&*name)
-            || is_bulk && HEADLINE_BULK_SYSTEMS.contains(&&*name);
+            || case.link == Link::Lan && HEADLINE_LAN_SYSTEMS.contains(&&*name);
         case.workload.supports(system) && (is_shown || !self.headline)
     }
 
