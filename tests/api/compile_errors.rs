@@ -1,8 +1,16 @@
 //! Tests that the compiler's messages for common mistakes lead to the fix.
 
-use std::{env, fs, process::Command};
+use std::{env, fs, path::Path, process::Command};
 
 use mosaik_testkit::CommandOutput;
+
+/// True if a build in `deps` is of this checkout's `mosaik`. The checks of released programs build
+/// older versions into the same directory, but cargo gives only workspace members relative paths.
+fn is_of_this_checkout(deps: &Path, rlib: &str) -> bool {
+    let stem = rlib.trim_start_matches("lib").trim_end_matches(".rlib");
+    let root = format!(" {}", Path::new("src").join("lib.rs").display());
+    fs::read_to_string(deps.join(format!("{stem}.d"))).is_ok_and(|sources| sources.contains(&root))
+}
 
 /// Type-checks a library against the latest build of `mosaik`, and returns the errors.
 fn errors(source: &str) -> String {
@@ -13,8 +21,11 @@ fn errors(source: &str) -> String {
     rustc.args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings"]);
     rustc.arg("--out-dir").arg(out.path()).arg(format!("-Ldependency={}", deps.display()));
     for name in ["mosaik", "anyhow"] {
-        let is_build =
-            |file: &str| file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib");
+        let is_build = |file: &str| {
+            file.starts_with(&format!("lib{name}-"))
+                && file.ends_with(".rlib")
+                && (name != "mosaik" || is_of_this_checkout(deps, file))
+        };
         let files = fs::read_dir(deps).expect("a directory").flatten();
         let builds = files.filter(|file| file.file_name().to_str().is_some_and(is_build));
         let latest = builds.max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok());
