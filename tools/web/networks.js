@@ -7,7 +7,7 @@ export const HOSTILE = '<img src=x onerror="window.attacked=1">';
 const idOf = (name) => createHash("sha256").update(name).digest("hex");
 
 export const node = (name, tags = [], more = {}) => ({
-  ...{ network: "shop", name, id: idOf(name), state: "up", rtt_ms: 1, clock_ms: 0, version: "0.1.7" },
+  ...{ network: "shop", name, id: idOf(name), state: "up", rtt_ms: 1, clock_ms: 0, version: "0.2.0" },
   ...{ uptime_ms: 60_000, peers: 3, reachability: "", tags, tag_names: tags, host: "a", pid: 1, addresses: [] },
   ...more,
 });
