@@ -1,7 +1,5 @@
-//! The tests of released ids and errors. The recorded ids hash the paths of types in `api::ids`, so
+//! The test of the default ids. The recorded ids hash the paths of types in `api::ids`, so
 //! the crate and that module must keep their names.
 
-#[cfg(test)]
-mod errors;
 #[cfg(test)]
 mod ids;

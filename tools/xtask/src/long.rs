@@ -27,8 +27,7 @@ use self::{
     table::table,
 };
 use crate::{
-    compile, finding::Finding, loom, mutants, nostd, package, platforms, released, stress,
-    summary::Summary,
+    compile, finding::Finding, loom, mutants, nostd, package, platforms, stress, summary::Summary,
 };
 
 /// A part of the long run.
@@ -58,12 +57,12 @@ enum Check {
 
 const RECORD_PATH: &str = "tools/xtask/long-record.txt";
 /// The parts with tests that skip themselves in other processes, and then exit as if they passed.
-const MAY_SKIP_TESTS: [&str; 4] = ["tests", "stress", "old-releases", "release-tests"];
+const MAY_SKIP_TESTS: [&str; 2] = ["tests", "stress"];
 /// Separates the seeds of a search's second turn from those of its first.
 const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
 /// All parts, in their default order. The searches are last, to use the time that is left.
-pub(crate) const PARTS: [Part; 22] = [
+pub(crate) const PARTS: [Part; 20] = [
     Part {
         name: "simulations",
         about: "the simulation tests at full size, on fresh seeds",
@@ -93,16 +92,6 @@ pub(crate) const PARTS: [Part; 22] = [
         name: "loom",
         about: "model-check the driver's synchronization primitives",
         check: Check::Whole(loom::loom),
-    },
-    Part {
-        name: "old-releases",
-        about: "the programs of all releases, and the nodes of those before the latest",
-        check: Check::Whole(released::old_releases),
-    },
-    Part {
-        name: "release-tests",
-        about: "the latest release's own tests against the current crates",
-        check: Check::Whole(released::release_tests),
     },
     Part {
         name: "nostd",

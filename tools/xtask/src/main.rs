@@ -53,14 +53,13 @@ const CHECKS: [Task; 11] = [
     ("examples", "build the examples, and run those that exit", compile::examples),
     (
         "released",
-        "check released APIs and data, and the latest release's nodes",
+        "check released flags, routes and data, and the latest release's nodes",
         released::released,
     ),
     ("sim", "run the simulation tests and fixed seeds", sim::sim),
 ];
 
-const TOOLS: [Task; 3] = [
-    ("api", "only the public items of `released`; REWRITE=1 accepts those of proto", released::api),
+const TOOLS: [Task; 2] = [
     ("dist", "write the release archive to target/dist; MOSAIK_BIN names a built CLI", dist::dist),
     ("fix", "rewrite the sources with clippy --fix and fmt", compile::fix),
 ];

@@ -13,7 +13,6 @@ use serde_json::Value;
 use super::{
     dependencies::{self, Dependency},
     history::{folder, make, put},
-    render::{list, text},
 };
 use crate::{command, finding::Finding, test_build};
 
@@ -97,6 +96,14 @@ impl Current {
 /// The compiler's argument that enables a feature.
 pub(super) fn feature(name: &str) -> String {
     format!("--cfg=feature={name:?}")
+}
+
+pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
 }
 
 fn is_build_of(artifact: &Value, dependency: &Dependency) -> bool {

@@ -38,7 +38,7 @@ fn open(root: &Path, release: &Release, name: &str, checker: &str) -> Result<(),
     let archive = path.display().to_string();
     if should_record(&path) {
         program::run(&place, &package::build(root, release, name)?, &["write"])?;
-        // Reserved space does not compress. The archives of 60261c6 have such files, zeroed.
+        // Reserved space does not compress.
         command::capture(&place, "tar", &["--exclude=reserve*", "-czf", &archive, "."])?;
     }
     program::run(&place, checker, &["check", &archive]).map(drop)

@@ -4,10 +4,9 @@ use std::{collections::BTreeSet, path::Path};
 
 use super::{
     Checked,
-    current::Current,
+    current::{Current, list, text},
     history::read,
     lists,
-    render::{list, text},
 };
 use crate::{command, finding::Finding};
 

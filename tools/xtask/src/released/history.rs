@@ -1,7 +1,6 @@
 //! Files from released commits.
 
 use std::{
-    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -41,19 +40,6 @@ pub(super) fn sources(root: &Path, release: &Release) -> Result<PathBuf, Finding
         fs::rename(&partial, &sources).map_err(|error| at(&sources, &error))?;
     }
     Ok(sources)
-}
-
-/// The paths of all files of a commit.
-pub(super) fn files(root: &Path, commit: &str) -> Result<Vec<String>, Finding> {
-    let paths = command::capture(root, "git", &["ls-tree", "-r", "--name-only", commit])?;
-    Ok(paths.lines().map(str::to_owned).collect())
-}
-
-/// The names of the commit's examples that have been changed or removed since.
-pub(super) fn changed_examples(root: &Path, commit: &str) -> Result<BTreeSet<String>, Finding> {
-    let args = ["diff", "--name-only", "--no-renames", "--diff-filter=a", commit, "--", "examples"];
-    let paths = command::capture(root, "git", &args)?;
-    Ok(paths.lines().filter_map(|path| path.split(['/', '.']).nth(1)).map(str::to_owned).collect())
 }
 
 /// Makes a folder with all its parents.

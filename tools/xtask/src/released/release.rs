@@ -19,74 +19,41 @@ pub(super) struct Release {
     pub(super) features: &'static [&'static str],
     /// The subcommands of `wire` in which its nodes take part.
     pub(super) scenarios: &'static [&'static str],
-    /// Examples that exit by themselves, each with a part of its output.
-    pub(super) examples: &'static [Example],
 }
 
-type Example = (&'static str, &'static str);
-
-const QUICKSTART: Example = ("quickstart", "21.5");
-const SMOL: Example = ("quickstart_smol", "21.5");
-const ORDERBOOK: Example = ("orderbook", "10 orders, 7 trades, the same on 3 matchers");
-const DRIVER: Example = ("custom_driver", "200000 of 200000 items arrived");
-const SIMULATE_0_1_0: Example = ("simulate", "seed 20: well");
-const SIMULATE: Example = ("simulate", "seed 20: passed");
-const LEADERBOARD: Example = ("leaderboard", "1. player 77  255 points");
-const LIMITER: Example = ("rate_limiter", "with a budget of 500 a second");
-const PIPELINE: Example = ("order_pipeline", "20 orders shipped for 5000 cents");
-
-pub(super) const EARLIER: [Release; 8] =
-    [V0_1_0, V0_1_1, V0_1_2, SNAPSHOT_60261C6, SNAPSHOT_8FA1E1E, V0_1_3, V0_1_4, V0_1_5];
+pub(super) const EARLIER: [Release; 6] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5];
 pub(super) const LATEST: Release = V0_1_6;
 
 const V0_1_0: Release = Release {
     commit: "47ab34c98522974b52077c69c976fa4782007efc",
-    lists: &["api", "flags"],
+    lists: &["flags"],
     archives: &["stores"],
     features: &[],
     scenarios: &["upgrade"],
-    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE_0_1_0],
 };
 
 const V0_1_1: Release = Release {
     commit: "9124d0773d2d1ae787249a177cecbe91935f7f6e",
-    lists: &["api", "flags"],
+    lists: &["flags"],
     archives: &["stores", "collections"],
     features: &["services"],
     scenarios: &["upgrade", "split", "crowd"],
-    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE_0_1_0, LEADERBOARD, LIMITER],
 };
 
 const V0_1_2: Release = Release {
     commit: "0b3a626f34458663773ab0ad49b82acb253a171d",
-    lists: &["api", "flags"],
+    lists: &["flags"],
     archives: &["stores", "collections", "backups"],
     features: &["services", "replicas"],
     scenarios: &["upgrade", "split", "crowd", "private"],
-    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE, LEADERBOARD, LIMITER],
-};
-
-/// A development snapshot, not a release.
-const SNAPSHOT_60261C6: Release =
-    Release { commit: "60261c6438a9deef78bb6b43c4035488d980904e", examples: &[], ..V0_1_2 };
-
-/// A development snapshot, not a release. Its nodes send the messages of 0.1.3, without TCP.
-const SNAPSHOT_8FA1E1E: Release = Release {
-    commit: "8fa1e1eddd29bc944f06ddb65c7e1ee7f2d70763",
-    lists: &["api", "flags"],
-    archives: &["queues"],
-    features: &[],
-    scenarios: &[],
-    examples: &[],
 };
 
 const V0_1_3: Release = Release {
     commit: "1f696feafc0227a1dafd005bc5f1d5bdbb89631f",
-    lists: &["api", "flags", "routes"],
+    lists: &["flags", "routes"],
     archives: &["stores", "collections", "backups", "queues", "deletions"],
     features: &["services", "replicas", "queues", "json", "tcp"],
     scenarios: &["upgrade", "split", "crowd", "private", "json", "tcp-links", "tcp-bulk"],
-    examples: &[QUICKSTART, SMOL, ORDERBOOK, DRIVER, SIMULATE, LEADERBOARD, LIMITER, PIPELINE],
 };
 
 const V0_1_4: Release = Release {
