@@ -80,7 +80,6 @@ mod announce;
 mod candidate;
 mod catalog;
 mod clocks;
-mod compat;
 mod config;
 mod connect_reasons;
 mod connections;
@@ -127,8 +126,6 @@ pub(crate) mod validate;
 mod zone_only;
 mod zones;
 
-#[doc(hidden)]
-pub use self::compat::{Action, Discovery, Event};
 pub(crate) use self::validate::Verifier;
 pub use self::{
     access::Access,

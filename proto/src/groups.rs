@@ -66,7 +66,6 @@ mod bonds;
 mod cluster;
 pub(crate) mod commands;
 mod commit_point;
-mod compat;
 mod config;
 mod context;
 mod death;
@@ -114,8 +113,6 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-pub use self::compat::{Action, Event, Groups};
 pub(crate) use self::write_history::WriteHistory;
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},

@@ -131,9 +131,3 @@ pub mod tcp {
 pub mod expiring {
     pub use crate::tickets::validator::ExpiringInput;
 }
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait EventualCollectionExt {}
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait EventualStateExt {}

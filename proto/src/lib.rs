@@ -21,7 +21,7 @@
 //! 9. [`groups`]: replicated state machines on top of Raft, with membership and snapshots.
 //! 10. [`eventual`]: conflict-free collections (CRDTs), which need no leader.
 //! 11. [`node`]: combines the cores. `node/route.rs` turns each core's actions into events for the
-//!     others, and a `compat.rs` wraps a core for older programs. Some cores also use each other's types and read-only views, such as the catalog.
+//!     others. Some cores also use each other's types and read-only views, such as the catalog.
 //! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
 //!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!

@@ -66,7 +66,6 @@
 pub(crate) mod accept_queue;
 mod admission;
 mod channels;
-mod compat;
 mod context;
 mod diagnostics;
 mod dial_schedule;
@@ -94,8 +93,6 @@ use core::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-pub use self::compat::{Action, Event, Interest, Links};
 pub use self::events::{Counter, Env, Input, Output};
 pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
 pub use self::link_limits::{LimitsError, LinkLimits, Seat};

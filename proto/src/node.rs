@@ -33,7 +33,6 @@
 //! - INV-NODE-2: a step passes at most [`limits::HOPS`] inputs to its cores.
 
 mod channels;
-mod compat;
 mod events;
 pub(crate) mod inspect;
 mod route;
@@ -41,8 +40,6 @@ pub(crate) mod verdict;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-#[doc(hidden)]
-pub use self::compat::Node;
 pub use self::events::{Action, Event, Output};
 use self::route::{Routed, Router};
 use crate::{

@@ -54,7 +54,6 @@
 //! RAFT-nn in `docs/spec/raft.md`.
 
 pub(crate) mod codec;
-mod compat;
 mod config;
 mod deferred_replication;
 mod election;
@@ -81,8 +80,6 @@ mod voters;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-#[doc(hidden)]
-pub use self::compat::{Event, Raft};
 pub use self::{
     config::{Config, Founders},
     events::{

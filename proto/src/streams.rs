@@ -77,7 +77,6 @@
 
 mod autotune;
 mod closing_producers;
-mod compat;
 mod condition;
 mod consumer;
 mod consumer_group;
@@ -115,8 +114,6 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-#[doc(hidden)]
-pub use self::compat::{Action, Event, Streams};
 pub(crate) use self::frames::to_producer as first_frame_limit;
 use self::{
     consumer::Consumer,

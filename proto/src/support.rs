@@ -6,7 +6,6 @@ pub(crate) mod address;
 pub(crate) mod budget;
 pub(crate) mod by_peer;
 pub(crate) mod channels;
-pub(crate) mod compat;
 #[cfg(test)]
 pub(crate) mod fixtures;
 pub(crate) mod fmt;

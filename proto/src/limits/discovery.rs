@@ -59,8 +59,6 @@ pub const LAN_LISTED: usize = 8;
 pub const LAN_KNOWN: usize = 64;
 /// Nodes of one network that announce themselves in the DHT in one interval, on average.
 pub const DHT_LISTED: usize = 16;
-/// Unused, and kept for compatibility: [`CANDIDATES`] limits the addresses that are tried.
-pub const DHT_TRIED: usize = 64;
 /// The maximum concurrent DHT lookups of peers.
 pub const DHT_SOUGHT: usize = 32;
 /// The closest DHT nodes that a lookup reads and a write goes to (K in BEP 5).

@@ -133,9 +133,6 @@ pub const NAMESAKES_TOLD: usize = 256;
 pub const DELIVERY: Duration = Duration::from_secs(5);
 /// The maximum number of producers, and of consumers, on one node.
 pub const STREAMS: usize = 16_384;
-/// The maximum reports that the streams core queues for its host. A host that drains them after
-/// each step sees only a few.
-pub const STREAM_REPORTS: usize = 1_024;
 /// The maximum tracing spans that one producer, consumer or group member keeps. Older items and
 /// commands lose theirs.
 pub const SPANS_KEPT: usize = 16_384;

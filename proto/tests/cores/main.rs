@@ -29,5 +29,4 @@ mod lease;
 mod raft;
 mod readiness;
 mod redundancy;
-mod released;
 mod services;
