@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use mosaik_proto::{
     NetworkId, PeerId,
     crypto::SecretKey,
-    discovery::{self, Abilities, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
+    discovery::{self, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
     groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
     internal::{invariants::Pace, sorted::SortedMap},
@@ -42,9 +42,6 @@ pub struct NodeSpec {
     pub clock: Clock,
     /// Tags in the node's entry.
     pub tags: Vec<Tag>,
-    /// The number of starts for which the node emulates the first release, which advertises no
-    /// optional protocol features. Later starts run the current version.
-    pub former: u32,
     /// The discovery configuration. The `bootstrap` hosts are added to it.
     pub discovery: discovery::Config,
 }
@@ -59,7 +56,6 @@ impl NodeSpec {
             bootstrap: Vec::new(),
             clock: Clock::default(),
             tags: Vec::new(),
-            former: 0,
             discovery: discovery::Config::default(),
         }
     }
@@ -103,8 +99,6 @@ pub(crate) struct Host {
     pub(crate) spec: NodeSpec,
     pub(crate) clock: Clock,
     pub(crate) boots: u32,
-    /// Abilities that the first processes advertise, one entry per start. Later ones are up to date.
-    pub(crate) versions: Vec<Abilities>,
     pub(crate) running: Option<Running>,
     /// A protocol fuzzer that runs instead of a node and never stops.
     pub(crate) hostile: Option<Hostile>,
@@ -135,7 +129,6 @@ impl Host {
             key,
             addr,
             clock: spec.clock,
-            versions: vec![Abilities::NONE; spec.former as usize],
             spec,
             boots: 0,
             running: None,
@@ -161,20 +154,10 @@ impl Host {
         EndpointAddr::new(self.peer, [self.addr])
     }
 
-    /// The abilities of the current process, if it stands for a released version.
-    pub(crate) fn old_version(&self) -> Option<Abilities> {
-        self.versions.get(self.boots.saturating_sub(1) as usize).copied()
-    }
-
-    /// True if the current process stands for a version before 0.1.2.
-    pub(crate) fn is_before_0_1_2(&self) -> bool {
-        self.old_version().is_some_and(|abilities| !abilities.has(crate::releases::V0_1_2))
-    }
-
-    /// True if the driver reports its search for peers. Before 0.1.2 it did so only on request.
-    pub(crate) fn reports_search(&self) -> bool {
+    /// True if the driver reports its search for peers.
+    pub(crate) const fn reports_search(&self) -> bool {
         let config = &self.spec.discovery;
-        config.local_discovery || !config.no_automatic_bootstrap && !self.is_before_0_1_2()
+        config.local_discovery || !config.no_automatic_bootstrap
     }
 
     /// The entry of a process that starts now.
@@ -184,9 +167,6 @@ impl Host {
         let edited = entry.edit(wall, |draft| {
             draft.addrs().insert(self.addr);
             draft.tags().extend(self.spec.tags.iter().copied());
-            if let Some(abilities) = self.old_version() {
-                draft.set_abilities(abilities);
-            }
         });
         assert!(edited.is_ok(), "the entry of {} is within the limits", self.id);
         entry

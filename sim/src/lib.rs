@@ -118,7 +118,6 @@ pub mod netns;
 mod presets;
 mod product;
 mod queue;
-mod releases;
 pub mod scenario;
 mod slowdown;
 mod slowdown_plan;

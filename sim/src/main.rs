@@ -81,9 +81,6 @@ enum Command {
         /// Latencies of 10 to 50 ms instead of 0.25 to 0.75 ms.
         #[arg(long)]
         wan: bool,
-        /// The share of nodes that use the protocol of release 0.1.1, in percent.
-        #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=100))]
-        released: u8,
     },
     /// Simulate an eventual map under faults over many seeds, and check that it converges.
     Eventual(eventual_command::Sweep),
@@ -160,11 +157,11 @@ fn main() -> ExitCode {
             .max(level2_endings(&cli, seeds))
             .max(level2_groups(&cli, seeds)),
         None => faults(&Faults { trace: cli.trace, ..Faults::new(cli.first) }, seeds),
-        Some(Command::Discovery { nodes, seed, loss, seconds, wan, released }) => {
+        Some(Command::Discovery { nodes, seed, loss, seconds, wan }) => {
             let loss_ppm = (loss * 10_000.0).clamp(0.0, 1_000_000.0) as u32;
             let measure = Duration::from_secs(seconds);
             let run = Discovery { nodes, seed, loss_ppm, measure, wan, trace: cli.trace };
-            report(&catch(|| run.run_with_released(released.into())))
+            report(&catch(|| run.run()))
         }
         Some(Command::Faults { seeds, nodes, until, strict, tight }) => {
             let run = Faults {

@@ -45,8 +45,8 @@ pub struct Signals {
     members: Vec<Member>,
     /// The positions in `members` of those that are still open.
     open: SortedMap<MemberId, usize>,
-    /// The peer id of each host, and whether it runs a version before 0.1.3.
-    hosts: SortedMap<HostId, (PeerId, bool)>,
+    /// The peer id of each host.
+    hosts: SortedMap<HostId, PeerId>,
     clusters: SortedMap<Lineage, Cluster>,
 }
 
@@ -67,8 +67,7 @@ impl Signals {
     pub fn event(&mut self, now: Instant, host: HostId, event: &Event) {
         match event {
             Event::LocalEntry(entry) => {
-                let is_outdated = !entry.abilities().has(crate::releases::V0_1_3);
-                self.hosts.insert(host, (entry.id(), is_outdated));
+                self.hosts.insert(host, entry.id());
             }
             Event::Group { group, input } => self.input(now, (host, *group), input),
             _ => {}
@@ -226,9 +225,8 @@ impl Signals {
 
     fn input(&mut self, now: Instant, id: MemberId, input: &Input) {
         if let Input::Join(config) = input {
-            let is_released = self.hosts.get(&id.0).is_some_and(|(_, released)| *released);
             self.open.insert(id, self.members.len());
-            return self.members.push(Member::new(id, config, is_released, now));
+            return self.members.push(Member::new(id, config, now));
         }
         let Some(&at) = self.open.get(&id) else { return };
         let resumed = match input {
@@ -280,7 +278,7 @@ impl Signals {
     }
 
     fn host(&self, peer: PeerId) -> Option<HostId> {
-        self.hosts.iter().find(|(_, (of, _))| *of == peer).map(|(host, _)| *host)
+        self.hosts.iter().find(|(_, of)| **of == peer).map(|(host, _)| *host)
     }
 
     fn name(&self, peer: PeerId) -> String {

@@ -69,7 +69,7 @@ impl Cluster {
     #[must_use]
     pub fn with_world(mut world: World) -> Self {
         world.enable_tokio();
-        // Scripts that were written for earlier releases check that such a panic refuses the peer.
+        // A script may check that such a panic refuses the peer.
         world.allow_panics_in_access_checks();
         Self::without_tokio(world)
     }

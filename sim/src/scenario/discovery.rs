@@ -2,13 +2,12 @@
 
 use std::{fmt, time::Duration};
 
-use mosaik_proto::{Digest, discovery::Abilities, time::Instant};
+use mosaik_proto::{Digest, time::Instant};
 
 use super::{cluster, generator};
 use crate::{
     failure::Failure,
     net::{self, HostId},
-    releases::V0_1_2,
     world::{Fault, Options, World},
 };
 
@@ -71,15 +70,7 @@ impl Discovery {
     /// # Errors
     /// The first invariant violation, or the removal of a running node.
     pub fn run(&self) -> Result<DiscoveryReport, Failure> {
-        self.run_with_released(0)
-    }
-
-    /// Like [`run`](Self::run), with `percent` of the nodes using the protocol of release 0.1.1.
-    ///
-    /// # Errors
-    /// The first invariant violation, or the removal of a running node.
-    pub fn run_with_released(&self, percent: usize) -> Result<DiscoveryReport, Failure> {
-        let mut world = self.world(percent);
+        let mut world = self.world();
         world.run_for(SPREAD)?;
         let complete = world.run_until_converged(LIMIT)?;
         world.run_for(SETTLE)?;
@@ -113,15 +104,12 @@ impl Discovery {
         })
     }
 
-    fn world(&self, released_percent: usize) -> World {
+    fn world(&self) -> World {
         let base = if self.wan { net::Options::wan() } else { net::Options::default() };
         let net = net::Options { loss_ppm: self.loss_ppm, ..base };
         let mut world = World::new(self.seed, Options { net, trace: self.trace });
         let mut rng = generator(self.seed);
         cluster(&mut world, &mut rng, self.nodes.max(1), SPREAD, TAGS);
-        for host in world.hosts().filter(|_| (rng.below(100) as usize) < released_percent) {
-            world.set_versions(host, vec![V0_1_2.without(Abilities::GOSSIP)]);
-        }
         world
     }
 }

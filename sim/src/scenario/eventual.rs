@@ -17,7 +17,6 @@ use crate::{
     failure::Failure,
     host::NodeSpec,
     net::{self, HostId},
-    releases::V0_1_2,
     slowdown_plan::slow_links,
     swarm::{Swarm, both_ways, millis, parts},
     world::{Fault, Image, Options, World},
@@ -103,8 +102,7 @@ impl Eventual {
         let written: Vector = contents(&world).flat_map(|(_, it)| it.seen().iter()).collect();
         let converged = world.run_until_holds(calm + CONVERGENCE, equal)?;
         world.track_persisted(HostId(0), 2);
-        let servers = durable.iter().filter(|host| host.0 != 0 && !world.is_outdated(**host));
-        let servers = if world.is_outdated(HostId(0)) { 0 } else { servers.count().min(2) };
+        let servers = durable.iter().filter(|host| host.0 != 0).count().min(2);
         let steady = |world: &World| {
             world.converged().and_then(|()| equal(world)).and_then(|()| persisted(world, servers))
         };
@@ -142,8 +140,8 @@ impl Eventual {
         // A full mesh holds 8.
         let fewest = if rng.chance(120_000) { 9 } else { 2 };
         let replicas = self.replicas.unwrap_or_else(|| fewest + rng.below(4) as usize).max(2);
-        let (with_storage, outdated) =
-            ([300_000, 850_000, 850_000][rng.below(3) as usize], rng.chance(250_000));
+        let with_storage = [300_000, 850_000, 850_000][rng.below(3) as usize];
+        let has_few_seeds = rng.chance(250_000);
         let mut durable = Vec::new();
         for node in 0..replicas {
             let mut spec = NodeSpec::new(network());
@@ -156,10 +154,10 @@ impl Eventual {
             let mut config = Config::new(GroupKey::from_secret("eventual"));
             config.durable = rng.chance(with_storage);
             config.snapshot_after = 1 << rng.below(20);
-            let host = world.add_node(spec);
-            if outdated && rng.chance(500_000) {
-                world.set_versions(host, vec![V0_1_2; 100]);
+            if has_few_seeds && rng.chance(500_000) {
+                spec.bootstrap.truncate(1);
             }
+            let host = world.add_node(spec);
             durable.extend(config.durable.then_some(host));
             world.add_replica(host, config);
         }

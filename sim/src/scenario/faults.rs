@@ -124,12 +124,8 @@ impl Faults {
         let mut draw = rng.fork("world");
         let net = net::Options::random(&mut draw, 300_000).with_random_capacity(&mut draw);
         let mut world = World::new(self.seed, Options { net, trace: self.trace });
-        // In a quarter of the seeds hosts are upgraded one by one, whenever they start again.
-        let mut versions = rng.fork("versions");
-        let mixed = versions.chance(250_000);
         for node in 0..self.nodes {
             let mut spec = NodeSpec::new(network());
-            spec.former = if mixed { versions.below(3) as u32 } else { 0 };
             spec.start = Duration::from_millis(draw.below(1_000));
             if swarm.drift {
                 spec.clock = Clock::random(&mut draw);

@@ -47,7 +47,6 @@ enum Progress {
 #[derive(Debug, Default)]
 struct Life {
     durable: bool,
-    outdated: bool,
     /// The writes that it has, or is loading.
     seen: Vector,
     /// What the other open replicas had when it was opened.
@@ -74,8 +73,7 @@ impl World {
     pub(super) fn note_replica_opened(&mut self, process: Process, durable: bool, seen: Vector) {
         let open = self.replicas.lives.all.iter().filter(|(other, _)| self.is_open(**other));
         let others = open.map(|(other, life)| (*other, life.seen.clone())).collect();
-        let outdated = self.is_outdated(process.host);
-        let life = Life { durable, outdated, seen, others, ..Life::default() };
+        let life = Life { durable, seen, others, ..Life::default() };
         self.replicas.lives.all.insert(process, life);
     }
 
@@ -208,8 +206,7 @@ impl World {
         let keeps = |other: &Life| {
             let stayed = Some(other.last_step) >= life.closing
                 && other.closing.is_none_or(|at| Some(at) > life.closing);
-            // Released versions do not say that they are leaving.
-            other.durable || stayed || other.outdated || life.outdated
+            other.durable || stayed
         };
         let keepers = all.iter().filter(|(of, other)| of.host != process.host && keeps(other));
         let kept: Vector = keepers.flat_map(|(_, other)| other.seen.iter()).collect();

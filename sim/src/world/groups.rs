@@ -323,7 +323,7 @@ impl World {
 
     fn restore_commit_point(&mut self, process: Process, group: GroupId) {
         let host = &self.hosts[process.host.0];
-        if let (Some(&point), false) = (host.commit_points.get(&group), host.is_before_0_1_2()) {
+        if let Some(&point) = host.commit_points.get(&group) {
             self.tell_groups(process, Fact::Committed { group, point });
         }
     }

@@ -4,7 +4,7 @@ use std::mem;
 
 use mosaik_proto::{
     core::Core as _,
-    discovery::{Abilities, SearchEvent},
+    discovery::SearchEvent,
     groups::Fact,
     ids::{ConsumerId, ProducerId},
     node::{self, Event, NodeCore},
@@ -64,17 +64,6 @@ impl World {
     /// Lets the running process of a host bootstrap groups without reaching its seeds.
     pub fn allow_solo_bootstrap(&mut self, id: HostId) {
         self.feed(self.hosts[id.0].process(), Event::Search(SearchEvent::Solo));
-    }
-
-    /// Sets the abilities that a host advertises, one entry per start. Later starts are up to date.
-    pub(crate) fn set_versions(&mut self, id: HostId, versions: Vec<Abilities>) {
-        self.hosts[id.0].versions = versions;
-    }
-
-    /// True if the process of a host stands for a version before 0.1.3.
-    pub(crate) fn is_outdated(&self, id: HostId) -> bool {
-        let version = self.hosts[id.0].old_version();
-        version.is_some_and(|abilities| !abilities.has(crate::releases::V0_1_3))
     }
 
     pub(super) fn open_producer(&mut self, id: HostId, spec: ProducerSpec) {

@@ -24,15 +24,9 @@ struct Play {
 impl Play {
     /// One member per letter: `d` has a store, `m` none, `o` may not vote.
     fn new(seed: u64, members: &str) -> Self {
-        Self::upgrading(seed, members, 0)
-    }
-
-    /// The first `former` starts of each host are of the first release.
-    fn upgrading(seed: u64, members: &str, former: u32) -> Self {
         let mut world = World::new(seed, Options::default());
         for (node, kind) in members.chars().enumerate() {
-            let mut spec = seeded_by_all(node, members.len());
-            spec.former = former;
+            let spec = seeded_by_all(node, members.len());
             add_member(&mut world, spec, |config| {
                 (config.durable, config.can_vote) = (kind == 'd', kind != 'o');
                 config.snapshots = true;
@@ -477,10 +471,9 @@ fn grp_56_two_that_start_apart_make_one_history() {
     }
 }
 
-/// DISC-09: a group is upgraded member by member, while it serves.
 #[test]
-fn disc_09_members_are_upgraded_one_by_one() {
-    let mut play = Play::upgrading(9, "ddd", 1);
+fn a_group_serves_while_its_members_restart_one_by_one() {
+    let mut play = Play::new(9, "ddd");
     play.run(3 * SECOND);
     play.commit(HostId(0), 0, 1);
     for host in [0, 1, 2].map(HostId) {

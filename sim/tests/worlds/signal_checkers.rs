@@ -4,7 +4,7 @@
 use mosaik_proto::{
     Digest, PeerId,
     crypto::SecretKey,
-    discovery::{Abilities, LocalEntry},
+    discovery::LocalEntry,
     groups::{Blocked, Cursor, GroupConfig, Index, Input, Member, Output, Status, StoreFault},
     ids::RequestId,
     node::{Action, Event},
@@ -67,18 +67,10 @@ struct Cluster(Signals);
 
 impl Cluster {
     fn new() -> Self {
-        Self::with(Abilities::OURS)
-    }
-
-    /// Host 2 advertises these abilities.
-    fn with(abilities: Abilities) -> Self {
         let mut cluster = Self(Signals::default());
         for host in 0..3 {
             let wall = Clock::default().read(Instant::ZERO).wall;
-            let mut entry = LocalEntry::new(network(), key(host), wall);
-            if host == 2 {
-                entry.edit(wall, |draft| draft.set_abilities(abilities)).unwrap();
-            }
+            let entry = LocalEntry::new(network(), key(host), wall);
             cluster.0.event(at(1), HostId(host), &Event::LocalEntry(entry.signed().clone()));
             cluster.join(1, host);
         }
@@ -187,15 +179,8 @@ fn redundant_needs_a_recent_write_of_every_voter_that_it_counts() {
         cluster.write(11, 2, 5);
     };
     is_false("redundant", after(offline));
-}
-
-#[test]
-fn redundant_needs_only_a_running_process_of_a_released_version() {
-    let mut cluster = Cluster::with(Abilities::NONE);
-    (0..2).for_each(|host| cluster.write(11, host, 0));
-    assert_eq!(cluster.0.redundant(at(10), id(0)), Ok(()));
-    cluster.0.ended(at(9), HostId(2));
-    is_false("redundant", cluster.0.redundant(at(10), id(0)));
+    let stopped = |cluster: &mut Cluster| cluster.0.ended(at(9), HostId(2));
+    is_false("redundant", after(stopped));
 }
 
 #[test]

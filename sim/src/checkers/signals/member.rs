@@ -17,7 +17,6 @@ pub(super) struct Member {
     pub(super) seat: Option<Seat>,
     pub(super) opened: Instant,
     pub(super) closed: Option<Instant>,
-    pub(super) is_released: bool,
     /// True if the member has ever been allowed to vote.
     pub(super) may_vote: bool,
     /// False if the timing is slower than the default, for which the time bounds are defined.
@@ -56,14 +55,13 @@ struct Write {
 }
 
 impl Member {
-    pub(super) fn new(id: MemberId, config: &GroupConfig, is_released: bool, now: Instant) -> Self {
+    pub(super) fn new(id: MemberId, config: &GroupConfig, now: Instant) -> Self {
         let (timing, default) = (&config.timing, ConsensusConfig::default());
         Self {
             id,
             seat: None,
             opened: now,
             closed: None,
-            is_released,
             may_vote: config.can_vote,
             has_default_bounds: timing.heartbeat_interval <= default.heartbeat_interval
                 && timing.election_timeout <= default.election_timeout,
@@ -176,13 +174,9 @@ impl Member {
     }
 
     /// Checks that after `time` this member was online, completed a write and had `needed` stored.
-    /// A released version can prove only that it runs.
     pub(super) fn was_usable_after(&self, time: Instant, needed: Index) -> Result<(), String> {
         if let Some(closed) = self.closed.filter(|closed| *closed < time) {
             return Err(format!("it stopped at {closed:?}"));
-        }
-        if self.is_released {
-            return Ok(());
         }
         if !self.is_online() && self.was_online < Some(time) {
             return Err("it was offline".to_owned());

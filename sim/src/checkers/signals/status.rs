@@ -178,8 +178,6 @@ impl Shown<'_> {
         let mut why = "never ran".to_owned();
         for record in self.signals.replica(self.member.id.1, seat) {
             let trouble = record.failed.into_iter().chain(record.writing_since()).min();
-            // Released versions neither report nor learn the state of a disk.
-            let trouble = trouble.filter(|_| !record.is_released && !self.member.is_released);
             why = match (self.stale(record.closed), self.stale(trouble)) {
                 (Some(since), _) => format!("stopped at {since:?}"),
                 (_, Some(since)) => format!("has completed no write since {since:?}"),

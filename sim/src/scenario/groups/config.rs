@@ -16,7 +16,6 @@ use crate::{
     disk::Habits,
     host::{GroupSpec, NodeSpec},
     net::{self, HostId},
-    releases::{V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6},
     scenario::network,
     world::{Options, World},
 };
@@ -92,7 +91,6 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
         world.add_group(host, part);
     }
     leave_logs_on_disk(&mut world, &mut rng.fork("memory tails"));
-    mix_versions(&mut world, &mut rng.fork("versions"));
     (world, group())
 }
 
@@ -102,30 +100,6 @@ fn leave_logs_on_disk(world: &mut World, draw: &mut Rng) {
         if let Some(tail) = [300, 2_000, 40_000].get(draw.below(4) as usize) {
             world.set_memory_tail(host, group(), *tail);
         }
-    }
-}
-
-/// In half of the seeds, hosts begin with released versions and are upgraded as they restart.
-fn mix_versions(world: &mut World, draw: &mut Rng) {
-    // Another label would change the run of every seed.
-    let mut draw_0_1_2 = draw.fork("latest release");
-    let mut draw_0_1_3 = draw.fork("1f696fe");
-    let mut draw_0_1_4 = draw.fork("0.1.4");
-    let mut draw_0_1_5 = draw.fork("0.1.5");
-    let mut draw_0_1_6 = draw.fork("0.1.6");
-    let earlier: &[_] = match draw.below(3) {
-        0 => &[V0_1_0, V0_1_1][draw.below(2) as usize..],
-        _ if draw_0_1_2.below(4) == 0 => &[],
-        _ => return,
-    };
-    for host in world.hosts() {
-        let starts = earlier.iter().flat_map(|release| vec![*release; draw.below(3) as usize]);
-        let starts = starts.chain(vec![V0_1_2; draw_0_1_2.below(3) as usize]);
-        let starts = starts.chain(vec![V0_1_3; draw_0_1_3.below(3) as usize]);
-        let starts = starts.chain(vec![V0_1_4; draw_0_1_4.below(3) as usize]);
-        let starts = starts.chain(vec![V0_1_5; draw_0_1_5.below(3) as usize]);
-        let starts = starts.chain(vec![V0_1_6; draw_0_1_6.below(3) as usize]);
-        world.set_versions(host, starts.collect());
     }
 }
 

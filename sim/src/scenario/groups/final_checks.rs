@@ -103,8 +103,10 @@ fn redundant(world: &mut World, group: GroupId) -> Result<(), Failure> {
             let few = format!("{host} tolerates {tolerates} failures of {voters} voters");
             if tolerates == most { Ok(()) } else { Err(few) }
         })?;
-        // A released version has no such request.
-        while most > 0 && !world.is_outdated(host) {
+        if most == 0 {
+            continue;
+        }
+        loop {
             let request = world.ask_redundant(host, group);
             let reply = |world: &World| world.group_reply(host, request).ok_or("no reply");
             world.run_until_holds(limit, |world| Ok(reply(world).map(drop)?))?;

@@ -10,10 +10,7 @@ use mosaik_proto::{
     raft::{Lineage, Role},
 };
 
-use crate::{
-    net::HostId,
-    world::{Fault, World},
-};
+use crate::{net::HostId, world::World};
 
 /// An operator, who looks at the status of all members from time to time and does what it calls for.
 #[derive(Debug, Default)]
@@ -37,9 +34,6 @@ impl Operator {
 
     /// Looks at all members once, and does what their status calls for.
     pub(super) fn round(&mut self, world: &mut World, group: GroupId) {
-        if upgrade(world, group) {
-            return;
-        }
         self.recover(world, group);
         self.begin_without_history(world, group);
         self.end_conflicts(world, group);
@@ -122,21 +116,4 @@ impl Operator {
         self.go.remove(&stays);
         self.stays = Some(stays);
     }
-}
-
-/// Restarts outdated members with the current version if they prevent a decision between two
-/// lineages. In-memory members would lose their logs, so with one of those the operator yields instead.
-fn upgrade(world: &mut World, group: GroupId) -> bool {
-    let mut statuses = world.hosts().filter_map(|host| world.group_status(host, group));
-    let undecided = statuses.any(|it| matches!(it.blocked, Some(Blocked::Undecided { .. })));
-    let outdated: Vec<_> = world.hosts().filter(|host| world.is_outdated(*host)).collect();
-    if !undecided || outdated.iter().any(|host| !world.has_store(*host, group)) {
-        return false;
-    }
-    for host in &outdated {
-        world.inject(Fault::Crash(*host));
-        world.set_versions(*host, Vec::new());
-        world.inject(Fault::Start(*host));
-    }
-    !outdated.is_empty()
 }

@@ -42,10 +42,7 @@ pub(super) fn run(world: &mut World, group: GroupId, rng: &mut Rng) -> Result<bo
     world.inject(Fault::Start(late));
     world.stop_clients();
     while world.group_serves(group).is_err() && world.now() < period.end {
-        // A released version has no such request.
-        if !world.is_outdated(writer) {
-            world.ask_redundant(writer, group);
-        }
+        world.ask_redundant(writer, group);
         world.run_for(millis(rng, 1_000, 10_000))?;
     }
     world.group_serves(group).map_err(|what| {

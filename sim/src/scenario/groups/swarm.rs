@@ -125,7 +125,7 @@ impl GroupSwarm {
             for host in solo.extract_if(.., |host| world.is_running(*host)).collect::<Vec<_>>() {
                 world.allow_solo_bootstrap(host);
             }
-            if let Some(host) = pick(&mut operator, &hosts).filter(|it| !world.is_outdated(*it)) {
+            if let Some(host) = pick(&mut operator, &hosts) {
                 world.ask_redundant(host, group);
             }
             if let Some((kind, faults)) = self.one(world, rng, group, &hosts) {

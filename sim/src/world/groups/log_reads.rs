@@ -15,8 +15,7 @@ use crate::{
 };
 
 impl World {
-    /// Makes a durable member keep only `bytes` of its log in memory, whenever it next starts with
-    /// the current version.
+    /// Makes a durable member keep only `bytes` of its log in memory, from its next start.
     pub fn set_memory_tail(&mut self, host: HostId, group: GroupId, bytes: u64) {
         if let Some(disk) = self.hosts[host.0].disks.get_mut(&group) {
             disk.memory_tail = Some(bytes);
@@ -25,9 +24,8 @@ impl World {
 
     /// Leaves most of a log that was just loaded on the disk, if the member is configured to.
     pub(super) fn unload(&mut self, process: Process, group: GroupId, stored: &mut Stored) {
-        let outdated = self.is_outdated(process.host);
         let Some(disk) = self.hosts[process.host.0].disks.get_mut(&group) else { return };
-        if let Some(tail) = disk.memory_tail.filter(|_| !outdated) {
+        if let Some(tail) = disk.memory_tail {
             let weights = disk.unload(stored, tail);
             self.tell_groups(process, Fact::LogOnDisk { group, tail, weights });
         }
