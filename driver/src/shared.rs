@@ -11,6 +11,7 @@ pub(crate) mod layouts;
 pub(crate) mod lock_claims;
 pub(crate) mod one_or_many;
 pub(crate) mod rankings;
+pub(crate) mod requirements;
 pub(crate) mod reread;
 pub(crate) mod tag_names;
 pub(crate) mod validators;

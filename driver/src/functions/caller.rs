@@ -17,7 +17,7 @@ use futures_util::{
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerInfo},
-    functions::{Demands, Failure, Form, Ranking, Request, Returned, Target, Terms},
+    functions::{Failure, Form, Ranking, Request, Returned, Target, Terms},
     ids::{CallId, CallerId, FunctionId, Tag},
     limits,
     streams::Condition,
@@ -34,10 +34,10 @@ use super::{
 use crate::{
     datum::Datum,
     shared::{
-        catch_panics::{Guarded, guarded, set_zone},
         layouts::function_layouts,
         one_or_many::OneOrMany,
         rankings,
+        requirements::{Requirements, Resolved},
     },
     telemetry::trace::Tracer,
 };
@@ -373,9 +373,8 @@ impl<Req, Res, E> fmt::Debug for Caller<Req, Res, E> {
 #[must_use = "the caller is not created until `build()` is called"]
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
-    zone: Option<Zone>,
     function: FunctionId,
-    demands: Demands,
+    requirements: Requirements<'a>,
     ranking: Ranking,
     online_when: Condition,
     own: bool,
@@ -389,9 +388,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     pub(super) fn new(registry: &'a Arc<Registry>, function: FunctionId) -> Self {
         Self {
             registry,
-            zone: None,
             function,
-            demands: Demands::default(),
+            requirements: Requirements::new(&registry.shared),
             ranking: Ranking::default(),
             online_when: Condition::at_least(1),
             own: false,
@@ -412,8 +410,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// block. If it panics, the handler is not used. It is evaluated again once a second, and the
     /// calls at a handler that fails it end.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        let test = guarded(&self.registry.shared, test);
-        self.demands.require = self.demands.require.and(test);
+        self.requirements.require(test);
         self
     }
 
@@ -426,8 +423,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// An alias of [`require_ticket`](Self::require_ticket).
     #[doc(hidden)]
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
-        let guarded = Guarded::new(validator, &self.registry.shared);
-        self.demands.validators.push(Arc::new(guarded));
+        self.requirements.require_ticket(validator);
         self
     }
 
@@ -446,7 +442,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// zone members learn that the function exists. It is distinct from a function with the same id
     /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.zone, zone, &self.registry.shared);
+        self.requirements.in_zone(zone);
         self
     }
 
@@ -520,15 +516,12 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// Creates the caller, which starts looking for handlers. This does not wait for one.
     #[must_use]
-    pub fn build(mut self) -> Caller<Req, Res, E> {
+    pub fn build(self) -> Caller<Req, Res, E> {
         let layouts = function_layouts::<Req, Res, E>(&self.function);
-        if let Some(zone) = &self.zone {
-            self.function = zone.id_of(&self.function);
-            self.demands.validators.extend_from_slice(zone.validators());
-        }
-        let Self { function, online_when, timeout, hedge, zone, .. } = self;
+        let Resolved { id: function, demands, zone } = self.requirements.resolve(self.function);
+        let Self { online_when, timeout, hedge, .. } = self;
         let registry = Arc::clone(self.registry);
-        let state = registry.open(function, (self.demands, self.ranking), zone.as_ref(), |id| {
+        let state = registry.open(function, (demands, self.ranking), zone.as_ref(), |id| {
             let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
             CallerState::new(
                 id,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
     discovery::PeerInfo,
-    functions::{Demands, Returned},
+    functions::Returned,
     ids::FunctionId,
     limits,
     tickets::{TicketValidator, Zone},
@@ -24,8 +24,8 @@ use super::{
 use crate::{
     datum::Datum,
     shared::{
-        catch_panics::{Guarded, guarded, set_zone},
         layouts::function_layouts,
+        requirements::{Requirements, Resolved},
     },
 };
 
@@ -83,24 +83,20 @@ impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
     function: Option<FunctionId>,
-    demands: Demands,
+    requirements: Requirements<'a>,
     max_concurrent: usize,
     keyed_timeout: Option<Duration>,
-    zone: Option<Zone>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
 impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     pub(super) fn new(registry: &'a Arc<Registry>, function: Option<FunctionId>) -> Self {
-        let (demands, max_concurrent) = (Demands::default(), usize::MAX);
-        let (keyed_timeout, zone) = (None, None);
         Self {
             registry,
             function,
-            demands,
-            max_concurrent,
-            keyed_timeout,
-            zone,
+            requirements: Requirements::new(&registry.shared),
+            max_concurrent: usize::MAX,
+            keyed_timeout: None,
             types: PhantomData,
         }
     }
@@ -116,8 +112,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// not block. If it panics, the caller is rejected. It is evaluated again once a second while a
     /// call is open, and the call ends if it fails.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        let test = guarded(&self.registry.shared, test);
-        self.demands.require = self.demands.require.and(test);
+        self.requirements.require(test);
         self
     }
 
@@ -130,8 +125,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// An alias of [`require_ticket`](Self::require_ticket).
     #[doc(hidden)]
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
-        let guarded = Guarded::new(validator, &self.registry.shared);
-        self.demands.validators.push(Arc::new(guarded));
+        self.requirements.require_ticket(validator);
         self
     }
 
@@ -150,7 +144,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// zone members learn that the function exists. It is distinct from a function with the same id
     /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.zone, zone, &self.registry.shared);
+        self.requirements.in_zone(zone);
         self
     }
 
@@ -226,23 +220,20 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     pub(super) fn start(
-        mut self,
+        self,
         run: impl FnOnce(Arc<Stats>) -> Arc<dyn ErasedFunction>,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
-        let mut function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
+        let function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
         let layouts = function_layouts::<Req, Res, E>(&function);
-        if let Some(zone) = &self.zone {
-            function = zone.id_of(&function);
-            self.demands.validators.extend_from_slice(zone.validators());
-        }
-        let reported = self.zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
+        let Resolved { id: function, demands, zone } = self.requirements.resolve(function);
+        let reported = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function, reported);
         let clock = self.registry.shared.clock.clone();
         let stats = Arc::new(Stats::new(metrics, reported, layouts, clock));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
-        let terms = (self.demands, self.max_concurrent, self.keyed_timeout);
-        registry.serve(function, run, terms, self.zone.as_ref())?;
+        let terms = (demands, self.max_concurrent, self.keyed_timeout);
+        registry.serve(function, run, terms, zone.as_ref())?;
         Ok(Handler { function, registry, stats, types: PhantomData })
     }
 }

@@ -18,9 +18,9 @@ use super::{
 use crate::{
     datum::Datum,
     shared::{
-        catch_panics::{Guarded, guarded, set_zone},
         one_or_many::OneOrMany,
         rankings,
+        requirements::{Requirements, Resolved},
     },
     streams::{
         item_type::ItemType, job_queue::WorkerConfig, registry::Registry,
@@ -45,7 +45,7 @@ struct Settings<'a> {
     /// True if the application set the window size.
     windowed: bool,
     preference: Option<Preference>,
-    zone: Option<Zone>,
+    requirements: Requirements<'a>,
     name: Option<String>,
     on_open: Option<OnOpen>,
 }
@@ -60,16 +60,14 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// The predicate runs in the event loop whenever a producer's entry changes and once a second,
     /// so it must be fast and must not block. If it panics, the producer is refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        let test = guarded(&self.settings.registry.shared, test);
-        self.settings.config.require = self.settings.config.require.and(test);
+        self.settings.requirements.require(test);
         self
     }
 
     /// Subscribes only to producers with a ticket that this validator accepts. If called
     /// repeatedly, every validator must accept.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        let guarded = Guarded::new(validator, &self.settings.registry.shared);
-        self.settings.config.validators.push(Arc::new(guarded));
+        self.settings.requirements.require_ticket(validator);
         self
     }
 
@@ -77,7 +75,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// tickets, and only zone members learn that the stream exists. It is distinct from a stream
     /// with the same id outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.settings.zone, zone, &self.settings.registry.shared);
+        self.settings.requirements.in_zone(zone);
         self
     }
 
@@ -257,7 +255,7 @@ impl<'a> Settings<'a> {
             own: false,
             windowed: false,
             preference: None,
-            zone: None,
+            requirements: Requirements::new(&registry.shared),
             name: None,
             on_open: None,
         }
@@ -265,22 +263,20 @@ impl<'a> Settings<'a> {
 
     fn open(mut self, item: ItemType, worker: Option<WorkerConfig>) -> Arc<ConsumerState> {
         let layouts = item.layouts(&self.config.stream, self.name);
-        let mut of = item.of_stream(&self.config.stream);
-        let is_typed_in_zone =
-            self.zone.is_some() && self.config.stream == (item.derived_stream_id)();
-        if let Some(zone) = &self.zone {
-            self.config.stream = zone.id_of(&self.config.stream);
-            self.config.validators.extend_from_slice(zone.validators());
-            // Do not match streams outside the zone by their type name.
-            of = None;
-        }
+        let Resolved { id, demands, zone } = self.requirements.resolve(self.config.stream);
+        // A stream in a zone must not match streams outside it by their type name.
+        let of = item.of_stream(&self.config.stream).filter(|_| zone.is_none());
+        let is_typed_in_zone = zone.is_some() && self.config.stream == (item.derived_stream_id)();
+        self.config.stream = id;
+        self.config.require = demands.require;
+        self.config.validators = demands.validators;
         let state = self.registry.consumer(
             (self.config, self.windowed),
             (item, of, layouts),
             self.own,
             worker,
             self.preference,
-            self.zone.as_ref(),
+            zone.as_ref(),
         );
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());

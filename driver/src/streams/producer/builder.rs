@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     datum::Datum,
-    shared::catch_panics::{Guarded, guarded, set_zone},
+    shared::requirements::{Requirements, Resolved},
     streams::{
         dead_letter::DeadLetter, item_type::ItemType, registry::Registry, undelivered::Sinks,
         wait_conditions::ChannelConditions,
@@ -78,7 +78,7 @@ struct Settings<'a> {
     buffer: usize,
     options: Options,
     sinks: Sinks,
-    zone: Option<Zone>,
+    requirements: Requirements<'a>,
     name: Option<String>,
     on_open: Option<OnOpen>,
 }
@@ -93,15 +93,13 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// and must not block. If it panics, the consumer is refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
         self.settings.options.predicate_types.push(test.type_id());
-        let test = guarded(&self.settings.registry.shared, test);
-        self.settings.config.require = self.settings.config.require.and(test);
+        self.settings.requirements.require(test);
         self
     }
 
     /// Accepts only consumers with a ticket that this validator accepts; all validators must pass.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        let guarded = Guarded::new(validator, &self.settings.registry.shared);
-        self.settings.config.validators.push(Arc::new(guarded));
+        self.settings.requirements.require_ticket(validator);
         self
     }
 
@@ -109,7 +107,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// zone members learn that the stream exists. It is distinct from a stream with the same id
     /// outside the zone. A later call replaces the zone.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.settings.zone, zone, &self.settings.registry.shared);
+        self.settings.requirements.in_zone(zone);
         self
     }
 
@@ -299,7 +297,7 @@ impl<'a> Settings<'a> {
             buffer: limits::BUFFER_ITEMS,
             options: Options::default(),
             sinks: Sinks::new(registry.shared.metrics.panics.clone()),
-            zone: None,
+            requirements: Requirements::new(&registry.shared),
             name: None,
             on_open: None,
         }
@@ -314,16 +312,16 @@ impl<'a> Settings<'a> {
             buffer,
             mut options,
             sinks,
-            zone,
+            requirements,
             name,
             on_open,
         } = self;
         options.layouts = Some(item.layouts(&config.stream, name));
+        let Resolved { id, demands, zone } = requirements.resolve(config.stream);
         let is_typed_in_zone = zone.is_some() && config.stream == (item.derived_stream_id)();
-        if let Some(zone) = &zone {
-            config.stream = zone.id_of(&config.stream);
-            config.validators.extend_from_slice(zone.validators());
-        }
+        config.stream = id;
+        config.require = demands.require;
+        config.validators = demands.validators;
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
         let predicate_types = options.predicate_types.clone();
