@@ -12,8 +12,8 @@ use std::{
 use mosaik::{
     Bytes, BytesMut, SecretKey,
     driver::quic::{
-        CHANNEL_WINDOW, IDLE_MAX, INITIAL_RTT, KEEP_ALIVE, LINK_WINDOW, LOOPBACK_MTU,
-        MTU_DISCOVERY, SEND_WINDOW, SOCKET_BUFFER,
+        IDLE_MAX, INITIAL_RTT, KEEP_ALIVE, LINK_WINDOW, MTU_DISCOVERY, MTU_MAX, SEND_WINDOW,
+        SOCKET_BUFFER,
     },
 };
 use quinn::{
@@ -22,6 +22,9 @@ use quinn::{
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use socket2::{Domain, Protocol, Socket, Type};
+
+/// The receive window of a stream: 100 Mbit/s at 100 ms.
+const CHANNEL_WINDOW: u32 = 1_280 * 1024;
 
 use crate::{
     flow::{Flow, Item, PACK, Small, receive},
@@ -60,7 +63,7 @@ fn transport() -> Arc<TransportConfig> {
         .keep_alive_interval(Some(KEEP_ALIVE))
         .max_idle_timeout(Some(idle.into()))
         .initial_rtt(INITIAL_RTT)
-        .initial_mtu(LOOPBACK_MTU);
+        .initial_mtu(MTU_MAX);
     if !MTU_DISCOVERY {
         config.mtu_discovery_config(None);
     }
@@ -75,7 +78,7 @@ fn endpoint(server: Option<ServerConfig>) -> Endpoint {
     socket.bind(&loopback.into()).expect("a bound socket");
     let runtime = Arc::new(TokioRuntime);
     let mut config = EndpointConfig::default();
-    config.max_udp_payload_size(LOOPBACK_MTU).expect("the size is above QUIC's minimum");
+    config.max_udp_payload_size(MTU_MAX).expect("the size is above QUIC's minimum");
     Endpoint::new(config, server, socket.into(), runtime).expect("an endpoint")
 }
 

@@ -1,18 +1,28 @@
-//! Runs the conformance suite on smol over loopback QUIC: on the shared pool with both transports,
-//! and on a single thread.
+//! Runs the conformance suite on smol over loopback QUIC: on the shared pool, both through the
+//! `Transport` trait and with polled sockets, and on a single thread.
 
 use std::sync::Arc;
 
 use mosaik_driver::{
     Config,
-    conformance::Harness,
-    quic::{PolledTransport, QuicTransport},
+    conformance::{Harness, PolledTransport, StandaloneTransport},
 };
 use mosaik_driver_smol::{Executor, Smol, SmolRuntime, block_on};
 
+/// Binds sockets that the event loop reaches only through the `Transport` trait.
+fn standalone(runtime: &SmolRuntime, config: &Config) -> StandaloneTransport {
+    StandaloneTransport::bind(runtime.clone(), &runtime.quinn(), config.key(), config.addrs())
+        .expect("bound")
+}
+
+/// Binds sockets that the event loop polls, as it does by default.
+fn polled(runtime: &SmolRuntime, config: &Config) -> PolledTransport {
+    PolledTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+}
+
 /// Defines a harness that runs this transport on the shared pool.
 macro_rules! pool_harness {
-    ($name:ident, $transport:ident) => {
+    ($name:ident, $transport:ident, $bind:ident) => {
         struct $name;
 
         impl Harness for $name {
@@ -28,20 +38,20 @@ macro_rules! pool_harness {
             }
 
             fn transport(&self, runtime: &SmolRuntime, config: &Config) -> $transport {
-                $transport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+                $bind(runtime, config)
             }
         }
     };
 }
 
-pool_harness!(Pool, QuicTransport);
-pool_harness!(Polled, PolledTransport);
+pool_harness!(Pool, StandaloneTransport, standalone);
+pool_harness!(Polled, PolledTransport, polled);
 
 struct OneThread(Arc<Executor<'static>>);
 
 impl Harness for OneThread {
     type Runtime = SmolRuntime;
-    type Transport = QuicTransport;
+    type Transport = StandaloneTransport;
 
     fn run<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(Self) -> F) {
         let executor = Arc::new(Executor::new());
@@ -52,8 +62,8 @@ impl Harness for OneThread {
         Smol::on(Arc::clone(&self.0)).runtime()
     }
 
-    fn transport(&self, runtime: &SmolRuntime, config: &Config) -> QuicTransport {
-        QuicTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+    fn transport(&self, runtime: &SmolRuntime, config: &Config) -> StandaloneTransport {
+        standalone(runtime, config)
     }
 }
 

@@ -1,10 +1,9 @@
-//! Runs the conformance suite on tokio over loopback QUIC, with the task-based and the polled
-//! transport.
+//! Runs the conformance suite on tokio over loopback QUIC, both through the `Transport` trait and
+//! with polled sockets.
 
 use mosaik_driver::{
     Config,
-    conformance::Harness,
-    quic::{PolledTransport, QuicTransport},
+    conformance::{Harness, PolledTransport, StandaloneTransport},
 };
 use mosaik_driver_tokio::TokioRuntime;
 
@@ -18,9 +17,20 @@ fn run<F: Future<Output = ()>>(scenario: impl FnOnce() -> F) {
     runtime.block_on(scenario());
 }
 
+/// Binds sockets that the event loop reaches only through the `Transport` trait.
+fn standalone(runtime: &TokioRuntime, config: &Config) -> StandaloneTransport {
+    StandaloneTransport::bind(runtime.clone(), &runtime.quinn(), config.key(), config.addrs())
+        .expect("bound")
+}
+
+/// Binds sockets that the event loop polls, as it does by default.
+fn polled(runtime: &TokioRuntime, config: &Config) -> PolledTransport {
+    PolledTransport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+}
+
 /// Defines a harness that runs this transport.
 macro_rules! harness {
-    ($name:ident, $transport:ident) => {
+    ($name:ident, $transport:ident, $bind:ident) => {
         struct $name;
 
         impl Harness for $name {
@@ -36,14 +46,14 @@ macro_rules! harness {
             }
 
             fn transport(&self, runtime: &TokioRuntime, config: &Config) -> $transport {
-                $transport::bind(runtime.quinn(), config.key(), config.addrs()).expect("bound")
+                $bind(runtime, config)
             }
         }
     };
 }
 
-harness!(Tokio, QuicTransport);
-harness!(Polled, PolledTransport);
+harness!(Tokio, StandaloneTransport, standalone);
+harness!(Polled, PolledTransport, polled);
 
 mosaik_driver::conformance!(Tokio);
 

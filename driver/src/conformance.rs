@@ -24,6 +24,7 @@
 mod clock;
 mod fixture;
 mod partitions;
+mod polled_transport;
 pub mod scenarios;
 pub mod scripts;
 mod transcript;
@@ -37,6 +38,7 @@ pub use self::{
     clock::{BenchRuntime, BenchTimer},
     fixture::{Bench, NodeOptions},
     partitions::{BenchLink, BenchRead, BenchTransport, BenchWrite},
+    polled_transport::PolledTransport,
 };
 use crate::{Config, runtime::Runtime, transport::Transport};
 pub use crate::{shared::event_tap::Tap, storage::store_factory::Stores};
@@ -45,7 +47,7 @@ pub use crate::{shared::event_tap::Tap, storage::store_factory::Stores};
 pub trait Harness: Send + Sync + Sized + 'static {
     /// The runtime under test.
     type Runtime: Runtime;
-    /// The transport under test.
+    /// The transport under test. To test only a runtime, use [`PolledTransport`].
     type Transport: Transport;
 
     /// Creates a harness and runs a scenario to completion on its runtime, once or several times. A

@@ -74,7 +74,9 @@ pub use self::{
         LocalNode, Network, addresses::Addresses, admission::Admission, builder::NetworkBuilder,
         config::Config, error::Error, launch::Launch, network_on::NetworkOn, readiness::NotReady,
     },
+    runtime::Runtime,
     shared::one_or_many::{OneOrMany, Variant},
+    transport::Transport,
 };
 
 #[doc(inline)]

@@ -1,11 +1,11 @@
 //! The QUIC transport, which works with any async runtime.
 //!
-//! A *link* is a QUIC connection to a peer, and a *channel* is a bidirectional stream on it. There
-//! are two implementations, which are wire-compatible.
+//! A *link* is a QUIC connection to a peer, and a *channel* is a bidirectional stream on it. An
+//! adapter for a runtime calls [`start()`] to run a node on this transport.
 //!
-//! # The default transport
+//! # Theory of operation
 //!
-//! By default, a node's event loop polls `quinn-proto` and the UDP sockets directly (`transport/quic/direct.rs`,
+//! A node's event loop polls `quinn-proto` and the UDP sockets directly (`transport/quic/direct.rs`,
 //! ADR 0012). A packet is received, handled and answered in one iteration of the loop, without a
 //! task switch.
 //!
@@ -27,22 +27,14 @@
 //! **TCP.** Where UDP gets no response, a TCP connection carries a link's packets. On a LAN, one
 //! carries the bulk data of a link over UDP (`docs/spec/tcp.md`).
 //!
-//! # The task-based transport
-//!
-//! [`QuicTransport`] runs one quinn endpoint per socket on the tasks of a `quinn::Runtime`. It
-//! exposes each connection as a `QuicLink`, and queues incoming ones until they are accepted. Its
-//! windows are fixed, and it has no scheduler.
-//!
-//! # Behaviour of both transports
-//!
 //! **Authentication.** Both sides use TLS 1.3 with raw ed25519 keys, and the public key is the
 //! [`PeerId`](mosaik_proto::PeerId). A dial tries the peer's addresses `DIAL_STAGGER` apart, and
 //! the first handshake with the expected key wins. The dialler finishes its handshake first, so
 //! only the peer's hello message confirms that the link was accepted. Session resumption and early
 //! data are disabled.
 //!
-//! **Handshake limits.** An incoming connection holds a permit until the node admits it
-//! ([`Link::admitted`](crate::transport::Link::admitted)) or it closes.
+//! **Handshake limits.** An incoming connection holds a permit until the node admits it or it
+//! closes.
 //! [`LinkLimits`](mosaik_proto::links::LinkLimits) limits the permits in total and per source. Once
 //! half are taken, senders must first validate their address with a QUIC Retry. A dialler that gets
 //! no permit is refused with [`BUSY`](mosaik_proto::wire::CloseCode::BUSY).
@@ -50,27 +42,24 @@
 //! **Timeouts.** An idle link sends a packet every [`KEEP_ALIVE`], and a link times out after
 //! [`IDLE_MAX`] without receiving one. Detection can take 1.5 s longer, because the first
 //! keep-alive restarts the idle timer. Links through a relay use longer times. In a network of
-//! ten or more nodes, the default transport pings links that only carry gossip less often; see
+//! ten or more nodes, links that only carry gossip are pinged less often; see
 //! [`KeepAlive`](mosaik_proto::links::KeepAlive). Socket errors
 //! count as packet loss, so interfaces may disappear and return. A socket that fails persistently
 //! is rebound.
 //!
 //! **Closing.** A close carries a [`CloseCode`](mosaik_proto::wire::CloseCode) and its name.
-//! Dropping a transport or a channel half closes it with `CANCELLED`. If the last handle of a
-//! `QuicLink` is dropped, the peer sees `UNEXPECTED`.
 //!
 //! # Limits per link
 //!
-//! | Limit | Default transport | `QuicTransport` |
-//! |---|---|---|
-//! | Channels that the peer may open | [`LINK_CHANNELS`], doubling with use up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) | the same |
-//! | Receive window of a channel | limited by the link's window | [`CHANNEL_WINDOW`] |
-//! | Receive window of the link | at least [`LINK_WINDOW`] | `LINK_WINDOW` |
-//! | Before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] | the same |
-//! | Unacknowledged bytes | up to three congestion windows, at least 64 KiB; 128 KiB more for channels that send little | [`SEND_WINDOW`] |
+//! | Limit | Value |
+//! |---|---|
+//! | Channels that the peer may open | [`LINK_CHANNELS`], doubling with use up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) |
+//! | Receive window of a channel | limited by the link's window |
+//! | Receive window of the link | at least [`LINK_WINDOW`] |
+//! | Before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] |
+//! | Unacknowledged bytes | up to three congestion windows, at least 64 KiB; 128 KiB more for channels that send little |
 
 pub(crate) mod start;
 
-#[doc(hidden)]
 pub use self::start::start;
 pub use crate::transport::quic::*;

@@ -44,16 +44,6 @@ pub trait Transport: Send + Sync + 'static {
         std::future::ready(Err(DialError::Transport))
     }
 
-    /// Like [`identify`](Self::identify), for a seed that is reached over TCP.
-    #[doc(hidden)]
-    fn identify_over_tcp(
-        &self,
-        addr: SocketAddr,
-    ) -> impl Future<Output = Result<PeerId, DialError>> + Send {
-        let _ = addr;
-        std::future::ready(Err(DialError::Transport))
-    }
-
     /// Accepts the next incoming connection, whose peer has been authenticated. Returns `None`
     /// after [`close`](Self::close).
     fn accept(&self) -> impl Future<Output = Option<Self::Link>> + Send;

@@ -1,7 +1,6 @@
 //! What each party can do, as `docs/internals/threat-model.md` states it.
 
 use std::{
-    net::SocketAddr,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -10,7 +9,6 @@ use mosaik::{
     collections::{Map, eventual},
     driver::{
         conformance::Tap,
-        quic::QuicTransport,
         transport::{ChunkRead as _, Link as _, Transport as _},
     },
     network::RelayMode,
@@ -18,6 +16,7 @@ use mosaik::{
     tickets::{Hs256, Jwt, JwtTicketBuilder},
     *,
 };
+use mosaik_fixtures::bare_transport::bare_transport;
 use mosaik_sim::{Cluster, level2::NetworkBuilder};
 use mosaik_testkit::soon;
 
@@ -130,8 +129,8 @@ fn a_stranger_can_confirm_a_guess_of_the_name_unless_there_is_a_secret() {
 async fn a_stranger_that_is_dialled_gets_the_record_unless_there_is_a_secret() -> anyhow::Result<()>
 {
     for setting in [Setting::Open, Setting::Secret, Setting::Tickets] {
-        let (id, addrs) = (NetworkId::random(), [SocketAddr::from(([127, 0, 0, 1], 0))].into());
-        let stranger = QuicTransport::bind(Arc::new(quinn::TokioRuntime), &key(4), &addrs)?;
+        let id = NetworkId::random();
+        let stranger = bare_transport(&key(4), [127, 0, 0, 1]);
         let builder = Network::builder(id).with_discovery(no_auto_bootstrap());
         let pass = Pass::new("parties");
         let builder = match setting {

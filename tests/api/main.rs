@@ -2,6 +2,7 @@
 
 mod collections;
 mod compile_errors;
+mod custom_runtime;
 mod function_faults;
 mod function_streams;
 mod function_types;

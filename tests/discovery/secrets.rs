@@ -1,15 +1,12 @@
 //! Tests private networks over real connections: outsiders, relays, rotation and migration.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::future::join_all;
 use mosaik::{
     collections::Map,
     declare::{function, stream},
-    driver::{
-        quic::{QuicLink, QuicTransport},
-        transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
-    },
+    driver::transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
     network::{Error, LinkLimits, Reason, RelayMode, SecretError},
     proto::{
         links::DownReason,
@@ -17,6 +14,8 @@ use mosaik::{
     },
     *,
 };
+use mosaik_driver::internal::StandaloneLink;
+use mosaik_fixtures::bare_transport::bare_transport;
 use mosaik_testkit::{TempDir, alone::in_own_process, eventually, eventually_async, soon};
 
 use crate::common::{discover_all, log, no_auto_bootstrap, when_online};
@@ -142,7 +141,9 @@ async fn a_relay_does_not_bypass_the_secret() -> anyhow::Result<()> {
 }
 
 /// Returns the first frame that a node sends on a connection that it has dialled.
-async fn first_frame(link: &QuicLink) -> (Vec<u8>, impl driver::transport::ChunkWrite, impl Sized) {
+async fn first_frame(
+    link: &StandaloneLink,
+) -> (Vec<u8>, impl driver::transport::ChunkWrite, impl Sized) {
     let (mut read, write) = soon(link.accept()).await.expect("the control channel");
     let mut chunks = Vec::<Bytes>::new();
     while chunks.concat().len() < 1 + 5 + 32 {
@@ -156,11 +157,10 @@ async fn first_frame(link: &QuicLink) -> (Vec<u8>, impl driver::transport::Chunk
 #[tokio::test]
 async fn a_proof_is_useless_on_another_connection() -> anyhow::Result<()> {
     let (id, [dialler, listener]) = (NetworkId::random(), [(); 2].map(|()| SecretKey::generate()));
-    let addrs = [SocketAddr::from(([127, 0, 0, 1], 0))].into();
-    let bind = |key| QuicTransport::bind(Arc::new(quinn::TokioRuntime), key, &addrs);
+    let bind = |key| bare_transport(key, [127, 0, 0, 1]);
     let refused = DownReason::Closed(CloseCode::SECRET_MISMATCH);
 
-    let recorder = bind(&listener)?;
+    let recorder = bind(&listener);
     let seed = discovery::EndpointAddr::new(listener.public(), recorder.local_addrs());
     let node =
         start(builder(id, &[OLD]).with_secret_key(dialler.clone()).with_bootstrap(seed)).await;
@@ -172,7 +172,7 @@ async fn a_proof_is_useless_on_another_connection() -> anyhow::Result<()> {
     soon(node.shutdown()).await;
 
     let (node, replayer) =
-        (start(builder(id, &[OLD]).with_secret_key(listener.clone())).await, bind(&dialler)?);
+        (start(builder(id, &[OLD]).with_secret_key(listener.clone())).await, bind(&dialler));
     let link =
         soon(replayer.dial(listener.public(), Vec::from_iter(node.local().addr().addrs))).await?;
     let (mut read, mut write) = soon(link.open()).await.expect("a channel");

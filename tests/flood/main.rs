@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use mosaik::{
     discovery::EndpointAddr,
-    driver::quic::{CHANNEL_WINDOW, SEND_WINDOW},
+    driver::quic::SEND_WINDOW,
     proto::limits::{BATCH_BYTES, CHANNEL_DEBT, LAG_TIMEOUT, LANE_BYTES, TAIL_BYTES, WINDOW_BYTES},
     *,
 };
@@ -57,8 +57,10 @@ const PRODUCER: usize = TAIL_BYTES as usize
     + LANE_BYTES
     + BATCH_BYTES as usize
     + (READERS + 1) * (SEND_WINDOW as usize + CHANNEL_DEBT as usize + BATCH_BYTES as usize);
+/// What the consumer's transport may hold of data that has arrived out of order.
+const RECEIVE_BUFFER: usize = 1_280 * 1024;
 /// The consumer's memory bound: its window and the transport's receive buffer.
-const CONSUMER: usize = WINDOW_BYTES as usize + CHANNEL_WINDOW as usize + BATCH_BYTES as usize;
+const CONSUMER: usize = WINDOW_BYTES as usize + RECEIVE_BUFFER + BATCH_BYTES as usize;
 
 /// The parameters of a run: its number of items and the lag timeout.
 #[derive(Clone, Copy, Debug)]

@@ -33,8 +33,8 @@ use crate::{
     shared::{Shared, catalog::CatalogMirror},
     sync::watch::Watched,
     transport::{
-        ChunkRead, ChunkWrite, Link, Refused, Transport,
-        quic::{BulkTurn, PolledDriver, PolledTransport},
+        ChunkRead, ChunkWrite, Flow, Link, Refused, Transport,
+        quic::{BulkTurn, LocalEndpoint, PolledDriver, Sockets, System, config::Settings},
     },
 };
 
@@ -47,7 +47,7 @@ const UNSENT_MAX: usize = 256 * 1024;
 /// directions.
 #[derive(Debug)]
 pub struct StandaloneTransport {
-    inner: PolledTransport,
+    local: Arc<LocalEndpoint>,
     state: Arc<Watched<State>>,
 }
 
@@ -102,7 +102,7 @@ struct ChannelGuard {
 }
 
 impl StandaloneTransport {
-    /// Binds sockets like [`PolledTransport::bind`] and spawns the driving task on `quinn`.
+    /// Binds sockets like a node, and spawns the driving task on `quinn`.
     ///
     /// # Errors
     /// Fails if a socket cannot be bound.
@@ -112,13 +112,14 @@ impl StandaloneTransport {
         key: &SecretKey,
         addrs: &BTreeSet<SocketAddr>,
     ) -> io::Result<Self> {
-        let (runtime, inner) =
-            (DynRuntime::new(runtime), PolledTransport::bind(quinn.clone(), key, addrs)?);
-        let shared = node_state(&runtime, key);
-        let polled = inner.polled().map(|sockets| Box::new(PolledDriver::new(sockets, &shared)));
-        let state = Arc::new(Watched::new(State { polled, ..State::default() }));
+        let runtime = DynRuntime::new(runtime);
+        let sockets =
+            Sockets::bind(System::Real(Arc::clone(quinn)), key, addrs, &Settings::default())?;
+        let polled = Box::new(PolledDriver::new(sockets, &node_state(&runtime, key)));
+        let local = Arc::clone(polled.local());
+        let state = Arc::new(Watched::new(State { polled: Some(polled), ..State::default() }));
         quinn.spawn(Box::pin(drive(runtime, Arc::clone(&state))));
-        Ok(Self { inner, state })
+        Ok(Self { local, state })
     }
 
     fn link(&self, id: LinkId) -> StandaloneLink {
@@ -242,7 +243,7 @@ impl Transport for StandaloneTransport {
     }
 
     async fn identify(&self, addr: SocketAddr) -> Result<PeerId, DialError> {
-        self.inner.identify(addr).await
+        self.local.identify(Address::Udp(addr), Flow::Usual).await
     }
 
     async fn accept(&self) -> Option<Self::Link> {
@@ -254,15 +255,15 @@ impl Transport for StandaloneTransport {
     }
 
     fn local_addrs(&self) -> BTreeSet<SocketAddr> {
-        self.inner.local_addrs()
+        self.local.local_addrs()
     }
 
     fn set_limits(&self, limits: LinkLimits) {
-        self.inner.set_limits(limits);
+        self.local.set_limits(limits);
     }
 
     fn on_refused(&self, callback: Refused) {
-        self.inner.on_refused(callback);
+        self.local.on_refused(callback);
     }
 
     /// Shuts down gracefully for `GRACEFUL_SHUTDOWN`. Any other code drops the transport.

@@ -2,29 +2,18 @@
 //! scenario, and sleeps as `timeout` and `on_wake` allow.
 
 use std::{
-    collections::BTreeSet,
     marker::PhantomData,
-    net::SocketAddr,
     sync::{Arc, Mutex},
     thread::{self, Thread},
     time::Duration,
 };
 
-use mosaik_proto::{
-    PeerId,
-    links::{DialError, LinkLimits},
-    wire::CloseCode,
-};
-
 use super::{Driver, Threads, launch::Host, runtime::LoopRuntime};
 use crate::{
-    conformance::Harness,
+    conformance::{Harness, PolledTransport},
     network::config::Config,
     sync::watch::lock,
-    transport::{
-        Refused, Transport,
-        quic::{QuicLink, Sockets, System, config::Settings},
-    },
+    transport::quic::System,
 };
 
 trait Mode: Send + Sync + 'static {
@@ -66,7 +55,7 @@ impl<M: Mode> Drivers<M> {
 
 impl<M: Mode> Harness for Drivers<M> {
     type Runtime = LoopRuntime;
-    type Transport = PolledOnly;
+    type Transport = PolledTransport;
 
     fn run<F: Future<Output = ()> + Send + 'static>(scenario: impl Fn(Self) -> F) {
         let added = Arc::<Mutex<Vec<Driver>>>::default();
@@ -102,44 +91,12 @@ impl<M: Mode> Harness for Drivers<M> {
         runtime
     }
 
-    fn transport(&self, runtime: &LoopRuntime, config: &Config) -> PolledOnly {
+    fn transport(&self, runtime: &LoopRuntime, config: &Config) -> PolledTransport {
         let hosts = lock(&self.hosts);
         let is_ours = |host: &&Arc<Host>| Arc::ptr_eq(&host.runtime.executor, &runtime.executor);
         let system = System::Queued(hosts.iter().find(is_ours).unwrap().sockets.queues.clone());
-        let sockets = Sockets::bind(system, config.key(), config.addrs(), &Settings::default());
-        PolledOnly(Mutex::new(Some(sockets.unwrap())))
+        PolledTransport::bind_on(system, config.key(), config.addrs()).unwrap()
     }
-}
-
-/// A transport that only hands its sockets to the event loop.
-struct PolledOnly(Mutex<Option<Sockets>>);
-
-impl Transport for PolledOnly {
-    type Link = QuicLink;
-
-    fn polled(&self) -> Option<Sockets> {
-        lock(&self.0).take()
-    }
-
-    async fn dial(&self, _: PeerId, _: Vec<SocketAddr>) -> Result<QuicLink, DialError> {
-        unreachable!()
-    }
-
-    async fn accept(&self) -> Option<QuicLink> {
-        unreachable!()
-    }
-
-    fn local_addrs(&self) -> BTreeSet<SocketAddr> {
-        unreachable!()
-    }
-
-    fn set_limits(&self, _: LinkLimits) {}
-
-    fn on_refused(&self, _: Refused) {}
-
-    fn close(&self, _: CloseCode) {}
-
-    async fn drained(&self) {}
 }
 
 mod pool {

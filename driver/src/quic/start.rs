@@ -12,8 +12,12 @@ use crate::{
     },
 };
 
-/// Binds the default QUIC transport and starts a node on it. `quinn` is the same runtime as
-/// `runtime`, as quinn's trait object.
+/// Binds the QUIC transport and starts a node on it. Call this from the [`Launch`](crate::Launch) of
+/// a custom [`Runtime`].
+///
+/// `quinn` is the same runtime as `runtime`, as the trait object of quinn 0.11. It provides the UDP
+/// sockets, and runs the helper tasks of busy connections. A node on a custom runtime can share a
+/// network with those on tokio and smol, but uses no TCP.
 ///
 /// # Errors
 /// Fails if a socket cannot be bound, or for the same reasons as [`start`](crate::start).

@@ -183,7 +183,7 @@ impl<T: Transport> TaskTransport for OnRuntime<T> {
     fn identify(&self, addr: Address) -> BoxFuture<'_, Result<PeerId, DialError>> {
         match addr {
             Address::Udp(addr) => Box::pin(self.transport.identify(addr)),
-            Address::Tcp(addr) => Box::pin(self.transport.identify_over_tcp(addr)),
+            Address::Tcp(_) => Box::pin(std::future::ready(Err(DialError::Transport))),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The two QUIC transports: `direct` (the default) and `tasks`. [`crate::quic`] describes them.
+//! The QUIC transport, which [`crate::quic`] describes. `direct` holds the part that the event loop polls.
 
 mod addrs;
 mod bind_retry;
@@ -19,14 +19,11 @@ mod relay_socket;
 mod route_check;
 mod socket;
 mod stream_limit;
-mod tasks;
 mod tcp_socket;
 mod tls;
 #[doc(hidden)]
 pub mod udp;
 
-#[doc(hidden)]
-pub use self::direct::PolledTransport;
 pub(crate) use self::{
     bind_retry::wait_until_free,
     direct::{BulkTurn, LocalEndpoint, PolledDriver, SimulatedHost, Sockets, System},
@@ -34,12 +31,11 @@ pub(crate) use self::{
 };
 pub use self::{
     config::{
-        CHANNEL_WINDOW, DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT,
-        KEEP_ALIVE, LINK_CHANNELS, LINK_WINDOW, LOOPBACK_MTU, MTU_DISCOVERY, SEND_WINDOW,
-        SOCKET_BUFFER, STRANGER_CHANNELS, STRANGER_WINDOW,
+        DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT, KEEP_ALIVE,
+        LINK_CHANNELS, LINK_WINDOW, MTU_DISCOVERY, SEND_WINDOW, SOCKET_BUFFER, STRANGER_CHANNELS,
+        STRANGER_WINDOW,
     },
     congestion::CongestionControl,
     mtu::MTU_MAX,
-    tasks::{QuicLink, QuicRead, QuicTransport, QuicWrite},
     tls::ALPN,
 };

@@ -30,4 +30,3 @@ mod runtime;
 mod socket;
 mod tcp;
 mod transport;
-mod wrapped;

@@ -1,7 +1,6 @@
-//! Tests that both transports replace a failed socket, as after an application was suspended.
+//! Tests that the transport replaces a failed socket, as after an application was suspended.
 
 use std::{
-    collections::BTreeSet,
     fmt,
     future::Future,
     io::{self, IoSliceMut},
@@ -16,9 +15,7 @@ use std::{
 };
 
 use mosaik_driver::{
-    Config, Error, Launch, Network, NetworkBuilder,
-    quic::{PolledTransport, QuicTransport},
-    start,
+    Config, Error, Launch, Network, NetworkBuilder, conformance::StandaloneTransport, quic,
     transport::Transport,
 };
 use mosaik_proto::crypto::SecretKey;
@@ -122,26 +119,7 @@ impl fmt::Debug for Breakable {
     }
 }
 
-/// A socket that only returns errors is replaced by a new one on the same port, repeatedly.
-async fn the_task_transport_replaces_a_failed_socket() {
-    let runtime = FaultyRuntime::new();
-    let key = SecretKey::from_bytes(&[2; 32]);
-    let addrs = BTreeSet::from([SocketAddr::from((Ipv4Addr::LOCALHOST, 0))]);
-    // The port is unbound for a moment, in which the system could give an ephemeral one away.
-    let reserved = BTreeSet::from([reserved_addr()]);
-    let b = QuicTransport::bind(Arc::clone(&runtime) as _, &key, &reserved).expect("bound");
-    let at = b.local_addrs();
-    let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &addrs).expect("bound");
-    for _ in 0..3 {
-        runtime.break_socket();
-        // The endpoint only notices the failure when it receives, so send it packets.
-        while a.dial(key.public(), at.iter().copied().collect()).await.is_err() {}
-        assert!(b.accept().await.is_some());
-        assert_eq!(b.local_addrs(), at);
-    }
-}
-
-/// Starts nodes on the polled transport, with sockets that can be made to fail.
+/// Starts nodes whose sockets can be made to fail.
 struct OnFaultyRuntime(Arc<FaultyRuntime>);
 
 impl Default for OnFaultyRuntime {
@@ -152,22 +130,24 @@ impl Default for OnFaultyRuntime {
 
 impl Launch for OnFaultyRuntime {
     fn launch(self, config: Config) -> Result<Network, Error> {
-        let transport = PolledTransport::bind(self.0, config.key(), config.addrs());
-        start(on::runtime(), transport.map_err(Error::Bind)?, config)
+        quic::start(on::runtime(), self.0, config)
     }
 }
 
-/// The polled transport also replaces a failed socket, even while its links are idle.
-async fn the_polled_transport_replaces_a_failed_socket() {
+/// A socket that only returns errors is replaced by a new one on the same port, repeatedly, even
+/// while its links are idle.
+async fn a_failed_socket_is_replaced() {
     let runtime = FaultyRuntime::new();
     let key = SecretKey::from_bytes(&[2; 32]);
     let home = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let builder =
         NetworkBuilder::new("a dead socket").with_runtime(OnFaultyRuntime(Arc::clone(&runtime)));
+    // The port is unbound for a moment, in which the system could give an ephemeral one away.
     let builder = builder.with_secret_key(key.clone()).with_addresses(reserved_addr());
     let b = builder.build().await.expect("a node");
     let at = b.local().addr().addrs;
-    let a = QuicTransport::bind(on::quinn(), &[1; 32].into(), &[home].into()).expect("bound");
+    let a = StandaloneTransport::bind(on::runtime(), &on::quinn(), &[1; 32].into(), &[home].into())
+        .expect("bound");
     for _ in 0..3 {
         runtime.break_socket();
         while a.dial(key.public(), at.iter().copied().collect()).await.is_err() {}
@@ -176,8 +156,4 @@ async fn the_polled_transport_replaces_a_failed_socket() {
     b.shutdown().await;
 }
 
-tests! {
-    both:
-    the_task_transport_replaces_a_failed_socket
-    the_polled_transport_replaces_a_failed_socket
-}
+tests! { both: a_failed_socket_is_replaced }

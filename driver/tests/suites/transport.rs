@@ -1,5 +1,4 @@
-//! Tests of both QUIC transports over loopback sockets. Every test runs on the task-based transport
-//! and on the polled one, which nodes use by default.
+//! Tests of the QUIC transport over loopback sockets, without nodes.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +15,8 @@ use futures::{
 };
 use mosaik_driver::{
     conformance::StandaloneTransport,
-    quic::{DIAL_TIMEOUT, QuicTransport},
+    internal::{StandaloneChannel, StandaloneLink},
+    quic::DIAL_TIMEOUT,
     transport::{ChunkRead, ChunkWrite, Link, Transport},
 };
 use mosaik_proto::{
@@ -31,43 +31,23 @@ use crate::on::{self, KillableRuntime};
 
 type Quinn = Arc<dyn quinn::Runtime>;
 
-/// A transport under test.
-trait Subject: Transport + Sized {
-    /// True if the two directions of a channel close independently.
-    const HALF_CLOSE: bool;
-
-    fn bound(runtime: Quinn, key: &SecretKey, addrs: &BTreeSet<SocketAddr>) -> Self;
-}
-
-impl Subject for QuicTransport {
-    const HALF_CLOSE: bool = true;
-
-    fn bound(runtime: Quinn, key: &SecretKey, addrs: &BTreeSet<SocketAddr>) -> Self {
-        Self::bind(runtime, key, addrs).expect("bound")
-    }
-}
-
-impl Subject for StandaloneTransport {
-    const HALF_CLOSE: bool = false;
-
-    fn bound(runtime: Quinn, key: &SecretKey, addrs: &BTreeSet<SocketAddr>) -> Self {
-        Self::bind(on::runtime(), &runtime, key, addrs).expect("bound")
-    }
+fn bind(runtime: Quinn, key: &SecretKey, addrs: &BTreeSet<SocketAddr>) -> StandaloneTransport {
+    StandaloneTransport::bind(on::runtime(), &runtime, key, addrs).expect("bound")
 }
 
 /// Binds a transport to a free loopback port.
-fn node<T: Subject>(seed: u8) -> (T, PeerId, Vec<SocketAddr>) {
-    node_on::<T>(on::quinn(), seed)
+fn node(seed: u8) -> (StandaloneTransport, PeerId, Vec<SocketAddr>) {
+    node_on(on::quinn(), seed)
 }
 
-fn node_on<T: Subject>(runtime: Quinn, seed: u8) -> (T, PeerId, Vec<SocketAddr>) {
-    bound::<T>(runtime, seed, Ipv4Addr::LOCALHOST)
+fn node_on(runtime: Quinn, seed: u8) -> (StandaloneTransport, PeerId, Vec<SocketAddr>) {
+    bound(runtime, seed, Ipv4Addr::LOCALHOST)
 }
 
-fn bound<T: Subject>(runtime: Quinn, seed: u8, ip: Ipv4Addr) -> (T, PeerId, Vec<SocketAddr>) {
+fn bound(runtime: Quinn, seed: u8, ip: Ipv4Addr) -> (StandaloneTransport, PeerId, Vec<SocketAddr>) {
     let key = SecretKey::from_bytes(&[seed; 32]);
     let addrs = BTreeSet::from([SocketAddr::from((ip, 0))]);
-    let transport = T::bound(runtime, &key, &addrs);
+    let transport = bind(runtime, &key, &addrs);
     let addrs = transport.local_addrs().into_iter().collect();
     (transport, key.public(), addrs)
 }
@@ -79,24 +59,24 @@ fn patient() -> LinkLimits {
 }
 
 /// Two transports and both ends of a link between them.
-struct Pair<T: Subject> {
-    a: T,
-    b: T,
-    dialled: T::Link,
-    accepted: T::Link,
+struct Pair {
+    a: StandaloneTransport,
+    b: StandaloneTransport,
+    dialled: StandaloneLink,
+    accepted: StandaloneLink,
 }
 
-async fn pair<T: Subject>() -> Pair<T> {
-    let (a, _, _) = node::<T>(1);
-    let (b, peer_b, addrs_b) = node::<T>(2);
+async fn pair() -> Pair {
+    let (a, _, _) = node(1);
+    let (b, peer_b, addrs_b) = node(2);
     let (dialled, accepted) = join(a.dial(peer_b, addrs_b), b.accept()).await;
     Pair { a, b, dialled: dialled.expect("dialled"), accepted: accepted.expect("accepted") }
 }
 
-type Channel<L> = (<L as Link>::Read, <L as Link>::Write);
+type Channel = (StandaloneChannel, StandaloneChannel);
 
 /// Opens a channel and returns both ends once its first byte has arrived.
-async fn channel<T: Subject>(pair: &Pair<T>) -> (Channel<T::Link>, Channel<T::Link>) {
+async fn channel(pair: &Pair) -> (Channel, Channel) {
     let (read, mut write) = pair.dialled.open().await.expect("opened");
     write.write(Head::new(), Bytes::from_static(&[0])).await.expect("written");
     let (mut far_read, far_write) = pair.accepted.accept().await.expect("accepted");
@@ -134,16 +114,16 @@ async fn read_end(read: &mut impl ChunkRead) -> Result<(), DownReason> {
     Ok(())
 }
 
-async fn both_ends_authenticate<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn both_ends_authenticate() {
+    let pair = pair().await;
     assert_eq!(pair.dialled.peer(), SecretKey::from_bytes(&[2; 32]).public());
     assert_eq!(pair.accepted.peer(), SecretKey::from_bytes(&[1; 32]).public());
     assert!(pair.dialled.rtt() < DIAL_TIMEOUT);
 }
 
 /// LINK-18: both ends of a link have the same binding, and no other link has it.
-async fn link_18_each_link_has_a_unique_shared_binding<T: Subject>() {
-    let Pair { a, b, dialled, accepted } = pair::<T>().await;
+async fn link_18_each_link_has_a_unique_shared_binding() {
+    let Pair { a, b, dialled, accepted } = pair().await;
     assert_eq!(dialled.binding(), accepted.binding());
     let addrs: Vec<_> = b.local_addrs().into_iter().collect();
     let (again, other_end) = join(a.dial(dialled.peer(), addrs), b.accept()).await;
@@ -153,8 +133,8 @@ async fn link_18_each_link_has_a_unique_shared_binding<T: Subject>() {
     assert_ne!(again.binding(), [0; 32]);
 }
 
-async fn every_link_authenticates_again<T: Subject>() {
-    let Pair { a, b, dialled, .. } = pair::<T>().await;
+async fn every_link_authenticates_again() {
+    let Pair { a, b, dialled, .. } = pair().await;
     let addrs: Vec<_> = b.local_addrs().into_iter().collect();
     for _ in 0..3 {
         let (again, accepted) = join(a.dial(dialled.peer(), addrs.clone()), b.accept()).await;
@@ -163,32 +143,32 @@ async fn every_link_authenticates_again<T: Subject>() {
     }
 }
 
-async fn another_key_at_the_address_is_a_wrong_peer<T: Subject>() {
-    let (a, _, _) = node::<T>(1);
-    let (_b, _, addrs) = node::<T>(2);
+async fn another_key_at_the_address_is_a_wrong_peer() {
+    let (a, _, _) = node(1);
+    let (_b, _, addrs) = node(2);
     let expected = SecretKey::from_bytes(&[3; 32]).public();
     assert_eq!(a.dial(expected, addrs).await.map(drop), Err(DialError::WrongPeer));
 }
 
-async fn identify_returns_the_key_at_an_address<T: Subject>() {
-    let (a, _, _) = node::<T>(1);
-    let (_b, peer_b, addrs_b) = node::<T>(2);
+async fn identify_returns_the_key_at_an_address() {
+    let (a, _, _) = node(1);
+    let (_b, peer_b, addrs_b) = node(2);
     assert_eq!(a.identify(addrs_b[0]).await, Ok(peer_b));
     assert_eq!(a.identify("[::1]:9".parse().expect("addr")).await, Err(DialError::NoAddress));
 }
 
-async fn a_wrong_peer_does_not_hide_the_right_one<T: Subject>() {
-    let (a, _, _) = node::<T>(1);
-    let (_b, _, mut addrs) = node::<T>(2);
-    let (c, peer_c, addrs_c) = node::<T>(3);
+async fn a_wrong_peer_does_not_hide_the_right_one() {
+    let (a, _, _) = node(1);
+    let (_b, _, mut addrs) = node(2);
+    let (c, peer_c, addrs_c) = node(3);
     addrs.extend(addrs_c);
     let (dialled, accepted) = join(a.dial(peer_c, addrs), c.accept()).await;
     assert_eq!(dialled.expect("dialled").peer(), peer_c);
     assert!(accepted.is_some());
 }
 
-async fn unauthenticated_clients_are_refused<T: Subject>() {
-    let (b, peer_b, addrs_b) = node::<T>(2);
+async fn unauthenticated_clients_are_refused() {
+    let (b, peer_b, addrs_b) = node(2);
     let victim = SecretKey::from_bytes(&[9; 32]).public();
     let attacker = SecretKey::from_bytes(&[8; 32]);
     for config in [raw_config(None), raw_config(Some((victim, &attacker)))] {
@@ -207,8 +187,8 @@ async fn unauthenticated_clients_are_refused<T: Subject>() {
     assert_ne!(peer_b, attacker.public());
 }
 
-async fn chunks_are_echoed_in_order<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn chunks_are_echoed_in_order() {
+    let pair = pair().await;
     let ((mut read, mut write), (mut far_read, mut far_write)) = channel(&pair).await;
     let echo = async {
         let mut chunks = Vec::new();
@@ -229,22 +209,16 @@ async fn chunks_are_echoed_in_order<T: Subject>() {
             write.write(head, body).await.expect("written");
         }
         write.write(Head::new(), Bytes::new()).await.expect("an empty write succeeds");
-        if T::HALF_CLOSE {
-            write.finish();
-        }
         let received = read_exactly(&mut read, sent.len()).await;
         assert!(received == sent, "the echo differs");
-        if T::HALF_CLOSE {
-            assert_eq!(read.read(&mut Vec::new()).await, Ok(false));
-        }
         write.finish();
     };
     join(echo, send).await;
 }
 
-async fn bulk_arrives_complete<T: Subject>() {
+async fn bulk_arrives_complete() {
     const TOTAL: usize = 64 << 20;
-    let pair = pair::<T>().await;
+    let pair = pair().await;
     let ((_read, mut write), (mut far_read, _far_write)) = channel(&pair).await;
     let body = Bytes::from((0..64 * 1024).map(|at| (at % 251) as u8).collect::<Vec<_>>());
     let began = Instant::now();
@@ -272,8 +246,8 @@ async fn bulk_arrives_complete<T: Subject>() {
     println!("64 MiB at {rate:.0} MiB/s");
 }
 
-async fn close_codes_arrive<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn close_codes_arrive() {
+    let pair = pair().await;
     let ((mut read, _write), (mut far_read, mut far_write)) = channel(&pair).await;
     pair.accepted.close(CloseCode::NOT_ADMITTED);
     let closed = DownReason::Closed(CloseCode::NOT_ADMITTED);
@@ -288,8 +262,8 @@ async fn close_codes_arrive<T: Subject>() {
     assert_eq!(far_write.write(Head::new(), body).await, Err(local));
 }
 
-async fn a_finished_channel_ends_without_an_error<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn a_finished_channel_ends_without_an_error() {
+    let pair = pair().await;
     let ((_read, mut write), (mut far_read, _far_write)) = channel(&pair).await;
     write.write(Head::new(), Bytes::from_static(b"last words")).await.expect("written");
     write.finish();
@@ -305,22 +279,17 @@ async fn a_finished_channel_ends_without_an_error<T: Subject>() {
     assert!(chunks.is_empty());
 }
 
-async fn reset_and_stop_carry_their_codes<T: Subject>() {
-    let pair = pair::<T>().await;
-    let ((mut read, mut write), (mut far_read, mut far_write)) = channel(&pair).await;
+async fn reset_and_stop_carry_their_codes() {
+    let pair = pair().await;
+    let ((_read, mut write), (mut far_read, _far_write)) = channel(&pair).await;
     write.reset(CloseCode::STREAM_TOO_SLOW);
     let slow = DownReason::Closed(CloseCode::STREAM_TOO_SLOW);
     assert_eq!(read_end(&mut far_read).await, Err(slow));
     let late = write.write(Head::new(), Bytes::from_static(b"x")).await;
     assert_eq!(late, Err(DownReason::Local(CloseCode::STREAM_TOO_SLOW)));
 
-    // Without half-close the reset ended both directions, so `stop` needs a second channel.
-    let mut second = channel(&pair).await;
-    let (read, far_write) = if T::HALF_CLOSE {
-        (&mut read, &mut far_write)
-    } else {
-        (&mut second.0.0, &mut second.1.1)
-    };
+    // The reset has ended both directions, so `stop` needs a second channel.
+    let ((mut read, _write), (_far_read, mut far_write)) = channel(&pair).await;
     read.stop(CloseCode::IDLE);
     let body = Bytes::from(vec![0; 64 * 1024]);
     let refused = loop {
@@ -329,11 +298,11 @@ async fn reset_and_stop_carry_their_codes<T: Subject>() {
         }
     };
     assert_eq!(refused, DownReason::Closed(CloseCode::IDLE));
-    assert_eq!(read_end(read).await, Err(DownReason::Local(CloseCode::IDLE)));
+    assert_eq!(read_end(&mut read).await, Err(DownReason::Local(CloseCode::IDLE)));
 }
 
-async fn a_dropped_channel_does_not_look_complete<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn a_dropped_channel_does_not_look_complete() {
+    let pair = pair().await;
     let ((read, write), (mut far_read, mut far_write)) = channel(&pair).await;
     drop((read, write));
     let cancelled = Err(DownReason::Closed(CloseCode::CANCELLED));
@@ -343,8 +312,8 @@ async fn a_dropped_channel_does_not_look_complete<T: Subject>() {
     assert_eq!(far_write.write(Head::new(), body).await, cancelled);
 }
 
-async fn reading_can_be_cancelled<T: Subject>() {
-    let pair = pair::<T>().await;
+async fn reading_can_be_cancelled() {
+    let pair = pair().await;
     let ((_read, mut write), (mut far_read, _far_write)) = channel(&pair).await;
     let mut chunks = Vec::new();
     for round in 0..100u8 {
@@ -357,8 +326,8 @@ async fn reading_can_be_cancelled<T: Subject>() {
     assert_eq!(chunks.concat(), (0..100u8).flat_map(|round| [round; 100]).collect::<Vec<_>>());
 }
 
-async fn closing_the_transport_notifies_its_peers<T: Subject>() {
-    let Pair { a, b, dialled, accepted } = pair::<T>().await;
+async fn closing_the_transport_notifies_its_peers() {
+    let Pair { a, b, dialled, accepted } = pair().await;
     b.close(CloseCode::GRACEFUL_SHUTDOWN);
     assert_eq!(dialled.closed().await, DownReason::Closed(CloseCode::GRACEFUL_SHUTDOWN));
     assert_eq!(accepted.closed().await, DownReason::Local(CloseCode::GRACEFUL_SHUTDOWN));
@@ -369,25 +338,25 @@ async fn closing_the_transport_notifies_its_peers<T: Subject>() {
     assert_eq!(late.map(drop), Err(DialError::Transport));
 }
 
-async fn dropping_the_transport_closes_its_links<T: Subject>() {
-    let Pair { a: _a, b, dialled, accepted } = pair::<T>().await;
+async fn dropping_the_transport_closes_its_links() {
+    let Pair { a: _a, b, dialled, accepted } = pair().await;
     drop(b);
     assert_eq!(dialled.closed().await, DownReason::Closed(CloseCode::CANCELLED));
     assert_eq!(accepted.closed().await, DownReason::Local(CloseCode::CANCELLED));
 }
 
-async fn dropping_all_handles_of_a_link_closes_it<T: Subject>() {
-    let Pair { a: _a, b: _b, dialled, accepted } = pair::<T>().await;
+async fn dropping_all_handles_of_a_link_closes_it() {
+    let Pair { a: _a, b: _b, dialled, accepted } = pair().await;
     drop(accepted);
     assert_eq!(dialled.closed().await, DownReason::Closed(CloseCode::UNEXPECTED));
 }
 
 /// A link to a killed process times out, while an idle link to a live peer stays up. The
 /// simulator's `latency_bounds.rs` bounds the time.
-async fn a_dead_peer_times_out_and_an_idle_one_does_not<T: Subject>() {
-    let Pair { a, b: _b, dialled, accepted } = pair::<T>().await;
+async fn a_dead_peer_times_out_and_an_idle_one_does_not() {
+    let Pair { a, b: _b, dialled, accepted } = pair().await;
     let process = KillableRuntime::new();
-    let (doomed, peer, addrs) = node_on::<T>(process.quinn(), 4);
+    let (doomed, peer, addrs) = node_on(process.quinn(), 4);
     let to_doomed = a.dial(peer, addrs).await.expect("dialled");
     process.kill();
     assert_eq!(to_doomed.closed().await, DownReason::Timeout);
@@ -397,8 +366,8 @@ async fn a_dead_peer_times_out_and_an_idle_one_does_not<T: Subject>() {
     assert!(accepted.accept().await.is_ok());
 }
 
-async fn a_dial_without_a_response_times_out<T: Subject>() {
-    let (a, _, _) = node::<T>(1);
+async fn a_dial_without_a_response_times_out() {
+    let (a, _, _) = node(1);
     let mute = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bound");
     let addr = mute.local_addr().expect("its address");
     let peer = SecretKey::from_bytes(&[2; 32]).public();
@@ -408,9 +377,9 @@ async fn a_dial_without_a_response_times_out<T: Subject>() {
     assert!(took >= DIAL_TIMEOUT, "{took:?}");
 }
 
-async fn an_unresponsive_address_delays_the_next_by_the_stagger<T: Subject>() {
-    let (a, _, _) = node::<T>(1);
-    let (b, peer_b, addrs_b) = node::<T>(2);
+async fn an_unresponsive_address_delays_the_next_by_the_stagger() {
+    let (a, _, _) = node(1);
+    let (b, peer_b, addrs_b) = node(2);
     let mute = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("bound");
     let mut addrs = vec![mute.local_addr().expect("its address")];
     addrs.extend(addrs_b);
@@ -418,8 +387,8 @@ async fn an_unresponsive_address_delays_the_next_by_the_stagger<T: Subject>() {
     assert!(dialled.is_ok(), "the silent address used up the dial timeout");
 }
 
-async fn without_a_usable_address_a_dial_fails_at_once<T: Subject>() {
-    let (a, peer, _) = node::<T>(1);
+async fn without_a_usable_address_a_dial_fails_at_once() {
+    let (a, peer, _) = node(1);
     let none = ["0.0.0.0:9", "127.0.0.1:0", "224.0.0.1:9"].map(|addr| addr.parse().expect("addr"));
     assert_eq!(a.dial(peer, Vec::new()).await.map(drop), Err(DialError::NoAddress));
     assert_eq!(a.dial(peer, none.to_vec()).await.map(drop), Err(DialError::NoAddress));
@@ -427,8 +396,8 @@ async fn without_a_usable_address_a_dial_fails_at_once<T: Subject>() {
     assert_eq!(a.dial(peer, other_family).await.map(drop), Err(DialError::Transport));
 }
 
-async fn two_hundred_concurrent_dials_succeed<T: Subject>() {
-    let (b, peer_b, addrs_b) = node::<T>(2);
+async fn two_hundred_concurrent_dials_succeed() {
+    let (b, peer_b, addrs_b) = node(2);
     b.set_limits(patient());
     let b = Arc::new(b);
     let acceptor = spawn({
@@ -444,7 +413,7 @@ async fn two_hundred_concurrent_dials_succeed<T: Subject>() {
             (links, peers)
         }
     });
-    let dialers: Vec<_> = (0..20).map(|seed| node::<T>(100 + seed).0).collect();
+    let dialers: Vec<_> = (0..20).map(|seed| node(100 + seed).0).collect();
     let dials = (0..200).map(|at| dialers[at % 20].dial(peer_b, addrs_b.clone()));
     let mut dialled = Vec::new();
     for (at, result) in join_all(dials).await.into_iter().enumerate() {
@@ -461,16 +430,16 @@ async fn two_hundred_concurrent_dials_succeed<T: Subject>() {
 
 /// LINK-16: a link holds its handshake permit until it is admitted, even after it was accepted. One
 /// IP address gets at most half of the permits.
-async fn a_handshake_flood_from_one_address_leaves_room_for_others<T: Subject>() {
+async fn a_handshake_flood_from_one_address_leaves_room_for_others() {
     let Some(second_ip) = mosaik_testkit::second_loopback_ip() else { return };
-    let (b, peer_b, addrs_b) = node::<T>(2);
+    let (b, peer_b, addrs_b) = node(2);
     let refusals = Arc::new(std::sync::Mutex::new(Vec::new()));
     b.on_refused({
         let refusals = refusals.clone();
         Arc::new(move |code| refusals.lock().expect("no panic").push(code))
     });
     b.set_limits(patient());
-    let (a, _, _) = node::<T>(1);
+    let (a, _, _) = node(1);
     // A few at a time, so that no dial times out behind the others on a busy machine.
     let dials = stream::iter(0..300).map(|_| a.dial(peer_b, addrs_b.clone()));
     let dialled: Vec<_> = dials.buffer_unordered(8).collect().await;
@@ -483,7 +452,7 @@ async fn a_handshake_flood_from_one_address_leaves_room_for_others<T: Subject>()
     assert!(counted.len() >= errors.len());
     assert!(counted.iter().all(|code| *code == CloseCode::BUSY), "{counted:?}");
 
-    let elsewhere = bound::<T>(on::quinn(), 3, second_ip).0;
+    let elsewhere = bound(on::quinn(), 3, second_ip).0;
     let link =
         elsewhere.dial(peer_b, addrs_b.clone()).await.expect("another address gets a permit");
     // An accepted link still counts as a handshake until it is admitted.
@@ -502,43 +471,20 @@ async fn a_handshake_flood_from_one_address_leaves_room_for_others<T: Subject>()
     drop((made, link, more));
 }
 
-async fn the_default_is_to_listen_on_all_interfaces<T: Subject>() {
+async fn the_default_is_to_listen_on_all_interfaces() {
     let key = SecretKey::from_bytes(&[2; 32]);
-    let b = T::bound(on::quinn(), &key, &BTreeSet::new());
+    let b = bind(on::quinn(), &key, &BTreeSet::new());
     let told = b.local_addrs();
     assert!(told.iter().any(|addr| addr.ip().is_loopback()));
     assert!(told.iter().all(|addr| addr.port() != 0 && !addr.ip().is_unspecified()));
-    let a = T::bound(on::quinn(), &[1; 32].into(), &BTreeSet::new());
+    let a = bind(on::quinn(), &[1; 32].into(), &BTreeSet::new());
     for addr in told.into_iter().filter(|addr| addr.ip().is_loopback()) {
         let dialled = a.dial(key.public(), vec![addr]).await;
         assert!(dialled.is_ok() && b.accept().await.is_some(), "over {addr}");
     }
 }
 
-/// Declares two `#[test]`s for each named function, one for each transport.
-macro_rules! on_both {
-    ($run:ident: $($test:ident)*) => {
-        mod $run {
-            $(
-                mod $test {
-                    use super::super::{QuicTransport, StandaloneTransport, on, $test};
-
-                    #[test]
-                    fn tasks() {
-                        on::$run(mosaik_testkit::soon($test::<QuicTransport>()));
-                    }
-
-                    #[test]
-                    fn polled() {
-                        on::$run(mosaik_testkit::soon($test::<StandaloneTransport>()));
-                    }
-                }
-            )*
-        }
-    };
-}
-
-on_both! {
+tests! {
     one_thread:
     both_ends_authenticate
     link_18_each_link_has_a_unique_shared_binding
@@ -563,7 +509,7 @@ on_both! {
     the_default_is_to_listen_on_all_interfaces
 }
 
-on_both! {
+tests! {
     many_threads:
     bulk_arrives_complete
     two_hundred_concurrent_dials_succeed

@@ -1,11 +1,11 @@
 //! A peer with a valid key that can write any bytes.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+use std::{net::Ipv4Addr, sync::Arc};
 
 use mosaik::{
     Bytes, CloseCode, Criteria, Network, NetworkId, PeerId, SecretKey, StreamId,
     driver::{
-        quic::{QuicLink, QuicRead, QuicTransport, QuicWrite},
+        conformance::StandaloneTransport,
         transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
     },
     proto::{
@@ -13,6 +13,8 @@ use mosaik::{
         wire::{self, Frame, FrameReader, Head, PROTOCOL_VERSION, header},
     },
 };
+use mosaik_driver::internal::{StandaloneChannel, StandaloneLink};
+use mosaik_fixtures::bare_transport::bare_transport;
 use mosaik_testkit::soon;
 
 use super::{
@@ -26,7 +28,7 @@ pub(crate) struct Hostile {
     pub(crate) key: SecretKey,
     /// The fields of the peer entry that it sends.
     pub(crate) fields: Fields,
-    pub(crate) transport: Arc<QuicTransport>,
+    pub(crate) transport: Arc<StandaloneTransport>,
 }
 
 impl Hostile {
@@ -37,9 +39,7 @@ impl Hostile {
     /// Binds the peer to an address of its own within loopback.
     pub(crate) fn bound(network: NetworkId, ip: [u8; 4]) -> Self {
         let key = SecretKey::generate();
-        let addrs = BTreeSet::from([(ip, 0).into()]);
-        let runtime = Arc::new(quinn::TokioRuntime);
-        let transport = Arc::new(QuicTransport::bind(runtime, &key, &addrs).expect("bound"));
+        let transport = Arc::new(bare_transport(&key, ip));
         let mut fields = Fields::honest(network, &key);
         fields.addrs = transport.local_addrs();
         Self { network, key, fields, transport }
@@ -86,9 +86,9 @@ impl Hostile {
 /// A link on which the test speaks the protocol, or breaks it.
 #[derive(Clone)]
 pub(crate) struct Raw {
-    pub(crate) link: QuicLink,
+    pub(crate) link: StandaloneLink,
     /// The transport, kept because dropping it closes its links.
-    pub(crate) home: Arc<QuicTransport>,
+    pub(crate) home: Arc<StandaloneTransport>,
 }
 
 impl Raw {
@@ -136,15 +136,15 @@ impl Raw {
 
 /// Both directions of a channel.
 pub(crate) struct Pipe {
-    read: QuicRead,
-    write: QuicWrite,
+    read: StandaloneChannel,
+    write: StandaloneChannel,
     reader: FrameReader,
     chunks: Vec<Bytes>,
     rest: Bytes,
 }
 
 impl Pipe {
-    fn new((read, write): (QuicRead, QuicWrite)) -> Self {
+    fn new((read, write): (StandaloneChannel, StandaloneChannel)) -> Self {
         let (reader, rest) = (FrameReader::new(), Bytes::new());
         Self { read, write, reader, chunks: Vec::new(), rest }
     }

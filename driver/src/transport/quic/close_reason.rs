@@ -1,44 +1,11 @@
 //! Converts QUIC errors and close codes into the reasons reported for closed links and failed
 //! dials.
 
-use std::sync::{Arc, OnceLock};
-
 use mosaik_proto::{
     links::{DialError, DownReason},
     wire::CloseCode,
 };
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
-
-/// Remembers the code with which a link or its transport was closed locally, because quinn does not
-/// report it.
-#[derive(Clone, Debug)]
-pub(super) struct Closing {
-    transport: Arc<OnceLock<CloseCode>>,
-    link: Arc<OnceLock<CloseCode>>,
-}
-
-impl Closing {
-    /// Creates the record for a new link. `transport` is set when the whole transport closes.
-    pub(super) fn new(transport: Arc<OnceLock<CloseCode>>) -> Self {
-        Self { transport, link: Arc::default() }
-    }
-
-    /// Records the code of a local close. Only the first code is kept.
-    pub(super) fn with(&self, code: CloseCode) {
-        self.link.get_or_init(|| code);
-    }
-
-    /// The reason to report for a link and its channels when their connection has ended.
-    pub(super) fn down_reason(&self, error: &ConnectionError) -> DownReason {
-        match error {
-            ConnectionError::LocallyClosed => {
-                let code = self.link.get().or_else(|| self.transport.get());
-                DownReason::Local(code.copied().unwrap_or(CloseCode::CANCELLED))
-            }
-            _ => lost(error),
-        }
-    }
-}
 
 /// Returns the reason to report for a link that was not closed locally.
 pub(super) fn lost(error: &ConnectionError) -> DownReason {

@@ -15,7 +15,7 @@ use super::{
     catch_up::CatchUpFactory,
     connection_ids::RandomIds,
     crypto,
-    mtu::{ETHERNET_MTU, JUMBO_MTU, MTU_MAX, OVERLAY_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
+    mtu::{ETHERNET_MTU, JUMBO_MTU, OVERLAY_MTU, POLLED_MTU_MAX, PathKind, host_mtu},
     tls,
 };
 
@@ -49,11 +49,6 @@ const REORDERED_ROUND_TRIPS: f32 = 1.25;
 /// with a larger MTU.
 pub const MTU_DISCOVERY: bool = false;
 
-/// The MTU of a [`QuicTransport`](super::QuicTransport) between addresses of the same host, used
-/// without MTU discovery. If the interface supports less, quinn detects the loss and falls back to
-/// 1,200 bytes.
-pub const LOOPBACK_MTU: u16 = MTU_MAX;
-
 /// The minimum MTU that QUIC requires of every path.
 pub(super) const MTU_MIN: u16 = 1_200;
 
@@ -64,9 +59,9 @@ const MTU_SEARCH_COOLDOWN: Duration = Duration::from_secs(5);
 /// The initial congestion window, in packets, between addresses of the same host.
 const INITIAL_PACKETS: u64 = 4;
 
-/// The receive window of one channel of a [`QuicTransport`](super::QuicTransport): 100 Mbit/s at
-/// 100 ms. The default transport reads every channel at once, so only [`LINK_WINDOW`] limits it.
-pub const CHANNEL_WINDOW: u32 = 1_280 * 1024;
+/// The receive window of one channel. Every channel is read at once, so only the link's window is
+/// meant to limit it.
+const CHANNEL_WINDOW: u32 = 1 << 29;
 
 /// The receive window of a link, over all its channels. Only data behind a lost packet stays in
 /// it. The default transport grows it on paths that need more, within the memory budget.
@@ -83,8 +78,8 @@ pub const STRANGER_CHANNELS: u32 = 16;
 /// than half are in use, up to [`CHANNELS_PER_LINK`](limits::CHANNELS_PER_LINK).
 pub const LINK_CHANNELS: u32 = 32;
 
-/// The unacknowledged bytes that a link of a [`QuicTransport`](super::QuicTransport) may hold. The
-/// default transport sizes this window to the path, and uses at most this much on short paths.
+/// The most unacknowledged bytes that a link holds on a short path. On longer ones, the window is
+/// sized to the path.
 pub const SEND_WINDOW: u64 = 1024 * 1024;
 
 /// The size requested for a socket's send and receive buffers. The OS may grant less.
@@ -121,47 +116,23 @@ impl Default for Settings {
     }
 }
 
-/// The QUIC parameters in which the two transports differ.
+/// The QUIC parameters that depend on the node and its host.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Profile<'a> {
     provider: Option<&'a CryptoProvider>,
-    mtu_max: u16,
     /// The MTU between addresses of this host, or `None` to ask the OS.
     host_mtu: Option<u16>,
-    channel_window: u32,
-    /// True if the transport runs a `KeepAliveTimer` for each link.
-    monitors_links: bool,
     /// True if the program decides when the node runs.
     catches_up: bool,
     congestion: CongestionControl,
 }
 
 impl<'a> Profile<'a> {
-    /// The profile of [`QuicTransport`](super::QuicTransport), whose readers can pause.
-    pub(super) const TASKS: Self = Self {
-        provider: None,
-        mtu_max: LOOPBACK_MTU,
-        host_mtu: None,
-        channel_window: CHANNEL_WINDOW,
-        monitors_links: false,
-        catches_up: false,
-        congestion: CongestionControl::Adaptive,
-    };
-
-    /// Returns the profile of the transport that the event loop drives.
-    pub(crate) const fn polled(
+    pub(crate) const fn new(
         congestion: CongestionControl,
         provider: Option<&'a CryptoProvider>,
     ) -> Self {
-        Self {
-            provider,
-            mtu_max: POLLED_MTU_MAX,
-            host_mtu: None,
-            channel_window: 1 << 29,
-            monitors_links: true,
-            catches_up: false,
-            congestion,
-        }
+        Self { provider, host_mtu: None, catches_up: false, congestion }
     }
 
     pub(super) const fn with_host_mtu(self, mtu: u16) -> Self {
@@ -262,25 +233,17 @@ pub(super) fn server(
     }))
 }
 
-/// Raises a connection's receive window to that of an admitted link.
-pub(super) fn raise_receive_window(connection: &quinn::Connection) {
-    connection.set_receive_window(VarInt::from_u32(LINK_WINDOW));
-}
-
 fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> {
-    let Profile { mtu_max, channel_window, monitors_links, .. } = profile;
-    let idle = if monitors_links { IDLE_OFFERED } else { IDLE_MAX };
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_CHANNELS))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
-        .stream_receive_window(VarInt::from_u32(channel_window))
+        .stream_receive_window(VarInt::from_u32(CHANNEL_WINDOW))
         .congestion_controller_factory(profile.controllers())
         .receive_window(VarInt::from_u32(STRANGER_WINDOW))
         .send_window(SEND_WINDOW)
-        .keep_alive_interval((!monitors_links).then_some(KEEP_ALIVE))
-        .max_idle_timeout(Some(VarInt::from_u32(idle.as_millis() as u32).into()))
+        .max_idle_timeout(Some(VarInt::from_u32(IDLE_OFFERED.as_millis() as u32).into()))
         .initial_rtt(INITIAL_RTT);
     if path_kind != PathKind::Host {
         config.packet_threshold(REORDERED_PACKETS).time_threshold(REORDERED_ROUND_TRIPS);
@@ -289,14 +252,14 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
     search.black_hole_cooldown(MTU_SEARCH_COOLDOWN);
     match path_kind {
         PathKind::Host => {
-            let mtu = profile.host_mtu.unwrap_or_else(host_mtu).clamp(MTU_MIN, mtu_max);
+            let mtu = profile.host_mtu.unwrap_or_else(host_mtu).clamp(MTU_MIN, POLLED_MTU_MAX);
             // quinn's initial window assumes small packets and would not fit one of this size.
             let mut cubic = CubicConfig::default();
             cubic.initial_window(INITIAL_PACKETS * u64::from(mtu));
             config.initial_mtu(mtu).congestion_controller_factory(Arc::new(cubic));
             search.upper_bound(mtu)
         }
-        PathKind::Jumbo => search.upper_bound(JUMBO_MTU.min(mtu_max)),
+        PathKind::Jumbo => search.upper_bound(JUMBO_MTU),
         PathKind::Overlay => search.upper_bound(OVERLAY_MTU).minimum_change(OVERLAY_MTU - MTU_MIN),
         PathKind::Ethernet | PathKind::Other => {
             search.upper_bound(ETHERNET_MTU).minimum_change(ETHERNET_MTU - MTU_MIN)
@@ -311,8 +274,7 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
 fn tunnel(profile: Profile<'_>) -> Arc<TransportConfig> {
     // The outer links repair loss, and their retransmissions would look like queueing delay.
     let congestion = CongestionControl::Cubic;
-    let mut config =
-        transport(PathKind::Other, Profile { mtu_max: MTU_MIN, congestion, ..profile });
+    let mut config = transport(PathKind::Other, Profile { congestion, ..profile });
     Arc::get_mut(&mut config)
         .expect("the new configuration is not shared yet")
         .initial_mtu(limits::TUNNEL_PACKET as u16)

@@ -19,9 +19,6 @@
 //! Data that QUIC cannot accept yet is queued in its channel. The node is told as it drains, and
 //! limits how far it writes ahead. Incoming data is read immediately; QUIC's windows and the
 //! protocol's credit limit what a peer may send.
-//!
-//! Handshake limits, dialling, close codes and socket replacement work as in
-//! [`QuicTransport`](super::QuicTransport), but links are not accessible outside the loop.
 
 mod accept;
 mod actions;
@@ -48,7 +45,6 @@ mod sockets;
 mod system;
 mod tcp_links;
 mod tcp_source;
-mod transport;
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
@@ -83,9 +79,7 @@ use self::{
     tcp_links::{TcpLinks, TcpSetup},
 };
 pub(crate) use self::{bulk::BulkTurn, local_endpoint::LocalEndpoint, system::System};
-pub use self::{
-    fault_injection::LinkHook, sockets::Sockets, system::SimulatedHost, transport::PolledTransport,
-};
+pub use self::{fault_injection::LinkHook, sockets::Sockets, system::SimulatedHost};
 use super::{
     close_reason::{close_code, dial_error, is_key_rejected, lost},
     config::LINK_WINDOW,

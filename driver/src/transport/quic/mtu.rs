@@ -5,8 +5,8 @@ use std::{
     sync::LazyLock,
 };
 
-/// The largest MTU of a [`QuicTransport`](super::QuicTransport). quinn sends up to ten segments per
-/// system call, and together they must fit into 64 KiB.
+/// The MTU that is assumed between addresses of this host if the OS does not report one. Ten
+/// segments of this size fit into the 64 KiB of one system call.
 pub const MTU_MAX: u16 = 6_000;
 
 /// The largest MTU of the polled transport, which sends as many segments as fit. Doubling it does

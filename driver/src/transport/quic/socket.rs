@@ -24,7 +24,6 @@ use super::{
     loopback::{self, Mailbox},
     mtu::MTU_MAX,
 };
-use crate::sync::watch::Watched;
 
 /// Binds these addresses, or the default addresses if the set is empty.
 pub(super) fn bind_all(addrs: &BTreeSet<SocketAddr>) -> io::Result<Vec<UdpSocket>> {
@@ -69,42 +68,18 @@ fn set_largest_buffer(ask: impl Fn(usize) -> io::Result<()>) {
 /// The smallest buffer size to request. Every OS has a larger default.
 const SMALL_BUFFER: usize = 32 * 1024;
 
-/// Whether a socket is working, failing or closed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Health {
-    /// The socket has not failed.
-    #[default]
-    Healthy,
-    /// The socket returns only errors. Some systems break the sockets of suspended applications.
-    Dead,
-    /// The socket is closed.
-    Closed,
-}
-
 /// The number of consecutive receive errors after which a socket is considered dead.
 const RECV_ERRORS_MAX: u32 = 1_000;
 
 /// A socket that treats its errors as lost packets.
 ///
-/// quinn closes an endpoint on its first receive error, and a connection on its first send error.
-/// Most runtimes hide send errors, but we do not rely on that. Network outages are often temporary,
-/// and QUIC retransmits.
+/// Network outages are often temporary, and QUIC retransmits. Most runtimes hide send errors, but
+/// we do not rely on that.
 pub(super) struct ResilientSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     recv_errors: AtomicU32,
     /// The in-memory loopback queue, used if the host's loopback interface is down.
     loopback: Option<Arc<Mailbox>>,
-    /// Declared after `inner`, so that `Closed` is reported only after the socket has been dropped.
-    health: CloseNotifier,
-}
-
-/// A guard that reports the socket as closed when it is dropped.
-struct CloseNotifier(Arc<Watched<Health>>);
-
-impl Drop for CloseNotifier {
-    fn drop(&mut self) {
-        self.0.change(|health| *health = Health::Closed);
-    }
 }
 
 impl ResilientSocket {
@@ -115,16 +90,7 @@ impl ResilientSocket {
 
     /// Wraps a socket in memory, for which the state of the real loopback interface is irrelevant.
     pub(super) fn without_loopback(inner: Arc<dyn AsyncUdpSocket>) -> Self {
-        Self {
-            inner,
-            recv_errors: AtomicU32::new(0),
-            loopback: None,
-            health: CloseNotifier(Arc::default()),
-        }
-    }
-
-    pub(super) fn health(&self) -> Arc<Watched<Health>> {
-        Arc::clone(&self.health.0)
+        Self { inner, recv_errors: AtomicU32::new(0), loopback: None }
     }
 
     /// Returns true if the socket has exceeded the limit on consecutive receive errors.
@@ -135,7 +101,7 @@ impl ResilientSocket {
 
 impl AsyncUdpSocket for ResilientSocket {
     fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        Box::pin(WritablePoller { inner: self.inner.clone().create_io_poller(), _socket: self })
+        Arc::clone(&self.inner).create_io_poller()
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
@@ -165,10 +131,8 @@ impl AsyncUdpSocket for ResilientSocket {
                     // The error may persist, so let other tasks run before retrying.
                     cx.waker().wake_by_ref();
                 } else {
-                    // quinn would close the endpoint on an error, so stay pending until the socket
-                    // is replaced.
+                    // Stay pending until the event loop replaces the socket.
                     tracing::debug!(%error, "a UDP socket keeps failing and will be replaced");
-                    self.health.0.change(|health| *health = Health::Dead);
                 }
                 Poll::Pending
             }
@@ -198,19 +162,6 @@ impl AsyncUdpSocket for ResilientSocket {
 
     fn may_fragment(&self) -> bool {
         self.inner.may_fragment()
-    }
-}
-
-/// Polls a socket for writability, and keeps the socket open while it exists.
-#[derive(Debug)]
-struct WritablePoller {
-    inner: Pin<Box<dyn UdpPoller>>,
-    _socket: Arc<ResilientSocket>,
-}
-
-impl UdpPoller for WritablePoller {
-    fn poll_writable(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.inner.as_mut().poll_writable(cx)
     }
 }
 

@@ -4,59 +4,9 @@
 //! [`CHANNELS_PER_LINK`](limits::CHANNELS_PER_LINK), although most links carry only a few channels.
 //! The limit therefore starts small and grows before the peer reaches it.
 
-use std::sync::{Arc, Mutex};
-
 use mosaik_proto::limits;
-use quinn::{Connection, VarInt};
 
 use super::config::{LINK_CHANNELS, STRANGER_CHANNELS};
-use crate::sync::watch::lock;
-
-/// A link's limit on incoming channels, with the number that are open.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ChannelLimit(Arc<Mutex<State>>);
-
-#[derive(Debug, Default)]
-struct State {
-    /// The number of open channels that the peer initiated.
-    open: u32,
-    count: LimitState,
-}
-
-/// A guard that counts an incoming channel as open until both of its halves are dropped.
-#[derive(Debug)]
-pub(super) struct OpenChannelGuard(ChannelLimit);
-
-impl ChannelLimit {
-    /// Raises the channel limit after the link has been admitted.
-    pub(super) fn admit(&self, connection: &Connection) {
-        lock(&self.0).count.admit();
-        self.grow(connection);
-    }
-
-    /// Counts a channel that the peer opened, and raises the limit if necessary.
-    pub(super) fn opened(&self, connection: &Connection) -> OpenChannelGuard {
-        lock(&self.0).open += 1;
-        self.grow(connection);
-        OpenChannelGuard(self.clone())
-    }
-
-    fn grow(&self, connection: &Connection) {
-        let grown = {
-            let State { open, count } = &mut *lock(&self.0);
-            count.grown(*open)
-        };
-        if let Some(channels) = grown {
-            connection.set_max_concurrent_bi_streams(VarInt::from_u32(channels));
-        }
-    }
-}
-
-impl Drop for OpenChannelGuard {
-    fn drop(&mut self) {
-        lock(&self.0.0).open -= 1;
-    }
-}
 
 /// The number of channels that the peer may have open at once.
 #[derive(Debug)]

@@ -68,7 +68,7 @@ pub(crate) struct LocalEndpoint {
 }
 
 impl LocalEndpoint {
-    /// Binds sockets as [`QuicTransport::bind`](crate::quic::QuicTransport::bind) does.
+    /// Binds sockets as [`Sockets::bind`](super::Sockets::bind) describes.
     pub(super) fn bind(
         system: System,
         key: &SecretKey,

@@ -27,7 +27,8 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Binds UDP sockets like [`QuicTransport::bind`](crate::quic::QuicTransport::bind).
+    /// Binds a UDP socket to each of `addrs`; port 0 picks a free port. If `addrs` is empty, listens
+    /// on all interfaces, with one random port for IPv4 and, if available, one for IPv6.
     pub(crate) fn bind(
         system: System,
         key: &SecretKey,

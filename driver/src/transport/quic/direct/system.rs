@@ -62,7 +62,7 @@ pub(crate) enum System {
 impl System {
     /// Returns the QUIC parameters for a node with these settings.
     pub(crate) fn profile<'a>(&self, settings: &'a Settings) -> Profile<'a> {
-        let profile = Profile::polled(settings.congestion, settings.provider.as_deref());
+        let profile = Profile::new(settings.congestion, settings.provider.as_deref());
         match self {
             Self::Real(_) => profile,
             Self::Queued(_) => profile.with_catch_up(),

@@ -33,7 +33,7 @@ use crate::{
 /// The timeout for an incoming handshake.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-const PROFILE: Profile<'_> = Profile::polled(CongestionControl::Adaptive, None);
+const PROFILE: Profile<'_> = Profile::new(CongestionControl::Adaptive, None);
 
 type Packet = (SocketAddr, Vec<u8>);
 
