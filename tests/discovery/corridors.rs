@@ -1,7 +1,5 @@
 //! Tests corridors whose streams have names (TKT-13).
 
-#![expect(deprecated, reason = "the corridors of `Corridor::new` must keep working")]
-
 use std::time::Duration;
 
 use futures::future::RemoteHandle;
@@ -48,57 +46,57 @@ fn received(sim: &mut Cluster, sink: &mut Consumer<String>) -> Vec<String> {
 #[test]
 fn the_sink_receives_only_what_passed_every_stage() -> anyhow::Result<()> {
     let (mut sim, zone, [first, second, third, last, other]) = members();
-    let records = Corridor::new(&zone, ["raw", "checked", "redacted", "trimmed"])?;
+    let records = Corridor::named(&zone, "records", ["raw", "checked", "redacted", "trimmed"])?;
     let source = first.streams().corridor_source::<String>(&records).build()?;
     let mut sink = last.streams().corridor_sink::<String>(&records).build();
     let _checks = stage(&mut sim, &second, &records, "checked");
     let _trims = stage(&mut sim, &third, &records, "trimmed");
 
     // Other members skip a stage, run the stages backwards, and produce under the last name.
-    let short = Corridor::new(&zone, ["raw", "checked", "trimmed"])?;
-    let reversed = Corridor::new(&zone, ["raw", "trimmed", "checked"])?;
-    let cycle = Corridor::new(&zone, ["trimmed", "raw"])?;
+    let short = Corridor::named(&zone, "records", ["raw", "checked", "trimmed"])?;
+    let reversed = Corridor::named(&zone, "records", ["raw", "trimmed", "checked"])?;
+    let cycle = Corridor::named(&zone, "records", ["trimmed", "raw"])?;
     let _others =
         [(&short, "trimmed"), (&reversed, "trimmed"), (&reversed, "checked"), (&cycle, "raw")]
             .map(|(corridor, name)| stage(&mut sim, &other, corridor, name));
     let namesake = other.streams().corridor_source::<String>(&cycle).build()?;
+    // A corridor shares no stream with another, so the shorter one needs its own source and stage.
+    let short_source = other.streams().corridor_source::<String>(&short).build()?;
+    let _short_checks = stage(&mut sim, &second, &short, "checked");
     let mut short_sink = last.streams().corridor_sink::<String>(&short).build();
     sim.pass(Duration::from_secs(2));
     sim.wait(namesake.send("stray".into()))?;
     sim.wait(source.send("one".into()))?;
-    assert_eq!(received(&mut sim, &mut short_sink), ["one checked trimmed"]);
+    sim.wait(short_source.send("short".into()))?;
+    assert_eq!(received(&mut sim, &mut short_sink), ["short checked trimmed"]);
     assert!(received(&mut sim, &mut sink).is_empty(), "no node redacts");
 
-    // Two stages share a node.
+    // Two stages share a node. The item that had no stage has waited for this one.
     let _redacts = stage(&mut sim, &third, &records, "redacted");
     sim.pass(Duration::from_secs(2));
     sim.wait(source.send("two".into()))?;
-    assert_eq!(received(&mut sim, &mut sink), ["two checked redacted trimmed"]);
+    assert_eq!(
+        received(&mut sim, &mut sink),
+        ["one checked redacted trimmed", "two checked redacted trimmed"]
+    );
     Ok(())
 }
 
 #[test]
-fn a_stage_that_would_feed_itself_is_refused() -> anyhow::Result<()> {
-    let (_sim, zone, [node]) = members();
-    let refused = node.streams().corridor::<String, String>(&zone).expect_err("one stream");
-    assert!(matches!(refused, CorridorError::FeedsItself { .. }), "{refused}");
-    assert!(
-        refused.to_string().contains("String") && refused.to_string().contains("Corridor::new")
-    );
-    assert_eq!(node.discovery().me().hidden_streams().count(), 0);
-
+fn a_stage_that_would_feed_itself_is_refused() {
+    let zone = Zone::new("clinic", Pass::new("clinic"));
     for names in [&["a", "a"][..], &["a", "b", "c", "a"], &["in", "a", "b", "a", "out"]] {
-        let refused = Corridor::new(&zone, names.iter().copied()).expect_err("a cycle");
+        let refused =
+            Corridor::named(&zone, "records", names.iter().copied()).expect_err("a cycle");
         assert!(matches!(&refused, CorridorError::FeedsItself { stream, .. } if stream == "a"));
     }
-    assert_eq!(Corridor::new(&zone, ["a"]).err(), Some(CorridorError::TooShort));
-    Ok(())
+    assert_eq!(Corridor::named(&zone, "records", ["a"]).err(), Some(CorridorError::TooShort));
 }
 
 #[test]
 fn a_stage_needs_its_place_and_a_ticket() -> anyhow::Result<()> {
     let (mut sim, zone, [member]) = members();
-    let corridor = Corridor::new(&zone, ["raw", "clean"])?;
+    let corridor = Corridor::named(&zone, "records", ["raw", "clean"])?;
     for output in ["raw", "claen"] {
         let refused =
             member.streams().corridor_stage::<u8, u8>(&corridor, output).expect_err("none");

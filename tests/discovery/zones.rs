@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik::{
     collections::{CollectionConfig, Map},
-    streams::CorridorError,
+    streams::{Corridor, CorridorError},
     tickets::{Refusal, Zone},
     *,
 };
@@ -92,18 +92,19 @@ fn only_members_share_a_collection() -> anyhow::Result<()> {
 /// TKT-11: a corridor forwards items across three nodes of a zone. A node outside the zone is
 /// refused with a reason, and so is a corridor whose output would leave the zone.
 #[tokio::test]
-#[expect(deprecated, reason = "released programs have such corridors")]
 async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     let [source, hop, sink] = nodes().await;
     let pass = Pass::new("corridor");
     let zone = zone(pass);
-    let refused = hop.streams().corridor::<Data1, Data2>(&zone).expect_err("no ticket");
+    let corridor = |zone| Corridor::named(zone, "lengths", ["texts", "lengths"]).expect("valid");
+    let stage = |zone| hop.streams().corridor_stage::<Data1, Data2>(&corridor(zone), "lengths");
+    let refused = stage(&zone).expect_err("no ticket");
     assert!(matches!(&refused, CorridorError::Outside { refusal: Refusal::Missing, .. }));
     assert!(refused.to_string().contains("`research`"), "{refused}");
     pass.grant([&source, &hop, &sink]);
-    let (mut texts, lengths) = hop.streams().corridor::<Data1, Data2>(&zone)?;
-    let first = source.streams().producer::<Data1>().in_zone(&zone).build()?;
-    let mut last = sink.streams().consumer::<Data2>().in_zone(&zone).build();
+    let (mut texts, lengths) = stage(&zone)?;
+    let first = source.streams().corridor_source::<Data1>(&corridor(&zone)).build()?;
+    let mut last = sink.streams().corridor_sink::<Data2>(&corridor(&zone)).build();
     soon(first.send(Data1("seven".into()))).await?;
     let Data1(text) = soon(texts.next()).await.expect("an item");
     soon(lengths.send(Data2(text.len() as u64))).await?;
@@ -112,10 +113,7 @@ async fn a_corridor_never_leaves_its_zone() -> anyhow::Result<()> {
     // The same name with a weaker definition would let items out.
     let weaker = Zone::new("research", Pass::new("anybody"));
     hop.discovery().add_ticket(Pass::new("anybody").ticket())?;
-    let refused = hop
-        .streams()
-        .corridor::<Data1, Data2>(&weaker)
-        .expect_err("the output would leave the zone");
+    let refused = stage(&weaker).expect_err("the output would leave the zone");
     assert!(matches!(refused, CorridorError::Leaves { .. }), "{refused}");
     Ok(())
 }

@@ -269,25 +269,6 @@ fn cor_06_the_sink_counts_what_a_stage_cannot_decode() -> anyhow::Result<()> {
 }
 
 #[test]
-#[expect(deprecated, reason = "released programs have such corridors")]
-fn cor_06_a_corridor_without_a_name_reports_the_unread_items_of_a_stage() -> anyhow::Result<()> {
-    let mut pipeline = Pipeline::new(1, Corridor::new(&zone(), STREAMS)?);
-    let [first, _] = STAGES.map(|stage| pipeline.add_stage(stage));
-    pipeline.send(0..200);
-    pipeline.sim.stop(first);
-    pipeline.assert_received(0..200);
-
-    // These take longer than a shutdown allows.
-    pipeline.start_stage(first, STAGES[0]);
-    pipeline.sim.pass(2 * SECOND);
-    pipeline.send(0..800);
-    pipeline.sim.stop(first);
-    assert!(pipeline.received().len() < 800);
-    assert_eq!(pipeline.sink.unknown_gaps(), 1);
-    Ok(())
-}
-
-#[test]
 fn cor_01_corridors_that_differ_in_name_or_list_share_nothing() -> anyhow::Result<()> {
     let mut pipeline = Pipeline::new(1, records());
     let others = [

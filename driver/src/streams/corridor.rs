@@ -10,7 +10,7 @@ mod losses;
 mod stage;
 pub(super) mod stage_inputs;
 
-use std::{any::type_name, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use mosaik_proto::{ids::StreamId, limits, tickets::Zone};
 
@@ -63,8 +63,7 @@ const STAGE_GROUP: &str = "stage";
 #[derive(Clone, Debug)]
 pub struct Corridor {
     zone: Zone,
-    /// `None` for a corridor from [`Corridor::new`], whose stages are plain consumers.
-    name: Option<String>,
+    name: String,
     /// The name of each stream, and its id before it is placed in the zone. There are at least two.
     streams: Vec<(String, StreamId)>,
     max_deliveries: Option<u32>,
@@ -89,36 +88,7 @@ impl Corridor {
         for (stream, id) in &mut streams {
             *id = corridor.derive(stream);
         }
-        Ok(Self {
-            zone: zone.clone(),
-            name: Some(name),
-            streams,
-            max_deliveries: None,
-            ack_timeout: None,
-        })
-    }
-
-    /// Defines a corridor whose stages are plain consumers: each instance gets every item, and loses
-    /// its unread items when it stops. Corridors whose lists begin alike share those streams.
-    ///
-    /// # Errors
-    /// As [`named`](Self::named).
-    #[deprecated(
-        note = "a stage loses items when it restarts, and corridors with the same first stream \
-                share its items; use `Corridor::named` on all nodes of the corridor"
-    )]
-    pub fn new(
-        zone: &Zone,
-        names: impl IntoIterator<Item = impl Into<String>>,
-    ) -> Result<Self, CorridorError> {
-        let streams = chain(names.into_iter().map(Into::into).collect())?;
-        Ok(Self {
-            zone: zone.clone(),
-            name: None,
-            streams,
-            max_deliveries: None,
-            ack_timeout: None,
-        })
+        Ok(Self { zone: zone.clone(), name, streams, max_deliveries: None, ack_timeout: None })
     }
 
     /// Gives up an item on which one stage has failed this many times. Default: no limit, so an
@@ -148,10 +118,6 @@ impl Corridor {
         self
     }
 
-    const fn is_named(&self) -> bool {
-        self.name.is_some()
-    }
-
     /// Returns the id of the stream that carries reports of losses.
     fn losses(&self) -> StreamId {
         self.streams[self.streams.len() - 1].1.derive("mosaik corridor losses")
@@ -170,7 +136,7 @@ impl Corridor {
 
     /// Returns the names under which `why` finds a stream.
     fn aliases(&self, at: usize) -> Vec<String> {
-        self.name.iter().chain([&self.streams[at].0]).cloned().collect()
+        vec![self.name.clone(), self.streams[at].0.clone()]
     }
 }
 
@@ -214,7 +180,7 @@ impl Hop {
         sink.subscriptions.set_aliases(self.corridor.aliases(self.at));
         let reports = self.streams.consumer().with_stream_id(self.corridor.losses());
         let reports = reports.in_zone(&self.corridor.zone);
-        let listener = Listener::new(reports, Arc::clone(sink), self.corridor.is_named());
+        let listener = Listener::new(reports, Arc::clone(sink));
         self.streams.new_corridor_parts.push(Part::Sink(Box::new(listener)));
         sink.notify_loop();
     }
@@ -226,7 +192,7 @@ impl Streams {
     /// Its [`flush`](Producer::flush) resolves when the sinks have the results of all items. Call it
     /// before the program exits, because a shutdown waits for only 5 s.
     pub fn corridor_source<D: Datum>(&self, corridor: &Corridor) -> ProducerBuilder<'_, D> {
-        self.corridor_producer(corridor, 0).retain_items(corridor.is_named())
+        self.corridor_producer(corridor, 0)
     }
 
     /// Opens the stage of a corridor that produces the stream `output`: a consumer of the stream
@@ -250,7 +216,7 @@ impl Streams {
         corridor: &Corridor,
         output: &str,
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
-        self.open_stage(corridor, output, corridor.is_named().then_some(Completion::Implicit))
+        self.open_stage(corridor, output, Completion::Implicit)
     }
 
     /// Like [`corridor_stage`](Self::corridor_stage), for a stage that combines items or works on
@@ -286,7 +252,7 @@ impl Streams {
         corridor: &Corridor,
         output: &str,
     ) -> Result<(Worker<In>, Producer<Out>), CorridorError> {
-        let (input, output) = self.open_stage(corridor, output, Some(Completion::Explicit))?;
+        let (input, output) = self.open_stage(corridor, output, Completion::Explicit)?;
         Ok((Worker::of(input), output))
     }
 
@@ -299,37 +265,6 @@ impl Streams {
         let at = corridor.streams.len() - 1;
         let hop = Hop { streams: self.clone(), corridor: corridor.clone(), at };
         self.corridor_consumer(corridor, at).on_open(move |sink| hop.on_sink(sink))
-    }
-
-    /// Opens one stage of a corridor whose streams are identified by their item types: a consumer
-    /// of the input stream and a producer of the output stream. Both are in the zone, so adjacent
-    /// stages need its tickets, and other peers do not learn that the streams exist. The pipeline
-    /// starts and ends with a producer and a consumer
-    /// [in the same zone](super::producer::Builder::in_zone).
-    ///
-    /// Each type must occur once in the whole pipeline, which a single stage cannot check, and a
-    /// stage that stops loses its unread items. Prefer a [`Corridor`], which has neither limit.
-    ///
-    /// # Errors
-    /// [`CorridorError`] if this node is not in the zone, an item would leave it, or both types
-    /// identify the same stream.
-    ///
-    /// # Panics
-    /// As [`ProducerBuilder::build`](super::producer::Builder::build).
-    #[deprecated(
-        note = "a stage loses its unread items when it stops, and no `missed()` counts them; use \
-                `Corridor::named` and `corridor_stage` on all nodes of the corridor"
-    )]
-    pub fn corridor<In: Datum, Out: Datum>(
-        &self,
-        zone: &Zone,
-    ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
-        self.check_membership(zone)?;
-        if In::derived_stream_id() == Out::derived_stream_id() {
-            return Err(CorridorError::FeedsItself { stream: type_name::<Out>().to_owned() });
-        }
-        let producer = self.stage_output(zone, self.producer().in_zone(zone))?;
-        Ok((self.consumer::<In>().in_zone(zone).build(), producer))
     }
 
     fn corridor_producer<D: Datum>(
@@ -345,7 +280,8 @@ impl Streams {
             builder = builder.with_max_deliveries(deliveries);
         }
         builder
-            .disconnect_lagging(!corridor.is_named())
+            .disconnect_lagging(false)
+            .retain_items()
             .on_open(move |state| hop.on_producer(state))
     }
 
@@ -361,31 +297,27 @@ impl Streams {
             .with_own(true)
     }
 
-    /// Opens a stage, which is a plain consumer if it has no `completion`.
     fn open_stage<In: Datum, Out: Datum>(
         &self,
         corridor: &Corridor,
         output: &str,
-        completion: Option<Completion>,
+        completion: Completion,
     ) -> Result<(Consumer<In>, Producer<Out>), CorridorError> {
         let at = corridor.stage(output)?;
         self.check_membership(&corridor.zone)?;
-        let output = self.corridor_producer(corridor, at).retain_items(completion.is_some());
-        let output = self.stage_output(&corridor.zone, output)?;
-        let builder = self.corridor_consumer(corridor, at - 1);
-        let (input, stage) = match completion {
-            Some(completion) => {
-                let has_limit = corridor.max_deliveries.is_some();
-                let inputs = Arc::new(StageInputs::new(Arc::clone(output.state()), has_limit));
-                let stage = Stage::new(Arc::clone(&inputs), completion, Box::new(output.clone()));
-                let group = STAGE_GROUP.to_owned();
-                let ack_timeout = corridor.ack_timeout;
-                let worker = WorkerConfig { group, ack_timeout, stage: Some(inputs) };
-                let builder = builder.with_window(stage::WINDOW, limits::WINDOW_BYTES);
-                (builder.open(Some(worker)), Some(stage))
-            }
-            None => (builder.build(), None),
+        let output = self.stage_output(&corridor.zone, self.corridor_producer(corridor, at))?;
+        let has_limit = corridor.max_deliveries.is_some();
+        let inputs = Arc::new(StageInputs::new(Arc::clone(output.state()), has_limit));
+        let stage = Stage::new(Arc::clone(&inputs), completion, Box::new(output.clone()));
+        let worker = WorkerConfig {
+            group: STAGE_GROUP.to_owned(),
+            ack_timeout: corridor.ack_timeout,
+            stage: Some(inputs),
         };
+        let input = self
+            .corridor_consumer(corridor, at - 1)
+            .with_window(stage::WINDOW, limits::WINDOW_BYTES)
+            .open(Some(worker));
         let consumer = Arc::clone(input.state());
         consumer.subscriptions.set_aliases(corridor.aliases(at - 1));
         let reporter = self.reporter(corridor, &consumer.subscriptions);

@@ -296,7 +296,6 @@ impl LoopHandler {
         now: Instant,
     ) -> Vec<ConsumerId> {
         let leaving = drain.check(&self.consumers, is_working, now);
-        self.corridors.set_drained(!drain.is_busy());
         self.run_corridors(now);
         leaving
     }

@@ -33,12 +33,11 @@ pub enum CorridorError {
     /// A stage would write to a stream that it or an earlier stage reads.
     #[error(
         "a stage would feed itself: the stream `{stream}` comes both before and after it, so items \
-         would loop and skip stages; give each stream a name of its own with `Corridor::named`, \
-         which replaces `Corridor::new`"
+         would loop and skip stages; give each stream a name of its own"
     )]
     #[non_exhaustive]
     FeedsItself {
-        /// The name of the stream, or of its item type.
+        /// The name of the stream.
         stream: String,
     },
     /// The corridor has no stage.

@@ -34,8 +34,6 @@ pub(crate) struct Corridors {
     timers: TimerQueue<Owner>,
     /// When the stages must have stopped, once the node is shutting down.
     stop_by: Option<Instant>,
-    /// True while the shutdown waits for no plain consumer.
-    is_drained: bool,
 }
 
 impl Corridors {
@@ -69,18 +67,12 @@ impl Corridors {
         self.ready.extend(self.parts.keys());
     }
 
-    pub(crate) fn set_drained(&mut self, is_drained: bool) {
-        if std::mem::replace(&mut self.is_drained, is_drained) != is_drained {
-            self.ready.extend(self.parts.keys());
-        }
-    }
-
     /// Returns the producers that stay open during a shutdown, until their parts have ended.
     pub(crate) fn held_producers(&self) -> SortedSet<ProducerId> {
         let held = self.parts.values().flat_map(|part| match part {
             Part::Output { reporter, .. } => [Some(reporter.producer()), None],
             Part::Input { reporter, stage, .. } => {
-                [Some(reporter.producer()), stage.as_ref().map(|stage| stage.output().id)]
+                [Some(reporter.producer()), Some(stage.output().id)]
             }
             Part::Sink(_) => [None, None],
         });
@@ -106,18 +98,7 @@ impl Corridors {
                     self.remove(id);
                 }
             }
-            Part::Input { consumer, reporter, stage: None } => {
-                reporter.report_input();
-                let is_over = consumer.subscriptions.is_closed() && !consumer.has_backlog();
-                if is_over || stop_by.is_some() && self.is_drained {
-                    let (_, _, unread) = consumer.counts();
-                    if unread > 0 {
-                        reporter.report_unknown();
-                    }
-                    self.remove(id);
-                }
-            }
-            Part::Input { consumer, reporter, stage: Some(stage) } => {
+            Part::Input { consumer, reporter, stage } => {
                 if let Some(by) = stop_by {
                     stage.stop(consumer, by);
                 }
@@ -223,11 +204,11 @@ pub(super) enum Part {
         producer: Arc<ProducerState>,
         reporter: Reporter,
     },
-    /// The consumer of a stage. `stage` is `None` in a corridor that confirms nothing.
+    /// The consumer of a stage.
     Input {
         consumer: Arc<ConsumerState>,
         reporter: Reporter,
-        stage: Option<Stage>,
+        stage: Stage,
     },
     Sink(Box<Listener>),
 }
@@ -238,8 +219,7 @@ impl Part {
         match self {
             Self::Output { producer, .. } => [Owner::Producer(producer.id); 2],
             Self::Input { consumer, stage, .. } => {
-                let input = Owner::Consumer(consumer.id);
-                [input, stage.as_ref().map_or(input, |stage| Owner::Producer(stage.output().id))]
+                [Owner::Consumer(consumer.id), Owner::Producer(stage.output().id)]
             }
             Self::Sink(listener) => listener.owners(),
         }

@@ -51,7 +51,7 @@ pub(super) struct Reporter {
 impl Reporter {
     pub(super) fn new(builder: ProducerBuilder<'_, Loss>, me: PeerId, of: &Subscriptions) -> Self {
         let (Ok(reports) | Err(BuilderError::AlreadyExists(reports))) =
-            builder.lossy().retain_items(true).with_tail(REPORTS, REPORTS * REPORT_BYTES).build();
+            builder.lossy().retain_items().with_tail(REPORTS, REPORTS * REPORT_BYTES).build();
         let events = of.events.subscribe().with_history();
         Self { me, events, reports }
     }
@@ -84,7 +84,7 @@ impl Reporter {
         });
     }
 
-    pub(super) fn report_unknown(&self) {
+    fn report_unknown(&self) {
         self.send(Loss::Unknown { peer: self.me });
     }
 
@@ -117,7 +117,6 @@ impl Reporter {
 #[derive(Debug)]
 pub(super) struct Listener {
     sink: Arc<ConsumerState>,
-    is_named: bool,
     reports: Consumer<Loss>,
     events: Events<StreamEvent>,
     /// The unknown gaps of `reports` that the sink counts.
@@ -126,14 +125,10 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn new(
-        builder: ConsumerBuilder<'_, Loss>,
-        sink: Arc<ConsumerState>,
-        is_named: bool,
-    ) -> Self {
+    pub(super) fn new(builder: ConsumerBuilder<'_, Loss>, sink: Arc<ConsumerState>) -> Self {
         let reports = builder.with_own(true).with_window(REPORTS, REPORTS * REPORT_BYTES).build();
         let events = reports.state().subscriptions.events.subscribe().with_history();
-        Self { sink, is_named, reports, events, unknown_gaps: 0, start: Start::Unconnected }
+        Self { sink, reports, events, unknown_gaps: 0, start: Start::Unconnected }
     }
 
     pub(super) fn owners(&self) -> [Owner; 2] {
@@ -183,8 +178,7 @@ impl Listener {
             }
             Start::DiscoveringUntil(at) if at <= now => {
                 self.start = Start::Done;
-                let sink = self.is_named.then_some(&self.sink);
-                for state in sink.into_iter().chain([self.reports.state()]) {
+                for state in [&self.sink, self.reports.state()] {
                     state.request(Request::SetReplay { consumer: state.id, replay: Replay::Tail });
                 }
             }

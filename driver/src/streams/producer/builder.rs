@@ -254,9 +254,9 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// Sets whether items wait for the next subscriber until a flush has delivered them.
-    pub(in crate::streams) const fn retain_items(mut self, yes: bool) -> Self {
-        self.settings.options.retains = yes;
+    /// Makes items wait for the next subscriber until a flush has delivered them.
+    pub(in crate::streams) const fn retain_items(mut self) -> Self {
+        self.settings.options.retains = true;
         self
     }
 
