@@ -503,16 +503,7 @@ impl TicketValidator for Jwt {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.validate_at(ticket, peer, now())
-    }
-
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        peer: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer, now).map_err(InvalidTicket::from)
+        Ok(self.judge(ticket, peer, now())?)
     }
 
     fn judge(

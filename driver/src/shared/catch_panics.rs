@@ -122,22 +122,7 @@ impl<V: TicketValidator> TicketValidator for Guarded<V> {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.validate_at(ticket, peer, self.clock.now().wall)
-    }
-
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        peer: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
-        if self.refused {
-            return Err(InvalidTicket);
-        }
-        AccessCheck.catch(|| self.inner.validate_at(ticket, peer, now)).unwrap_or_else(|_| {
-            panicked(self.shared.upgrade().as_deref());
-            Err(InvalidTicket)
-        })
+        Ok(self.judge(ticket, peer, self.clock.now().wall)?)
     }
 
     fn judge(

@@ -90,15 +90,6 @@ impl TicketValidator for NameValidator {
         self.is_granted_by(ticket).then_some(until).ok_or(InvalidTicket)
     }
 
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        peer: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer, now).map_err(InvalidTicket::from)
-    }
-
     fn judge(
         &self,
         ticket: &[u8],

@@ -36,23 +36,9 @@ pub trait TicketValidator: Send + Sync + 'static {
     /// Returns [`InvalidTicket`] if the ticket is rejected.
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket>;
 
-    /// Like [`validate`](Self::validate), but at wall time `now`. Validators that compare times
-    /// should override this, so that they also work with simulated clocks.
-    ///
-    /// # Errors
-    /// Returns [`InvalidTicket`] if the ticket is rejected.
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        peer: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
-        let _ = now;
-        self.validate(ticket, peer)
-    }
-
-    /// Like [`validate_at`](Self::validate_at), but with a reason for a rejection, which both peers
-    /// see. This is the method that the cores call.
+    /// Like [`validate`](Self::validate), but at wall time `now`, and with a reason for a rejection,
+    /// which both peers see. This is the method that the cores call. Validators that compare times
+    /// should override it, so that they also work with simulated clocks.
     ///
     /// # Errors
     /// Returns the [`Refusal`] reason if the ticket is rejected.
@@ -62,7 +48,8 @@ pub trait TicketValidator: Send + Sync + 'static {
         peer: &PeerEntry,
         now: UnixMillis,
     ) -> Result<Expiration, Refusal> {
-        self.validate_at(ticket, peer, now).map_err(Refusal::from)
+        let _ = now;
+        self.validate(ticket, peer).map_err(Refusal::from)
     }
 
     /// Returns true if an accepted ticket can be revoked before it expires. Such tickets are
@@ -121,14 +108,6 @@ macro_rules! forward {
             }
             fn validate(&self, t: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
                 (**self).validate(t, peer)
-            }
-            fn validate_at(
-                &self,
-                t: &[u8],
-                peer: &PeerEntry,
-                now: UnixMillis,
-            ) -> Result<Expiration, InvalidTicket> {
-                (**self).validate_at(t, peer, now)
             }
             fn judge(
                 &self,

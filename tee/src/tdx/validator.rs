@@ -395,15 +395,6 @@ impl TicketValidator for Tdx {
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let now = UnixMillis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
-        self.validate_at(ticket, peer, now)
-    }
-
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        peer: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
         Ok(self.judge(ticket, peer, now)?)
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, Tag, TicketClass, UniqueId},
-    tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
+    tickets::{Expiration, InvalidTicket, Refusal, Ticket, TicketValidator},
     time::UnixMillis,
 };
 
@@ -135,14 +135,9 @@ impl TicketValidator for Until {
         Err(InvalidTicket)
     }
 
-    fn validate_at(
-        &self,
-        ticket: &[u8],
-        _: &PeerEntry,
-        now: UnixMillis,
-    ) -> Result<Expiration, InvalidTicket> {
+    fn judge(&self, ticket: &[u8], _: &PeerEntry, now: UnixMillis) -> Result<Expiration, Refusal> {
         let end = ticket.try_into().map(u64::from_be_bytes).map_err(|_| InvalidTicket)?;
-        if now.0 < end { Ok(Expiration::at(UnixMillis(end))) } else { Err(InvalidTicket) }
+        if now.0 < end { Ok(Expiration::at(UnixMillis(end))) } else { Err(InvalidTicket.into()) }
     }
 }
 
