@@ -56,7 +56,6 @@ async fn main() -> anyhow::Result<()> {
     };
     // Seeds, addresses and metrics come from the variables such as MOSAIK_BOOTSTRAP.
     let builder = Network::builder("kv").with_env().with_data_dir(dir).with_autopilot();
-    let builder = with_former_variables(builder)?;
     let network = builder.build().await?;
     let stop = async {
         tokio::select! {
@@ -64,41 +63,5 @@ async fn main() -> anyhow::Result<()> {
             _ = terminate.recv() => {}
         }
     };
-    if has_plain_items(dir) {
-        return serve_plain_items(network, stop).await;
-    }
     serve(network, stop).await
-}
-
-/// Earlier versions of this example had two variables of their own, and refused empty seeds.
-fn with_former_variables(
-    mut builder: mosaik::NetworkBuilder,
-) -> anyhow::Result<mosaik::NetworkBuilder> {
-    if env::var("MOSAIK_BOOTSTRAP").is_ok_and(|seeds| seeds.trim().is_empty()) {
-        builder = builder.with_bootstrap("");
-    }
-    if let Ok(addr) = env::var("KV_LISTEN_TCP") {
-        builder = builder.with_tcp_address(addr.parse()?);
-    }
-    if let Ok(addr) = env::var("KV_METRICS") {
-        builder = builder.with_prometheus_addr(addr.parse::<std::net::SocketAddr>()?);
-    }
-    Ok(builder)
-}
-
-/// Earlier versions of this example stored `Item` without `Cbor`, which is a different map. A server
-/// that has that map keeps serving it, and a new one joins it if `KV_PLAIN_ITEMS` is set.
-fn has_plain_items(dir: &str) -> bool {
-    const PLAIN_MAP: &str = "881de82fc507b6feda12c17c6eaaeed38f221a75c1bc8d80d6707091238c093b";
-    let is_stored = std::path::Path::new(dir).join(PLAIN_MAP).exists();
-    is_stored || env::var_os("KV_PLAIN_ITEMS").is_some()
-}
-
-async fn serve_plain_items(network: Network, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let stock = Map::<String, Item>::new(&network, "stock");
-    let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
-    tokio::spawn(api.with("stock", stock).serve()?);
-    stop.await;
-    network.shutdown().await;
-    Ok(())
 }

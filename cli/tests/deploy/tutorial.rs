@@ -69,12 +69,7 @@ fn block(language: &str) -> &'static str {
 #[test]
 fn the_example_is_the_program_of_the_tutorial() {
     let (_, program) = include_str!("../../../examples/kv.rs").split_once("\n\n").unwrap();
-    // Only the example has data of its earlier versions to look after.
-    let (program, _) = program.split_once("\n/// Earlier versions").unwrap();
-    let program = program.replace("    let builder = with_former_variables(builder)?;\n", "");
-    let (before, rest) = program.split_once("    if has_plain_items(").unwrap();
-    let (_, after) = rest.split_once("    }\n").unwrap();
-    assert_eq!([before, after].concat(), block("rust,no_run"));
+    assert_eq!(program, block("rust,no_run"));
 }
 
 #[test]
