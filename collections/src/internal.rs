@@ -21,6 +21,3 @@ pub use crate::{
 pub fn resolve(config: CollectionConfig, store: impl Into<StoreId>) -> (StoreId, CollectionConfig) {
     config.resolve(store)
 }
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait StoreExt {}

@@ -161,6 +161,3 @@ pub mod tombstone_file {
 pub mod values {
     pub use crate::network::environment::values::*;
 }
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait NetworkExt {}

@@ -13,9 +13,3 @@ pub use crate::{
     surrogates::LoneSurrogate,
     wire::MAX_BATCH_BYTES,
 };
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait AudienceExt {}
-
-/// Empty; tests of release 0.1.5 import it.
-pub trait LinesExt {}
