@@ -350,18 +350,20 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// Starts a [`Transaction`], which applies several writes atomically if its conditions hold.
     ///
     /// # Examples
-    /// Take a lock that is released when this process dies:
+    /// Rename a key, unless the new one is taken or the value has changed:
     ///
     /// ```
     /// # use mosaik_collections::*;
-    /// # async fn example(locks: Map<String, String>) -> Result<(), Box<dyn std::error::Error>> {
-    /// let lock = locks
+    /// # async fn example(scores: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let renamed = scores
     ///     .transact()
-    ///     .when(Condition::Absent("reindex".into()))
-    ///     .then(Step::InsertEphemeral("reindex".into(), "web-1".into()))
+    ///     .when(Condition::Is("alice".into(), 100))
+    ///     .when(Condition::Absent("alicia".into()))
+    ///     .then(Step::Remove("alice".into()))
+    ///     .then(Step::Insert("alicia".into(), 100))
     ///     .await?;
-    /// if lock.matched() {
-    ///     println!("acquired with fencing token {}", lock.version());
+    /// if !renamed.matched() {
+    ///     println!("nothing was changed");
     /// }
     /// # Ok(())
     /// # }

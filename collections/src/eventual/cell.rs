@@ -68,13 +68,6 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
         decode_value(&self.0.get(&Blob::new())?)
     }
 
-    /// Alias of [`get`](Self::get).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn read(&self) -> Option<T> {
-        self.get()
-    }
-
     /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
     ///
     /// # Errors
@@ -102,13 +95,6 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
         self.0.read(Content::is_empty)
     }
 
-    /// Alias of [`is_none`](Self::is_none).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.is_none()
-    }
-
     /// Watches the changes that the local replica applies after this call. A conflict that arises
     /// or is resolved is an [`Updated`](super::Change::Updated), even if the shown value stays.
     pub fn changes(&self) -> Changes<(), T> {
@@ -134,12 +120,6 @@ impl<T: Value> Cell<T, true> {
     pub fn write(&self, value: T) -> WriteFuture<T> {
         let write = encode_value(&value).map(|value| Write::Insert(Blob::new(), value));
         self.0.write(value, write)
-    }
-
-    /// Alias of [`write`](Self::write).
-    #[doc(hidden)]
-    pub fn set(&self, value: T) -> WriteFuture<T> {
-        self.write(value)
     }
 
     /// Removes the values that this member has seen. A concurrent write stays.

@@ -102,24 +102,10 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.get(0)
     }
 
-    /// Alias of [`front`](Self::front).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn head(&self) -> Option<T> {
-        self.front()
-    }
-
     /// Returns the last value, or `None` if the vector is empty.
     #[must_use]
     pub fn back(&self) -> Option<T> {
         decode_value(&self.0.entries().next_back()?.1)
-    }
-
-    /// Alias of [`back`](Self::back).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn last(&self) -> Option<T> {
-        self.back()
     }
 
     /// Returns `true` if the vector contains `value`. Takes linear time.

@@ -33,6 +33,7 @@ impl When {
     }
 
     /// Alias of [`loaded`](Self::loaded): an eventual collection accepts writes without peers.
+    /// `collection!` waits for this on every kind of collection.
     #[doc(hidden)]
     pub fn online(&self) -> GroupFuture<()> {
         self.loaded()

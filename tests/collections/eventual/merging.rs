@@ -100,7 +100,7 @@ async fn concurrent_writes_merge(
     assert!(a.map.iter().eq(&b.map) && a.list.iter().eq(&b.list) && a.cell.get() == b.cell.get());
 
     // The next write resolves a conflict.
-    let dot = a.cell.set(3).await?;
+    let dot = a.cell.write(3).await?;
     a.cell.when().replicated(dot, 1).await;
     b.cell.when().reaches(dot).await;
     assert_eq!(b.cell.conflicts(), [3]);

@@ -88,7 +88,7 @@ async fn reads_mirror_the_raft_collections() -> anyhow::Result<()> {
     let updated = cell.when().updated();
     soon(cell.write(1)).await?;
     assert!(is_ready(updated) && !is_ready(cell.when().updated()));
-    assert_eq!(Cell::<u8>::reader(&node, "cell").read(), Some(1), "handles share a replica");
+    assert_eq!(Cell::<u8>::reader(&node, "cell").get(), Some(1), "handles share a replica");
     soon(cell.clear()).await?;
     assert!(cell.is_none() && cell.try_get()?.is_none());
 
