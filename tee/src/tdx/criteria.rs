@@ -7,6 +7,33 @@ use super::{
     identity::{Field, padded},
 };
 
+/// Generates `require_rtmr0` to `require_rtmr3` for a type that has `require_rtmr`.
+macro_rules! rtmr_methods {
+    () => {
+        /// Requires RTMR0, which measures the firmware configuration, to equal `measurement`.
+        pub fn require_rtmr0(self, measurement: impl IntoMeasurement) -> Self {
+            self.require_rtmr(0, measurement)
+        }
+
+        /// Requires RTMR1, which measures the boot loader or kernel, to equal `measurement`.
+        pub fn require_rtmr1(self, measurement: impl IntoMeasurement) -> Self {
+            self.require_rtmr(1, measurement)
+        }
+
+        /// Requires RTMR2, which measures the kernel command line and initrd, to equal `measurement`.
+        pub fn require_rtmr2(self, measurement: impl IntoMeasurement) -> Self {
+            self.require_rtmr(2, measurement)
+        }
+
+        /// Requires RTMR3, which the guest extends at run time, to equal `measurement`.
+        pub fn require_rtmr3(self, measurement: impl IntoMeasurement) -> Self {
+            self.require_rtmr(3, measurement)
+        }
+    };
+}
+
+pub(super) use rtmr_methods;
+
 /// The values that a trust domain's registers and other identity fields must have. The rest may hold
 /// any value.
 ///
@@ -41,25 +68,7 @@ impl MeasurementsCriteria {
         self
     }
 
-    /// Requires RTMR0, which measures the firmware configuration, to equal `measurement`.
-    pub fn require_rtmr0(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(0, measurement)
-    }
-
-    /// Requires RTMR1, which measures the boot loader or kernel, to equal `measurement`.
-    pub fn require_rtmr1(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(1, measurement)
-    }
-
-    /// Requires RTMR2, which measures the kernel command line and initrd, to equal `measurement`.
-    pub fn require_rtmr2(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(2, measurement)
-    }
-
-    /// Requires RTMR3, which the guest extends at run time, to equal `measurement`.
-    pub fn require_rtmr3(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(3, measurement)
-    }
+    rtmr_methods!();
 
     /// Requires the run-time register `index` to equal `measurement`.
     ///

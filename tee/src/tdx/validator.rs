@@ -20,7 +20,8 @@ use mosaik_proto::{
 
 use super::{
     Attestation, Collaterals, IntoMeasurement, Measurements, MeasurementsCriteria, Policy,
-    ProviderError, Quote, TICKET_CLASS, Verifier, binding, ticket::Validity,
+    ProviderError, Quote, TICKET_CLASS, Verifier, binding, criteria::rtmr_methods,
+    ticket::Validity,
 };
 
 /// The default limit on a ticket's lifetime, from its start to its expiry.
@@ -134,25 +135,7 @@ impl Tdx {
         self
     }
 
-    /// Requires RTMR0, which measures the firmware configuration, to equal `measurement`.
-    pub fn require_rtmr0(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(0, measurement)
-    }
-
-    /// Requires RTMR1, which measures the boot loader or kernel, to equal `measurement`.
-    pub fn require_rtmr1(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(1, measurement)
-    }
-
-    /// Requires RTMR2, which measures the kernel command line and initrd, to equal `measurement`.
-    pub fn require_rtmr2(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(2, measurement)
-    }
-
-    /// Requires RTMR3, which the guest extends at run time, to equal `measurement`.
-    pub fn require_rtmr3(self, measurement: impl IntoMeasurement) -> Self {
-        self.require_rtmr(3, measurement)
-    }
+    rtmr_methods!();
 
     /// Requires [MRCONFIGID](MeasurementsCriteria::require_mrconfigid), which identifies the
     /// application on dstack, to equal `measurement`. [`MeasurementsCriteria`] has the other fields.
