@@ -8,11 +8,10 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    common_methods::collection,
+    common_methods::{cell_reads, collection},
     content::cell::CellContent,
     handle::Handle,
-    key::{EncodeError, decode_value, encode_value},
-    undecodable::Entry,
+    key::{EncodeError, encode_value},
     write::WriteFuture,
 };
 
@@ -40,48 +39,7 @@ pub type CellReader<T> = Cell<T, false>;
 collection!(Cell [T: Value] [], CellReader<T>, CellWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
-    /// Returns the value from the local replica, which may be stale.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    #[must_use]
-    pub fn get(&self) -> Option<T> {
-        decode_value(&self.0.read(|content| content.register.get().cloned())?)
-    }
-
-    /// Alias of [`get`](Self::get).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn read(&self) -> Option<T> {
-        self.get()
-    }
-
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|content| content.register.get().cloned(), |value| Entry::of(value).value())
-    }
-
-    /// Returns `true` if the local replica has a value.
-    #[must_use]
-    pub fn is_some(&self) -> bool {
-        self.0.read(|content| content.register.get().is_some())
-    }
-
-    /// Returns `true` if the local replica has no value.
-    #[must_use]
-    pub fn is_none(&self) -> bool {
-        !self.is_some()
-    }
-
-    /// Alias of [`is_none`](Self::is_none).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.is_none()
-    }
+    cell_reads!();
 }
 
 impl<T: Value> Cell<T, true> {

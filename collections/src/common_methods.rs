@@ -308,4 +308,216 @@ macro_rules! constructors {
     };
 }
 
-pub(crate) use {collection, constructors, impl_feed, impl_into_iterator};
+/// Generates the read methods of [`Cell`](crate::Cell) and [`Once`](crate::Once).
+macro_rules! cell_reads {
+    () => {
+        /// Returns the value from the local replica, which may be stale or not have it yet.
+        ///
+        /// If the value cannot be decoded, logs an error and returns `None`;
+        /// [`try_get`](Self::try_get) returns the error instead.
+        #[must_use]
+        pub fn get(&self) -> Option<T> {
+            $crate::key::decode_value(&self.0.read(|content| content.register.get().cloned())?)
+        }
+
+        /// Alias of [`get`](Self::get).
+        #[doc(hidden)]
+        #[must_use]
+        pub fn read(&self) -> Option<T> {
+            self.get()
+        }
+
+        /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
+        ///
+        /// # Errors
+        /// [`ReadError`] if the value does not decode or the collection is unavailable.
+        pub fn try_get(&self) -> Result<Option<T>, ReadError> {
+            self.0.try_read(
+                |content| content.register.get().cloned(),
+                |value| $crate::undecodable::Entry::of(value).value(),
+            )
+        }
+
+        /// Returns `true` if the local replica has a value.
+        #[must_use]
+        pub fn is_some(&self) -> bool {
+            self.0.read(|content| content.register.get().is_some())
+        }
+
+        /// Returns `true` if the local replica has no value.
+        #[must_use]
+        pub fn is_none(&self) -> bool {
+            !self.is_some()
+        }
+
+        /// Alias of [`is_none`](Self::is_none).
+        #[doc(hidden)]
+        #[must_use]
+        pub fn is_empty(&self) -> bool {
+            self.is_none()
+        }
+    };
+}
+
+/// Generates the read methods that the Raft and the eventual `Map` share. `$iterator` is the trait
+/// of their iterators, and the attributes are further documentation of `range`.
+macro_rules! map_reads {
+    ($iterator:ident $(, $(#[$range_docs:meta])+ range)?) => {
+        /// Returns `true` if the local replica has no entries.
+        #[must_use]
+        pub fn is_empty(&self) -> bool {
+            self.len() == 0
+        }
+
+        /// Returns an iterator over a snapshot of the entries, in key order.
+        pub fn iter(&self) -> impl $iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
+            self.range(..)
+        }
+
+        /// Returns an iterator over a snapshot of the keys, in order.
+        pub fn keys(&self) -> impl $iterator<Item = K> + use<K, V, IS_WRITER> {
+            self.0.entries().filter_map(|(key, _)| $crate::key::decode_key(&key))
+        }
+
+        /// Returns an iterator over a snapshot of the values, in key order.
+        pub fn values(&self) -> impl $iterator<Item = V> + use<K, V, IS_WRITER> {
+            self.0.entries().filter_map(|(_, value)| $crate::key::decode_value(&value))
+        }
+
+        /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in key
+        /// order.
+        ///
+        /// The iterator is lazy, so it suits pagination: start each page after the last key of the
+        /// previous one.
+        ///
+        $($(#[$range_docs])+)?
+        pub fn range<R: RangeBounds<K>>(
+            &self,
+            range: R,
+        ) -> impl $iterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
+            self.0.range(&range).filter_map(|(key, value)| {
+                Some(($crate::key::decode_key(&key)?, $crate::key::decode_value(&value)?))
+            })
+        }
+
+        /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode
+        /// instead of skipping it.
+        pub fn try_iter(
+            &self,
+        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
+            self.try_range(..)
+        }
+
+        /// Like [`range`](Self::range), but yields an error for each entry that does not decode
+        /// instead of skipping it.
+        pub fn try_range<R: RangeBounds<K>>(
+            &self,
+            range: R,
+        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
+            self.0.try_iter(self.0.range(&range).map(|(key, value)| {
+                let entry = $crate::undecodable::Entry::keyed(&key, &value);
+                Ok((entry.key()?, entry.value()?))
+            }))
+        }
+    };
+}
+
+/// Generates the read methods that the Raft and the eventual `Set` share. `$iterator` is the trait
+/// of their iterators.
+macro_rules! set_reads {
+    ($iterator:ident) => {
+        /// Returns `true` if the local replica has no elements.
+        #[must_use]
+        pub fn is_empty(&self) -> bool {
+            self.len() == 0
+        }
+
+        /// Returns an iterator over a snapshot of the elements, in order.
+        pub fn iter(&self) -> impl $iterator<Item = T> + use<T, IS_WRITER> {
+            self.range(..)
+        }
+
+        /// Returns a lazy iterator over a snapshot of the elements in `range`, in order. See
+        /// [`Map::range`](crate::Map::range).
+        pub fn range<R: RangeBounds<T>>(
+            &self,
+            range: R,
+        ) -> impl $iterator<Item = T> + use<T, R, IS_WRITER> {
+            self.0.range(&range).filter_map(|(key, _)| $crate::key::decode_key(&key))
+        }
+
+        /// Like [`iter`](Self::iter), but yields an error for each element that does not decode
+        /// instead of skipping it.
+        pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+            self.try_range(..)
+        }
+
+        /// Like [`range`](Self::range), but yields an error for each element that does not decode
+        /// instead of skipping it.
+        pub fn try_range<R: RangeBounds<T>>(
+            &self,
+            range: R,
+        ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
+            let entries = self.0.range(&range);
+            self.0.try_iter(entries.map(|(key, value)| Entry::keyed(&key, &value).key()))
+        }
+    };
+}
+
+/// Generates the read methods that the Raft and the eventual `Vec` share. The attributes are further
+/// documentation of `index_of`.
+macro_rules! vec_reads {
+    ($($(#[$index_docs:meta])+ index_of)?) => {
+        /// Returns `true` if the local replica has no values.
+        #[must_use]
+        pub fn is_empty(&self) -> bool {
+            self.len() == 0
+        }
+
+        /// Returns the first value, or `None` if the vector is empty.
+        #[must_use]
+        pub fn front(&self) -> Option<T> {
+            self.get(0)
+        }
+
+        /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
+        ///
+        /// # Errors
+        /// [`ReadError`] if the value does not decode or the collection is unavailable.
+        pub fn try_front(&self) -> Result<Option<T>, ReadError> {
+            self.try_get(0)
+        }
+
+        /// Returns `true` if the vector contains `value`. Takes linear time.
+        #[must_use]
+        pub fn contains(&self, value: &T) -> bool
+        where
+            T: PartialEq,
+        {
+            self.index_of(value).is_some()
+        }
+
+        /// Returns the index of the first occurrence of `value`. Takes linear time.
+        ///
+        $($(#[$index_docs])+)?
+        #[must_use]
+        pub fn index_of(&self, value: &T) -> Option<u64>
+        where
+            T: PartialEq,
+        {
+            let mut values = self.0.entries().map(|(_, bytes)| decode_value::<T>(&bytes));
+            values.position(|found| found.as_ref() == Some(value)).map(|index| index as u64)
+        }
+
+        /// Like [`iter`](Self::iter), but yields an error for each value that does not decode
+        /// instead of skipping it.
+        pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+            self.0.try_iter(self.0.entries().map(|(_, value)| Entry::of(&value).value()))
+        }
+    };
+}
+
+pub(crate) use {
+    cell_reads, collection, constructors, impl_feed, impl_into_iterator, map_reads, set_reads,
+    vec_reads,
+};

@@ -264,6 +264,11 @@ impl<C: Content> Handle<C> {
         }
     }
 
+    /// Returns a snapshot of all encoded entries, in order.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (C::At, C::Raw)> + use<C> {
+        self.read(C::entries)
+    }
+
     /// Yields `entries`, after an error if this replica is not [available](Self::available).
     pub(crate) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
         &self,

@@ -14,13 +14,10 @@ use mosaik_proto::{
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Transaction, Value,
     Version, When,
-    common_methods::{collection, impl_into_iterator},
-    content::{
-        Content as _,
-        map::{Entries, ttl_step},
-    },
+    common_methods::{collection, impl_into_iterator, map_reads},
+    content::map::{Entries, ttl_step},
     handle::Handle,
-    key::{EncodeError, decode_key, decode_value, encode_key, encode_value, search_key},
+    key::{EncodeError, decode_value, encode_key, encode_value, search_key},
     undecodable::Entry,
     write::WriteFuture,
 };
@@ -62,10 +59,21 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.read(|entries| entries.table.len())
     }
 
-    /// Returns `true` if the local replica has no entries.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    map_reads! {
+        Iterator,
+        /// # Examples
+        /// ```
+        /// # use mosaik_collections::*;
+        /// # async fn example(scores: MapReader<String, u64>, last: String) -> Result<(), Box<dyn std::error::Error>> {
+        /// use std::ops::Bound::{Excluded, Unbounded};
+        ///
+        /// for (name, score) in scores.range((Excluded(last), Unbounded)).take(20) {
+        ///     println!("{name}: {score}");
+        /// }
+        /// # Ok(())
+        /// # }
+        /// ```
+        range
     }
 
     /// Returns `true` if the local replica contains `key`.
@@ -112,68 +120,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     {
         let find = |entries: &Entries<K, V>| entries.by_key.get(key).cloned();
         self.0.try_read(find, |value| Entry::of(value).value())
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(
-        &self,
-    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
-        self.try_range(..)
-    }
-
-    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_range<R: RangeBounds<K>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
-        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entries::decode(&key, &value)))
-    }
-
-    /// Returns an iterator over a snapshot of the entries, in key order.
-    pub fn iter(&self) -> impl Iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
-        self.range(..)
-    }
-
-    /// Returns an iterator over a snapshot of the keys, in order.
-    pub fn keys(&self) -> impl Iterator<Item = K> + use<K, V, IS_WRITER> {
-        self.snapshot().filter_map(|(key, _)| decode_key(&key))
-    }
-
-    /// Returns an iterator over a snapshot of the values, in key order.
-    pub fn values(&self) -> impl Iterator<Item = V> + use<K, V, IS_WRITER> {
-        self.snapshot().filter_map(|(_, value)| decode_value(&value))
-    }
-
-    /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in key order.
-    ///
-    /// The iterator is lazy, so it suits pagination: start each page after the last key of the
-    /// previous one.
-    ///
-    /// # Examples
-    /// ```
-    /// # use mosaik_collections::*;
-    /// # async fn example(scores: MapReader<String, u64>, last: String) -> Result<(), Box<dyn std::error::Error>> {
-    /// use std::ops::Bound::{Excluded, Unbounded};
-    ///
-    /// for (name, score) in scores.range((Excluded(last), Unbounded)).take(20) {
-    ///     println!("{name}: {score}");
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn range<R: RangeBounds<K>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
-        self.0
-            .range(&range)
-            .filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
-    }
-
-    fn snapshot(&self) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, IS_WRITER> {
-        self.0.read(Entries::entries)
     }
 }
 

@@ -9,11 +9,10 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    common_methods::collection,
+    common_methods::{cell_reads, collection},
     content::cell::CellContent,
     handle::Handle,
-    key::{decode_value, encode_value},
-    undecodable::Entry,
+    key::encode_value,
     write::WriteFuture,
 };
 
@@ -43,48 +42,7 @@ pub type OnceReader<T> = Once<T, false>;
 collection!(Once [T: Value] [], OnceReader<T>, OnceWriter<T>, () => T);
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
-    /// Returns the value, if the local replica has it.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    #[must_use]
-    pub fn get(&self) -> Option<T> {
-        decode_value(&self.0.read(|content| content.register.get().cloned())?)
-    }
-
-    /// Alias of [`get`](Self::get).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn read(&self) -> Option<T> {
-        self.get()
-    }
-
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|content| content.register.get().cloned(), |value| Entry::of(value).value())
-    }
-
-    /// Returns `true` if the local replica has the value.
-    #[must_use]
-    pub fn is_some(&self) -> bool {
-        self.0.read(|content| content.register.get().is_some())
-    }
-
-    /// Returns `true` if the local replica has no value yet.
-    #[must_use]
-    pub fn is_none(&self) -> bool {
-        !self.is_some()
-    }
-
-    /// Alias of [`is_none`](Self::is_none).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.is_none()
-    }
+    cell_reads!();
 
     /// Waits until the local replica has the value, and returns it. Cancel safe.
     ///

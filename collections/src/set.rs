@@ -10,10 +10,10 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Version, When,
-    common_methods::{collection, impl_into_iterator},
+    common_methods::{collection, impl_into_iterator, set_reads},
     content::map::{Entries, ttl_step},
     handle::Handle,
-    key::{decode_key, encode_key, search_key},
+    key::{encode_key, search_key},
     undecodable::Entry,
     write::WriteFuture,
 };
@@ -53,11 +53,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.read(|entries| entries.table.len())
     }
 
-    /// Returns `true` if the local replica has no elements.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+    set_reads!(Iterator);
 
     /// Returns `true` if the local replica contains `element`.
     pub fn contains<Q>(&self, element: &Q) -> bool
@@ -76,35 +72,6 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
             other.0.read(|entries| entries.table.clone()),
         );
         mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
-    }
-
-    /// Returns an iterator over a snapshot of the elements, in order.
-    pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
-        self.range(..)
-    }
-
-    /// Returns an iterator over the elements in `range`, in order. See
-    /// [`Map::range`](crate::Map::range).
-    pub fn range<R: RangeBounds<T>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = T> + use<T, R, IS_WRITER> {
-        self.0.range(&range).filter_map(|(key, _)| decode_key(&key))
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.try_range(..)
-    }
-
-    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_range<R: RangeBounds<T>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
-        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entry::keyed(&key, &value).key()))
     }
 }
 

@@ -11,11 +11,8 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, ReadError, Taken, Value, Version, When,
-    common_methods::{collection, impl_into_iterator},
-    content::{
-        Content as _,
-        vector::{VecContent, decoded},
-    },
+    common_methods::{collection, impl_into_iterator, vec_reads},
+    content::vector::{VecContent, decoded},
     handle::Handle,
     key::{decode_value, encode_value},
     undecodable::Entry,
@@ -59,11 +56,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.0.read(|content| content.values.len())
     }
 
-    /// Returns `true` if the local replica has no values.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+    vec_reads!();
 
     /// Returns the value at `index` from the local replica, or `None` if the index is out of
     /// bounds.
@@ -73,12 +66,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     #[must_use]
     pub fn get(&self, index: u64) -> Option<T> {
         decode_value(&self.0.read(|content| content.values.get(index).cloned())?)
-    }
-
-    /// Returns the first value, or `None` if the vector is empty.
-    #[must_use]
-    pub fn front(&self) -> Option<T> {
-        self.get(0)
     }
 
     /// Alias of [`front`](Self::front).
@@ -101,27 +88,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.back()
     }
 
-    /// Returns `true` if the vector contains `value`. Takes linear time.
-    #[must_use]
-    pub fn contains(&self, value: &T) -> bool
-    where
-        T: PartialEq,
-    {
-        self.iter().any(|item| item == *value)
-    }
-
-    /// Returns the index of the first occurrence of `value`. Takes linear time.
-    #[must_use]
-    pub fn index_of(&self, value: &T) -> Option<u64>
-    where
-        T: PartialEq,
-    {
-        let mut entries = self.0.read(VecContent::entries);
-        entries
-            .find(|(_, bytes)| decode_value::<T>(bytes).as_ref() == Some(value))
-            .map(|(index, _)| index)
-    }
-
     /// Returns an iterator over a snapshot of the values.
     pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
         decoded(self.0.read(|content| content.values.clone()))
@@ -138,27 +104,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         )
     }
 
-    /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_front(&self) -> Result<Option<T>, ReadError> {
-        self.try_get(0)
-    }
-
     /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_back(&self) -> Result<Option<T>, ReadError> {
         self.0.try_read(last, |value| Entry::of(value).value())
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.0
-            .try_iter(self.0.read(VecContent::entries).map(|(_, value)| Entry::of(&value).value()))
     }
 }
 

@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, Key, KeySelection, ReadError, Undecodable, Value,
-    common_methods::impl_into_iterator,
+    common_methods::{impl_into_iterator, map_reads},
     feed::FeedKeys,
-    key::{decode_key, decode_value, encode_key, encode_value, search_key},
+    key::{decode_value, encode_key, encode_value, search_key},
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -70,11 +70,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.read(Content::len)
     }
 
-    /// Returns `true` if the local replica has no entries.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+    map_reads!(DoubleEndedIterator);
 
     /// Returns `true` if the local replica contains `key`.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
@@ -145,48 +141,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         Q: ToOwned<Owned: Into<K>> + ?Sized,
     {
         lookup_key::<K, Q>(key).map(|key| self.0.conflicts(&key)).unwrap_or_default()
-    }
-
-    /// Returns an iterator over a snapshot of the entries, in key order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, IS_WRITER> {
-        self.range(..)
-    }
-
-    /// Returns an iterator over a snapshot of the keys, in order.
-    pub fn keys(&self) -> impl DoubleEndedIterator<Item = K> + use<K, V, IS_WRITER> {
-        self.0.entries().filter_map(|(key, _)| decode_key(&key))
-    }
-
-    /// Returns an iterator over a snapshot of the values, in key order.
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = V> + use<K, V, IS_WRITER> {
-        self.0.entries().filter_map(|(_, value)| decode_value(&value))
-    }
-
-    /// Returns a lazy iterator over a snapshot of the entries whose keys are in `range`, in key
-    /// order.
-    pub fn range<R: RangeBounds<K>>(
-        &self,
-        range: R,
-    ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
-        let entries = self.0.range(&range);
-        entries.filter_map(|(key, value)| Some((decode_key(&key)?, decode_value(&value)?)))
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(
-        &self,
-    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
-        self.try_range(..)
-    }
-
-    /// Like [`range`](Self::range), but yields an error for each entry that does not decode instead
-    /// of skipping it.
-    pub fn try_range<R: RangeBounds<K>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
-        self.0.try_iter(self.0.range(&range).map(|(key, value)| decode(&key, &value)))
     }
 
     /// Watches the changes that the local replica applies after this call. A conflict that arises

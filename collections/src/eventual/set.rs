@@ -19,9 +19,9 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, FeedEvent, Key, KeySelection, ReadError,
     Undecodable,
-    common_methods::impl_into_iterator,
+    common_methods::{impl_into_iterator, set_reads},
     feed::FeedKeys,
-    key::{decode_key, encode_key, search_key},
+    key::{encode_key, search_key},
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -67,11 +67,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.read(Content::len)
     }
 
-    /// Returns `true` if the local replica has no elements.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+    set_reads!(DoubleEndedIterator);
 
     /// Returns `true` if the local replica contains `element`.
     pub fn contains<Q>(&self, element: &Q) -> bool
@@ -87,34 +83,6 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
         let (mine, others) = (self.0.read(Content::clone), other.0.read(Content::clone));
         mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
-    }
-
-    /// Returns an iterator over a snapshot of the elements, in order.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
-        self.range(..)
-    }
-
-    /// Returns a lazy iterator over a snapshot of the elements in `range`, in order.
-    pub fn range<R: RangeBounds<T>>(
-        &self,
-        range: R,
-    ) -> impl DoubleEndedIterator<Item = T> + use<T, R, IS_WRITER> {
-        self.0.range(&range).filter_map(|(key, _)| decode_key(&key))
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each element that does not decode instead
-    /// of skipping it.
-    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.try_range(..)
-    }
-
-    /// Like [`range`](Self::range), but yields an error for each element that does not decode
-    /// instead of skipping it.
-    pub fn try_range<R: RangeBounds<T>>(
-        &self,
-        range: R,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
-        self.0.try_iter(self.0.range(&range).map(|(key, value)| Entry::keyed(&key, &value).key()))
     }
 
     /// Watches the changes that the local replica applies after this call. There is no

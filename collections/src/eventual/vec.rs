@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
-    common_methods::impl_into_iterator,
+    common_methods::{impl_into_iterator, vec_reads},
     feed::FeedValues,
     key::{decode_value, encode_value},
     types::{Parameter, Types},
@@ -80,10 +80,10 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.0.read(Content::len)
     }
 
-    /// Returns `true` if the local replica has no values.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    vec_reads! {
+        /// The index may be outdated by the time it is used. To remove or replace the item, use
+        /// [`id_of`](Self::id_of).
+        index_of
     }
 
     /// Returns the value at `index` from the local replica, or `None` if the index is out of
@@ -96,38 +96,10 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         decode_value(&self.encoded(index)?)
     }
 
-    /// Returns the first value, or `None` if the vector is empty.
-    #[must_use]
-    pub fn front(&self) -> Option<T> {
-        self.get(0)
-    }
-
     /// Returns the last value, or `None` if the vector is empty.
     #[must_use]
     pub fn back(&self) -> Option<T> {
         decode_value(&self.0.entries().next_back()?.1)
-    }
-
-    /// Returns `true` if the vector contains `value`. Takes linear time.
-    #[must_use]
-    pub fn contains(&self, value: &T) -> bool
-    where
-        T: PartialEq,
-    {
-        self.index_of(value).is_some()
-    }
-
-    /// Returns the index of the first occurrence of `value`. Takes linear time.
-    ///
-    /// The index may be outdated by the time it is used. To remove or replace the item, use
-    /// [`id_of`](Self::id_of).
-    #[must_use]
-    pub fn index_of(&self, value: &T) -> Option<u64>
-    where
-        T: PartialEq,
-    {
-        let is_it = |(_, bytes): (Blob, Blob)| decode_value::<T>(&bytes).as_ref() == Some(value);
-        self.0.entries().position(is_it).map(|index| index as u64)
     }
 
     /// Returns an iterator over a snapshot of the values.
@@ -174,26 +146,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.0.try_read(self.encoded(index).map(|value| Entry::of(&value).value()))
     }
 
-    /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_front(&self) -> Result<Option<T>, ReadError> {
-        self.try_get(0)
-    }
-
     /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
     ///
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_back(&self) -> Result<Option<T>, ReadError> {
         self.0.try_read(self.0.entries().next_back().map(|(_, value)| Entry::of(&value).value()))
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each value that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.0.try_iter(self.0.entries().map(|(_, value)| Entry::of(&value).value()))
     }
 
     /// Watches the changes that the local replica applies after this call. Each index is valid
