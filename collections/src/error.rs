@@ -50,25 +50,6 @@ pub enum Error<T> {
 }
 
 impl<T> Error<T> {
-    /// Returns the input of the failed write, if this variant contains it.
-    #[must_use]
-    pub fn into_input(self) -> Option<T> {
-        match self {
-            Self::Offline(input)
-            | Self::Refused(input, _)
-            | Self::Encoding(input, _)
-            | Self::TooLarge(input, _)
-            | Self::OutOfRange(input)
-            | Self::Unavailable(input, _)
-            | Self::Full(input, _)
-            | Self::NotFound(input)
-            | Self::Deleted(input)
-            | Self::JobLost(input)
-            | Self::Unknown(input) => Some(input),
-            Self::Unheard(_) | Self::NetworkDown | Self::Undecodable(..) => None,
-        }
-    }
-
     pub(crate) fn of_refusal(why: Refusal, input: T) -> Self {
         let full = "the job queue is full; retry once workers have confirmed jobs, remove dead \
                     letters, or raise `with_max_bytes`";

@@ -11,7 +11,7 @@ mod tasks;
 mod tcp;
 mod timer;
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::sync::Arc;
 
 use mosaik_driver::{Config, Error, Launch, quic};
 
@@ -55,14 +55,6 @@ impl Smol {
     #[must_use]
     pub fn on(executor: Arc<Executor<'static>>) -> Self {
         Self { tasks: Tasks::Executor(executor) }
-    }
-
-    /// Spawns the node's tasks with this function, for example `|task| smol::spawn(task).detach()`.
-    #[must_use]
-    pub fn spawning(
-        spawn: impl Fn(Pin<Box<dyn Future<Output = ()> + Send>>) + Send + Sync + 'static,
-    ) -> Self {
-        Self { tasks: Tasks::Function(Arc::new(spawn)) }
     }
 
     /// Returns the runtime that nodes started with this value use.

@@ -83,7 +83,7 @@ impl quinn::Runtime for SmolRuntime {
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         match self.tasks {
             Tasks::Pool => Udp::wrap(socket, mosaik_smol_pool::register),
-            Tasks::Executor(_) | Tasks::Function(_) => Udp::wrap(socket, Socket::new),
+            Tasks::Executor(_) => Udp::wrap(socket, Socket::new),
         }
     }
 }

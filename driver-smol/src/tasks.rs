@@ -1,11 +1,8 @@
 //! Selects the executor that runs a node's tasks.
 
-use std::{fmt, future::Future, pin::Pin, sync::Arc};
+use std::{fmt, future::Future, sync::Arc};
 
 use async_executor::Executor;
-
-/// A boxed task.
-pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The executor of a node's tasks. Clones refer to the same executor.
 #[derive(Clone, Default)]
@@ -15,8 +12,6 @@ pub(crate) enum Tasks {
     Pool,
     /// An executor that the application runs.
     Executor(Arc<Executor<'static>>),
-    /// A spawn function that the application provides.
-    Function(Arc<dyn Fn(Task) + Send + Sync>),
 }
 
 impl Tasks {
@@ -25,7 +20,6 @@ impl Tasks {
         match self {
             Self::Pool => mosaik_smol_pool::executor().spawn(task).detach(),
             Self::Executor(executor) => executor.spawn(task).detach(),
-            Self::Function(spawn) => spawn(Box::pin(task)),
         }
     }
 }
@@ -35,7 +29,6 @@ impl fmt::Debug for Tasks {
         f.write_str(match self {
             Self::Pool => "Pool",
             Self::Executor(_) => "Executor",
-            Self::Function(_) => "Function",
         })
     }
 }

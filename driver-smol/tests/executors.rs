@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    future::Future,
     net::SocketAddr,
-    pin::Pin,
     sync::{Arc, Mutex},
     thread,
 };
@@ -81,15 +79,6 @@ fn nodes_run_on_the_thread_of_a_custom_executor() {
     let here = Smol::on(Arc::clone(&executor));
     let seen = smol::block_on(executor.run(two_nodes(here)));
     assert_eq!(seen, this_thread());
-}
-
-#[test]
-fn nodes_run_on_the_global_smol_executor() {
-    let smol = Smol::spawning(|task: Pin<Box<dyn Future<Output = ()> + Send>>| {
-        smol::spawn(task).detach();
-    });
-    let seen = smol::block_on(two_nodes(smol));
-    assert_eq!(seen, BTreeSet::from([Some("smol-1".to_owned())]));
 }
 
 #[test]

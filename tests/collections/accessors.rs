@@ -1,12 +1,12 @@
-//! Tests collection definitions, error accessors, `try_` reads, and where a new watch starts.
+//! Tests collection definitions, `try_` reads, and where a new watch starts.
 
 use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
     collections::{
-        Change, CollectionDef, Error, Map, PriorityQueue, ReadError, Set, Store, SyncConfig,
-        Version, WriterDef,
+        Change, CollectionDef, Map, PriorityQueue, ReadError, Set, Store, SyncConfig, Version,
+        WriterDef,
     },
     *,
 };
@@ -25,13 +25,6 @@ macro_rules! version {
 }
 version!(v1: Free Paid);
 version!(v2: Free Paid Trial);
-
-#[test]
-fn errors_return_their_input_unless_the_write_was_committed() {
-    assert_eq!(Error::Offline(7).into_input(), Some(7));
-    assert_eq!(Error::Unknown(7).into_input(), Some(7));
-    assert_eq!(Error::<u8>::Unheard(Some(Version::default())).into_input(), None);
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(deprecated, reason = "released programs call these setters")]

@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use mosaik::{
     groups::{
-        ApplyContext, Blocked, Call as _, Founders, Here, QueryError, StateMachine, Term, Upkeep,
+        ApplyContext, Blocked, Call as _, CallError, Founders, Here, QueryError, StateMachine,
+        Term, Upkeep,
     },
     *,
 };
@@ -98,14 +99,14 @@ async fn errors_return_the_command_or_query() {
     let read_only = Counter { observes: true, ..Counter::default() };
     let group = join_fast(&node, GroupKey::random(), read_only);
     let error = soon(group.call(5)).await.expect_err("observers cannot write");
-    assert_eq!(error.into_command(), Some(5));
+    let CallError::Command(error) = error else { panic!("{error}") };
+    assert_eq!(error.into_commands(), [5]);
     assert_eq!(value(&group).await, 0);
 
     soon(node.shutdown()).await;
     soon(group.when().closed()).await;
     let error = soon(group.query((), Weak)).await.expect_err("the node has shut down");
     assert!(matches!(error, QueryError::GroupTerminated(())));
-    assert_eq!(error.into_query(), Some(()));
 }
 
 /// Records the term of the last command, and whether `upkeep` sees each of `peers` as a member.

@@ -139,19 +139,6 @@ pub enum QueryError<M: StateMachine> {
     Panicked(String),
 }
 
-impl<M: StateMachine> QueryError<M> {
-    /// Returns the query, unless the state machine consumed it.
-    pub fn into_query(self) -> Option<M::Query> {
-        match self {
-            Self::Offline(query)
-            | Self::Busy(query)
-            | Self::GroupTerminated(query)
-            | Self::Fenced(query, _) => Some(query),
-            Self::Panicked(_) => None,
-        }
-    }
-}
-
 impl<M: StateMachine> fmt::Display for QueryError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -36,17 +36,6 @@ pub enum CallError<M: StateMachine, A: Datum> {
     Decoding(Index, A::DecodeError),
 }
 
-impl<M: StateMachine, A: Datum> CallError<M, A> {
-    /// Returns the command, if the error holds it. See [`CommandError::into_commands`].
-    #[must_use]
-    pub fn into_command(self) -> Option<M::Command> {
-        match self {
-            Self::Command(error) => error.into_commands().pop(),
-            Self::Unheard(_) | Self::Decoding(..) => None,
-        }
-    }
-}
-
 impl<M: StateMachine, A: Datum> fmt::Display for CallError<M, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
