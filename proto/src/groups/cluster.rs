@@ -29,7 +29,7 @@ use alloc::vec::Vec;
 
 pub(super) use self::{
     boot_numbers::BootCheck,
-    conflicts::{SplitBrainStates, outdated_member},
+    conflicts::SplitBrainStates,
     leaving::{Departure, Leaving, Vote, successors},
     operator::Operator,
     replica::{Phase, Replica, StaleCopy},

@@ -376,10 +376,6 @@ impl Commands {
         }
         let Some(lineage) = step.lineage() else { return };
         let frame = match answer {
-            // Older versions cannot decode this reason. They retry until their deadline.
-            Err(RefusalReason::Conflict) if !step.cx.supports_split_brain_decisions(&peer) => {
-                Frame::Refused { lineage, number, attempt, why: RefusalReason::NotLeader }
-            }
             // This is the only reason for which an older writer gives up at once, and can write again.
             Err(RefusalReason::MemoryFull)
                 if !step.cx.has_ability(&peer, Abilities::GROUP_INTAKE) =>

@@ -220,11 +220,6 @@ impl Cx<'_> {
         self.env.now.mono
     }
 
-    /// Returns `true` if the peer's version supports split-brain resolution (GRP-14).
-    pub(super) fn supports_split_brain_decisions(&self, peer: &PeerId) -> bool {
-        self.has_ability(peer, Abilities::CONFLICTS)
-    }
-
     pub(super) fn has_ability(&self, peer: &PeerId, ability: Abilities) -> bool {
         self.env.catalog.get(peer).is_some_and(|entry| entry.abilities().has(ability))
     }

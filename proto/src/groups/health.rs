@@ -153,19 +153,6 @@ pub enum Blocked {
          keep, and run `mosaik yield` (or call `yield_to`) on the leader of the cluster to discard"
     )]
     Conflict(Lineage),
-    /// Split brain: both lineages keep accepting writes, because a member runs a version that
-    /// cannot resolve the conflict.
-    #[error(
-        "split brain: this group has a second cluster, with lineage {lineage}, and both accept \
-         writes because member {by} runs an older version; upgrade it, or run `mosaik yield` (or \
-         call `yield_to`) on the leader of the cluster to discard"
-    )]
-    Undecided {
-        /// The other lineage.
-        lineage: Lineage,
-        /// The member that has to be upgraded.
-        by: PeerId,
-    },
     /// Split brain: the given lineage won, and this one is read-only. Both keep their data.
     #[error(
         "split brain: this replica is read-only because the cluster with lineage {0} won; check \

@@ -240,10 +240,7 @@ impl View<'_> {
             log: Progress::new(self.cluster, self.dispatched).end,
             committed: Index::ZERO,
             durable: Index::ZERO,
-            online: matches!(
-                blocked,
-                None | Some(Blocked::Conflict(_) | Blocked::Undecided { .. })
-            ),
+            online: matches!(blocked, None | Some(Blocked::Conflict(_))),
             blocked,
             tolerates: 0,
         };
@@ -342,10 +339,7 @@ impl View<'_> {
             return Some(why);
         }
         let (_, lineage) = self.cluster.conflict()?;
-        Some(match self.cluster.blocked_by() {
-            Some(by) => Blocked::Undecided { lineage, by },
-            None => Blocked::Conflict(lineage),
-        })
+        Some(Blocked::Conflict(lineage))
     }
 
     const fn is_cut_off(&self) -> bool {

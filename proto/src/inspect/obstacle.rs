@@ -170,10 +170,9 @@ impl Cause {
             Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. } | Blocked::Founders => {
                 Self::NoQuorum
             }
-            Blocked::Conflict(_)
-            | Blocked::Undecided { .. }
-            | Blocked::Stopped(_)
-            | Blocked::OtherCluster { .. } => Self::TwoHistories,
+            Blocked::Conflict(_) | Blocked::Stopped(_) | Blocked::OtherCluster { .. } => {
+                Self::TwoHistories
+            }
             Blocked::StoreFailed(StoreFault::Failed(why)) if Mismatch::is_explanation(why) => {
                 Self::OtherType
             }

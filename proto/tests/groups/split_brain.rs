@@ -4,7 +4,6 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    discovery::Abilities,
     groups::{Blocked, GroupConfig, Input, Notice, OperatorError, Outcome, Rejection},
     ids::RequestId,
 };
@@ -145,23 +144,6 @@ fn grp_14_three_that_meet_in_turn() {
         assert_eq!(stop, [true, true, false], "seed {seed}\n{}", cluster.describe());
         cluster.commit(2);
     }
-}
-
-/// A member of an old version cannot read the decision and would keep leading, so none is made.
-#[test]
-fn grp_14_with_a_member_of_the_first_release_both_clusters_continue() {
-    let (mut cluster, _) = established(3, &[5, 2]);
-    cluster.set_abilities(1, Abilities::NONE);
-    cluster.heal();
-    cluster.run(5 * SECOND);
-    let lineage = cluster.hosts[1].lineage().unwrap();
-    let blocked = Some(Blocked::Undecided { lineage, by: peer(1) });
-    assert_eq!(cluster.hosts[0].status().blocked, blocked);
-    cluster.commit(0);
-    cluster.commit(1);
-    // Upgrade the old member.
-    cluster.set_abilities(1, Abilities::OURS);
-    decided(&mut cluster, 1, 0);
 }
 
 #[test]

@@ -251,8 +251,7 @@ impl GroupState {
             Some(
                 Blocked::Stopped(lineage)
                 | Blocked::Conflict(lineage)
-                | Blocked::OtherCluster { lineage, .. }
-                | Blocked::Undecided { lineage, .. },
+                | Blocked::OtherCluster { lineage, .. },
             ) => Some(lineage),
             _ => None,
         };

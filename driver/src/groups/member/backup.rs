@@ -91,9 +91,9 @@ impl Registry {
             return Ok(Flushed::Unconfirmed);
         }
         let index = match status.blocked {
-            Some(
-                Blocked::Conflict(_) | Blocked::Undecided { .. } | Blocked::AwaitingStores { .. },
-            ) => return Ok(Flushed::Unconfirmed),
+            Some(Blocked::Conflict(_) | Blocked::AwaitingStores { .. }) => {
+                return Ok(Flushed::Unconfirmed);
+            }
             Some(
                 Blocked::AwaitingSeeds(_)
                 | Blocked::AwaitingDht { .. }

@@ -145,7 +145,7 @@ fn reason(view: &View) -> &'static str {
         | Blocked::AwaitingStores { .. }
         | Blocked::Copied { .. } => "waiting",
         Blocked::Refused { .. } | Blocked::OutsideZone => "refused",
-        Blocked::Conflict(_) | Blocked::Undecided { .. } => "split_brain",
+        Blocked::Conflict(_) => "split_brain",
         Blocked::Stopped(_) => "read_only",
         Blocked::OtherCluster { .. } => "diverged",
         Blocked::StoreFailed(_) | Blocked::InUse(_) => "store_failed",

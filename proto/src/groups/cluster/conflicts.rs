@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use super::{ClusterState, replica::Replica};
 use crate::{
-    discovery::Abilities,
     groups::{
         Index,
         bonds::{
@@ -15,7 +14,6 @@ use crate::{
         },
         commands::control::Control,
         context::Cx,
-        dirty_flags::Changes,
         precedence::{Side, is_automatic, wins_by_age},
         split_brain::{Negotiation, SplitBrainState, Weight},
     },
@@ -36,12 +34,10 @@ pub(super) struct Conflicts {
     /// The last message received from each conflicting leader.
     received: SortedMap<PeerId, Negotiation>,
     /// The lineages that were discarded in favour of this one, each with the index at which this
-    /// one continued, or `None` if it could not skip any (GRP-95).
-    skipped: SortedMap<Lineage, Option<Index>>,
+    /// one continued (GRP-95).
+    skipped: SortedMap<Lineage, Index>,
     /// True if Raft refused a decision, which has to be retried.
     again: bool,
-    /// A member too old to decode decisions. No decision is made while it is connected.
-    blocked_by: Option<PeerId>,
 }
 
 /// The leader and id of a conflicting established lineage.
@@ -67,7 +63,6 @@ impl Conflicts {
             received: SortedMap::new(),
             skipped: SortedMap::new(),
             again: false,
-            blocked_by: None,
         }
     }
 
@@ -82,14 +77,14 @@ impl Conflicts {
         self.received.insert(peer, word);
     }
 
-    /// Returns true if a refused or blocked decision should be retried.
+    /// Returns true if a refused decision should be retried.
     pub(super) const fn should_retry(&self) -> bool {
-        self.again || self.blocked_by.is_some()
+        self.again
     }
 
     /// Returns the index after the last gap that this leader appended for a discarded lineage.
     pub(super) fn last_gap(&self) -> u64 {
-        self.skipped.values().flatten().max().map_or(0, |index| index.0)
+        self.skipped.values().max().map_or(0, |index| index.0)
     }
 
     /// Drops the state of all conflicting lineages except those in `met`.
@@ -106,11 +101,6 @@ impl ClusterState {
         self.conflicts = Conflicts::new();
     }
 
-    /// Returns the outdated member that blocks split-brain decisions, if any.
-    pub(in crate::groups) const fn blocked_by(&self) -> Option<PeerId> {
-        self.conflicts.blocked_by
-    }
-
     /// Records that Raft refused a split-brain decision, so that it is retried.
     pub(in crate::groups) const fn decide_again(&mut self) {
         self.conflicts.again = true;
@@ -123,18 +113,18 @@ impl ClusterState {
             let (rival, announced) = (word.weight.lineage.0, bonds.get(peer)?);
             let stays = announced.lineage == Some(rival);
             let last = if stays { announced.commands } else { 0 };
-            // A stopped leader of an older version yields without saying so. The tokens of an automatic
+            // A stopped leader can yield before its message arrives. The tokens of an automatic
             // fork are higher than this lineage's, and no operator knows of them.
             let goes = word.yields || word.stopped.is_some() && (!stays || is_automatic(rival));
             let skipped = self.conflicts.skipped.get(&rival);
-            let done = skipped.is_some_and(|end| end.is_none_or(|end| end.0 > last));
+            let done = skipped.is_some_and(|end| end.0 > last);
             (goes && !done && self.leads()).then_some((rival, last))
         };
         self.conflicts.received.iter().filter_map(discarded).collect()
     }
 
     /// Records the index at which this lineage continues after `rival` was discarded.
-    pub(in crate::groups) fn on_skipped(&mut self, rival: Lineage, end: Option<Index>) {
+    pub(in crate::groups) fn on_skipped(&mut self, rival: Lineage, end: Index) {
         if self.conflicts.skipped.len() >= limits::BONDS {
             self.conflicts.skipped.pop_first();
         }
@@ -143,28 +133,19 @@ impl ClusterState {
 
     /// Returns the conflicting leaders to negotiate with, if this member leads an established
     /// lineage.
-    pub(in crate::groups) fn negotiate_conflicts(
-        &mut self,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) -> (Vec<OtherLeader>, Changes) {
+    pub(in crate::groups) fn negotiate_conflicts(&mut self, bonds: &Bonds) -> Vec<OtherLeader> {
         let leads =
             |replica: &&Replica| replica.raft().role() == Role::Leader && replica.is_established();
         let Some(own) = self.replica().filter(leads).map(Replica::lineage) else {
-            return (Vec::new(), Changes::NONE);
+            return Vec::new();
         };
         let rival = |(peer, announced): (PeerId, &Announcement)| {
             let lineage = announced.lineage.filter(|lineage| *lineage != own)?;
             (announced.leads && announced.established).then_some((peer, lineage))
         };
-        let mut met: Vec<OtherLeader> = bonds.peers().filter_map(rival).collect();
+        let met: Vec<OtherLeader> = bonds.peers().filter_map(rival).collect();
         self.conflicts.meet(&met);
-        let blocked_by = met.first().and_then(|_| outdated_member(bonds, cx));
-        if blocked_by.is_some() {
-            met.clear();
-        }
-        let before = core::mem::replace(&mut self.conflicts.blocked_by, blocked_by);
-        (met, Changes::STATUS.when(before != blocked_by))
+        met
     }
 
     /// Sends a conflicting leader this lineage's weight, and whether it `yields` at an operator's
@@ -178,7 +159,7 @@ impl ClusterState {
         cx: &mut Cx<'_>,
     ) -> Option<Control> {
         let SplitBrainStates { applied, logged, index } = states;
-        let weight = self.weight_against((peer, lineage), applied, bonds, cx);
+        let weight = self.weight_against((peer, lineage), applied, bonds);
         let weight = applied.opening_weight(weight, self.voters());
         let theirs = self.conflicts.received.get(&peer).copied();
         let senior = match self.sides(&peer, bonds) {
@@ -196,7 +177,7 @@ impl ClusterState {
         }
         let weight = applied.claimed.map_or(*weight, |claimed| claimed.max(*weight));
         let SplitBrainState { claimed, stopped } = applied;
-        let skipped = self.conflicts.skipped.get(&lineage).is_some_and(|end| *end <= Some(index));
+        let skipped = self.conflicts.skipped.get(&lineage).is_some_and(|end| *end <= index);
         let takes_over = stopped.is_none() && skipped && theirs.is_some_and(|theirs| theirs.yields);
         let word = Negotiation { weight, claimed, stopped, yields, takes_over };
         if self.conflicts.sent.insert(peer, word) != Some(word) {
@@ -252,7 +233,6 @@ impl ClusterState {
         (peer, rival): OtherLeader,
         applied: SplitBrainState,
         bonds: &Bonds,
-        cx: &Cx<'_>,
     ) -> Weight {
         let weight = self.weight(applied);
         if wins_by_age(rival, 0, weight.lineage.0)
@@ -260,20 +240,6 @@ impl ClusterState {
         {
             return Weight { several: false, standing: 0, ..weight };
         }
-        // A leader running an older version sends its number of commands, which any standing
-        // exceeds. Give way unless this side is clearly larger.
-        let theirs = bonds
-            .peers()
-            .filter(|(_, announced)| announced.holds && announced.lineage == Some(rival));
-        if !cx.has_ability(&peer, Abilities::LIFECYCLE) && self.voters() <= theirs.count().max(2) {
-            return Weight { standing: 0, ..weight };
-        }
         weight
     }
-}
-
-/// Returns a connected member whose version cannot decode split-brain decisions. None is logged
-/// while there is one.
-pub(in crate::groups) fn outdated_member(bonds: &Bonds, cx: &Cx<'_>) -> Option<PeerId> {
-    bonds.peers().map(|(peer, _)| peer).find(|peer| !cx.supports_split_brain_decisions(peer))
 }

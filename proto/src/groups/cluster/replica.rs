@@ -161,7 +161,7 @@ impl Replica {
         self.parent
     }
 
-    /// Returns what this lineage has inherited from its parent, unless an older version forked it.
+    /// Returns what this lineage has inherited from its parent, if its log records that.
     pub(in crate::groups) fn inherited(&self) -> Option<LogExtent> {
         let (from, extent) = self.inherited?;
         (self.parent?.0 == from).then_some(extent)
@@ -350,17 +350,13 @@ impl Replica {
         &mut self,
         bonds: &Bonds,
         admits: impl Fn(&PeerId) -> bool,
-        reads: impl Fn(&PeerId) -> bool,
     ) -> Vec<Input> {
         let lineage = Some(self.lineage());
         let members =
             bonds.peers().filter(|(_, announced)| announced.lineage == lineage && !announced.left);
         let mut wanted: Vec<(Seat, bool)> = members
             .filter(|(peer, _)| admits(peer) && !self.stale_copies.contains_key(peer))
-            .map(|(peer, announced)| {
-                let can_vote = announced.can_vote && reads(&peer);
-                (Seat { peer, id: announced.seat }, can_vote)
-            })
+            .map(|(peer, announced)| (Seat { peer, id: announced.seat }, announced.can_vote))
             .collect();
         sort(&mut wanted);
         self.shared |= !wanted.is_empty();

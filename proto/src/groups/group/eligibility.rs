@@ -41,16 +41,13 @@ impl Eligibility {
             member.raft(met, cx);
         }
         Self::place_members(member, cx);
-        // A member that cannot decode the decision to stop this lineage must not become its leader.
-        let stopped = member.commands.split_brain().is_stopped();
-        let reads = |peer: &PeerId| !stopped || cx.supports_split_brain_decisions(peer);
         let gap = member.cluster.has_gap();
         member.cluster.gap_excludes_member =
             gap && member.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
         let required = member.required;
         let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer) || cx.lacks(peer, required));
         let members =
-            member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits, reads));
+            member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits));
         for event in members.into_iter().flatten() {
             member.raft(event, cx);
         }

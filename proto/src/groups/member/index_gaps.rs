@@ -87,11 +87,9 @@ impl LocalMember {
     /// Tells the leader of `to` that this member, which has no leader, discards its history.
     pub(super) fn report_lone_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
         let Some((leader, _)) = self.bonds.leader_of(to) else { return };
-        if cx.supports_split_brain_decisions(&leader) {
-            let state = self.commands.split_brain();
-            let word = Negotiation::yielding(self.cluster.weight(state), state);
-            self.bonds.send(&leader, &Frame::Negotiation(word), cx);
-        }
+        let state = self.commands.split_brain();
+        let word = Negotiation::yielding(self.cluster.weight(state), state);
+        self.bonds.send(&leader, &Frame::Negotiation(word), cx);
     }
 
     /// Warns if the lineage `to` has not skipped the indexes that this one is about to discard.

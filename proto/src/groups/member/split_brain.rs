@@ -4,7 +4,7 @@ use super::LocalMember;
 use crate::{
     groups::{
         Notice, OperatorError,
-        cluster::{SplitBrainStates, outdated_member},
+        cluster::SplitBrainStates,
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
@@ -20,9 +20,7 @@ impl LocalMember {
     /// continues.
     pub(super) fn negotiate_conflicts(&mut self, cx: &mut Cx<'_>) {
         self.skip_discarded(cx);
-        let (met, changes) = self.cluster.negotiate_conflicts(&self.bonds, cx);
-        self.changes |= changes;
-        for rival in met {
+        for rival in self.cluster.negotiate_conflicts(&self.bonds) {
             // The other leader ignores our message unless it knows that this member leads.
             self.announce(cx);
             let empty = self.cluster.yields_to_restore(&rival.0, &self.bonds)
@@ -120,8 +118,7 @@ impl LocalMember {
             Some(_) => {
                 self.operator.give_up(request, self.until(cx), to);
                 let stopped = self.commands.split_brain().is_stopped();
-                if stopped && confirms == Some(false) || outdated_member(&self.bonds, cx).is_some()
-                {
+                if stopped && confirms == Some(false) {
                     self.log_yield(to, cx);
                 }
                 // Otherwise wait until the other lineage confirms that it continues, so that one

@@ -68,17 +68,14 @@ impl Shown<'_> {
     /// `blocked`: an offline member has a reason, and a split brain names a real second cluster.
     fn blocked(self) -> Result<(), String> {
         let Status { online, ref blocked, lineage, .. } = *self.status;
-        let serves =
-            matches!(blocked, None | Some(Blocked::Conflict(_) | Blocked::Undecided { .. }));
+        let serves = matches!(blocked, None | Some(Blocked::Conflict(_)));
         if online != serves {
             return Err(format!("online is {online}, and the reason is {blocked:?}"));
         }
         match blocked {
-            Some(
-                Blocked::Conflict(other)
-                | Blocked::Stopped(other)
-                | Blocked::Undecided { lineage: other, .. },
-            ) if Some(*other) == lineage || !self.signals.clusters.contains_key(other) => {
+            Some(Blocked::Conflict(other) | Blocked::Stopped(other))
+                if Some(*other) == lineage || !self.signals.clusters.contains_key(other) =>
+            {
                 Err(format!("{other:?} is not a second cluster"))
             }
             _ => Ok(()),
