@@ -45,7 +45,6 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-pub(super) use self::request_channels::FIRST_PROBE;
 use self::{
     admission::Admission,
     awaited::AwaitedPeers,

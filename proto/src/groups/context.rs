@@ -236,12 +236,6 @@ impl Cx<'_> {
             || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
     }
 
-    /// True if both this node and the peer advertise [`Abilities::HEALTH`].
-    pub(super) fn reports_health(&self, peer: &PeerId) -> bool {
-        self.has_ability(peer, Abilities::HEALTH)
-            && self.env.catalog.local().is_none_or(|ours| ours.abilities().has(Abilities::HEALTH))
-    }
-
     /// True if both this node and the peer advertise [`Abilities::MEMBER_DETAILS`].
     pub(super) fn reads_details(&self, peer: &PeerId) -> bool {
         let ability = Abilities::MEMBER_DETAILS;

@@ -19,19 +19,8 @@ pub(super) struct Check {
     /// Increases with each check, so a response also counts for all earlier ones.
     pub(super) id: u64,
     pub(super) until: Instant,
-    pub(super) voters: SortedMap<PeerId, Evidence>,
-}
-
-/// What a check still needs from a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Evidence {
-    /// Its response to the check.
-    Response,
-    /// It runs an older version: its response to a probe, and then what `Stored` needs.
-    Probe(LogIndex),
-    /// On the leader, its acknowledgement of this entry.
-    Stored(LogIndex),
-    Complete,
+    /// The voters that were asked, and whether each has responded.
+    pub(super) voters: SortedMap<PeerId, bool>,
 }
 
 /// The checks that this member answers. Those that arrive together share one disk write.

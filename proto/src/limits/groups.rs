@@ -228,8 +228,6 @@ pub(crate) const LAG: Duration = Duration::from_secs(6);
 pub(crate) const STORE_STALL: Duration = Duration::from_secs(5);
 /// How long a redundancy check waits for the voters, or one election timeout if longer.
 pub(crate) const REDUNDANCY_CHECK: Duration = Duration::from_secs(2);
-/// The unanswered probes to a voter of an older version. It closes the bond beyond [`FETCH_ASKS`].
-pub(crate) const REDUNDANCY_PROBES: usize = FETCH_ASKS / 2;
 /// Shortest time between two reports of a group's commit point.
 pub const COMMIT_REPORT: Duration = Duration::from_millis(50);
 /// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].

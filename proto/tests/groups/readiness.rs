@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::Abilities,
     groups::{Blocked, Fact, GroupConfig, Input, MemberOptions, OperatorError, Report, StoreFault},
     ids::RequestId,
 };
@@ -185,23 +184,6 @@ fn grp_73_a_check_finds_faults_that_an_idle_group_does_not_show() {
         cluster.paused.insert(faulty);
         assert_eq!((tolerates(&cluster, at), check(&mut cluster, at)), (1, lacks(faulty)));
         cluster.paused.clear();
-    }
-}
-
-#[test]
-fn grp_73_a_voter_of_an_older_version_has_to_respond() {
-    for abilities in [Abilities::OURS.without(Abilities::HEALTH), Abilities::NONE] {
-        let (mut cluster, leader, old, other) = three(6, durable);
-        cluster.set_abilities(old, abilities);
-        for _ in 0..100 {
-            assert_eq!(check(&mut cluster, other), Ok(()));
-        }
-        cluster.paused.insert(old);
-        assert_eq!(check(&mut cluster, other), lacks(old));
-        cluster.paused.clear();
-        cluster.hosts[old].disk.stand_still(true);
-        cluster.commit(leader);
-        assert_eq!(check(&mut cluster, leader), lacks(old), "the leader sees what it has stored");
     }
 }
 

@@ -26,13 +26,11 @@ pub(super) struct Channel {
     pub(in crate::groups) reader: FrameReader,
     /// Bytes written to the channel that the transport has not yet accepted.
     pub(in crate::groups) undrained: u64,
-    /// The probes on this channel that the peer has not answered.
-    pub(super) probes: usize,
 }
 
 impl Channel {
     pub(in crate::groups) fn new(channel: ChannelId, reader: FrameReader) -> Self {
-        Self { channel, reader, undrained: 0, probes: 0 }
+        Self { channel, reader, undrained: 0 }
     }
 
     /// Returns a sink that writes to the channel and counts the queued bytes.

@@ -24,7 +24,7 @@ pub(super) struct Health {
     /// Pongs arrive in the order of their pings, so the counts match them.
     pub(super) pings: u64,
     pongs: u64,
-    /// GRP-72: true if the peer last said that it is usable, or runs a version that cannot say.
+    /// GRP-72: true if the peer last said that it is usable.
     usable: bool,
     /// What this member last said about itself.
     told: Option<bool>,
@@ -256,7 +256,6 @@ impl Bonds {
         let outdated = |peer: &PeerId| {
             self.bond(peer)
                 .is_some_and(|bond| bond.health.told.map_or(can_vote, |told| told != usable))
-                && cx.reports_health(peer)
         };
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
             if self.signal(&peer, Signal::Usable(usable), cx)

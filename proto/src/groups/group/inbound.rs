@@ -9,7 +9,7 @@ use super::{
 use crate::{
     groups::{
         bonds::{
-            BondEvent, FIRST_PROBE,
+            BondEvent,
             frames::{Class, Frame, Signal, Told},
         },
         cluster::Vote,
@@ -66,7 +66,6 @@ impl Group {
         commands.on_bond(event, &step);
         match *event {
             BondEvent::Up(peer) => {
-                self.member.bonds.on_usable(&peer, !cx.reports_health(&peer));
                 self.member.declare_writes(&peer, cx);
                 if self.member.cluster.is_blank() {
                     self.member.bonds.send_floor(&peer, cx);
@@ -119,9 +118,6 @@ impl Group {
             Frame::Told(Told::RolledBack) => self.member.on_rollback_warning(peer, cx),
             Frame::Signal(signal) => self.on_signal(peer, signal, cx),
             Frame::Death(death) => _ = Inquiries::on_death(&mut self.member, death, cx),
-            Frame::NoChunk { chunk } if chunk >= FIRST_PROBE => {
-                self.checks.on_probe_response(&mut self.member, peer, chunk - FIRST_PROBE);
-            }
             Frame::Spans { lineage, session, spans, .. } => {
                 let writes = self.member.bonds.may_write(&peer);
                 let (commands, _, step) = self.member.parts(cx);

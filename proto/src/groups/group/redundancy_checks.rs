@@ -9,7 +9,7 @@ use crate::{
         bonds::frames::Signal,
         context::Cx,
         member::{LocalMember, read_id},
-        redundancy::{Check, Evidence, Stage},
+        redundancy::{Check, Stage},
         status::spare,
     },
     ids::{PeerId, RequestId},
@@ -50,21 +50,15 @@ impl RedundancyChecks {
         cx: &mut Cx<'_>,
     ) {
         let id = cx.next_serial();
-        let commit = member.cluster.raft().map(RaftCore::commit).unwrap_or_default();
-        let mut ask = |member: &mut LocalMember, peer: PeerId| {
-            if peer == cx.me {
-                Self::on_check(member, peer, id);
-            } else if cx.reports_health(&peer) {
-                member.bonds.signal(&peer, Signal::Check(id), cx);
-            } else if cx.env.catalog.get(&peer).is_some() && !member.snapshots.is_fetching() {
-                // A fetch needs all the requests that the voter allows on that channel.
-                member.bonds.send_probe(&peer, id, cx);
-                return Evidence::Probe(commit);
+        let voters = Self::candidates(member);
+        for seat in &voters {
+            if seat.peer == cx.me {
+                Self::on_check(member, seat.peer, id);
+            } else {
+                member.bonds.signal(&seat.peer, Signal::Check(id), cx);
             }
-            Evidence::Response
-        };
-        let peers = Self::candidates(member).into_iter().map(|seat| seat.peer);
-        let voters = peers.map(|peer| (peer, ask(member, peer))).collect();
+        }
+        let voters = voters.iter().map(|seat| (seat.peer, false)).collect();
         let until = cx.now() + limits::REDUNDANCY_CHECK.max(member.config.timing.election_timeout);
         self.running.push(Check { request, id, until, voters });
     }
@@ -84,23 +78,11 @@ impl RedundancyChecks {
 
     pub(super) fn on_checked(&mut self, peer: PeerId, id: u64) {
         for check in self.running.iter_mut().filter(|check| check.id <= id) {
-            check.voters.entry(peer).and_modify(|evidence| *evidence = Evidence::Complete);
+            check.voters.entry(peer).and_modify(|has_responded| *has_responded = true);
         }
     }
 
-    /// Handles an older version's response to the probe of the check `id`.
-    pub(super) fn on_probe_response(&mut self, member: &mut LocalMember, peer: PeerId, id: u64) {
-        member.bonds.on_probe_response(&peer);
-        for check in self.running.iter_mut().filter(|check| check.id <= id) {
-            if let Some(evidence) = check.voters.get_mut(&peer)
-                && let Evidence::Probe(commit) = *evidence
-            {
-                *evidence = Evidence::Stored(commit);
-            }
-        }
-    }
-
-    /// Discards what a member has shown. It may return with other storage or another version.
+    /// Discards what a member has shown. It may return with other storage.
     pub(super) fn forget_evidence(&mut self, peer: &PeerId) {
         for check in &mut self.running {
             check.voters.remove(peer);
@@ -139,13 +121,7 @@ impl RedundancyChecks {
             } else {
                 member.bonds.is_usable(&seat.peer)
             };
-            let shown = check.voters.get(&seat.peer).is_some_and(|evidence| match *evidence {
-                Evidence::Response | Evidence::Probe(_) => false,
-                Evidence::Stored(commit) => {
-                    raft.lags().all(|lag| lag.seat != *seat || lag.durable >= commit)
-                }
-                Evidence::Complete => true,
-            });
+            let shown = check.voters.get(&seat.peer) == Some(&true);
             seats.is_linked(seat) && usable && shown
         };
         let candidates = Self::candidates(member);
