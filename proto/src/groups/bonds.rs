@@ -66,7 +66,7 @@ use super::{
 };
 use crate::{
     authorization::Stage,
-    discovery::{Abilities, PeerEntry},
+    discovery::PeerEntry,
     ids::{ChannelId, GroupId, PeerId},
     limits,
     schema::layout::history::LayoutHistory,
@@ -483,13 +483,10 @@ impl Bonds {
         }
     }
 
-    /// RAFT-21: sends our heartbeat interval to a member, unless its version cannot parse the
-    /// frame.
+    /// RAFT-21: sends our heartbeat interval to a member.
     fn send_heartbeat(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let entry = cx.env.catalog.get(peer);
-        let reads = entry.is_some_and(|entry| entry.abilities().has(Abilities::HEARTBEATS));
         let heartbeat = self.heartbeat;
-        if let Some(bond) = self.bond_mut(peer).filter(|_| reads) {
+        if let Some(bond) = self.bond_mut(peer) {
             bond.main.put_heartbeat(heartbeat, cx);
         }
     }

@@ -44,7 +44,6 @@ use super::{
 };
 use crate::{
     admission::EntryCounter,
-    discovery::Abilities,
     ids::PeerId,
     limits,
     raft::{Kind, Lineage, LogIndex, Origin, Position, RaftCore, Role, Run, Seat, Snapshot},
@@ -275,8 +274,6 @@ impl Commands {
                     let commands = (Origin { session, number }, count);
                     self.spans.send(commands, (&leader, Class::Commands), step);
                     let deadline = self.calls.client.last_deadline();
-                    let deadline = deadline
-                        .filter(|_| step.cx.has_ability(&leader, Abilities::COMMAND_DEADLINES));
                     Frame::Commands { lineage, session, number, count, attempt, data, deadline }
                 }
             };
@@ -376,12 +373,6 @@ impl Commands {
         }
         let Some(lineage) = step.lineage() else { return };
         let frame = match answer {
-            // This is the only reason for which an older writer gives up at once, and can write again.
-            Err(RefusalReason::MemoryFull)
-                if !step.cx.has_ability(&peer, Abilities::GROUP_INTAKE) =>
-            {
-                Frame::Refused { lineage, number, attempt, why: RefusalReason::LogFull }
-            }
             Ok(index) => Frame::Taken { lineage, number, attempt, index },
             Err(why) => Frame::Refused { lineage, number, attempt, why },
         };

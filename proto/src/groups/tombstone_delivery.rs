@@ -114,7 +114,6 @@ impl Cx<'_> {
             || delivery.leases == tombstones.leases.version && delivery.hidden_leases.is_none()
             || delivery.channel.is_some()
             || !self.supports_deletion(&peer)
-            || !self.has_ability(&peer, Abilities::DELETED_LOCKS)
         {
             return;
         }
@@ -231,7 +230,7 @@ impl GroupsCore {
         let Some((NO_GROUP, peer)) = self.shared.channels.owner(channel) else { return false };
         self.shared.channels.end(channel);
         let cx = &mut self.context(env, out);
-        // Older versions drop a claim whose sender they do not admit yet.
+        // A peer without `LOG_ENDS` may drop a claim whose sender it does not admit yet.
         let may_forget = !cx.reads_log_ends(&peer);
         let delivery = cx.shared.tombstones.deliveries.entry(peer).or_default();
         delivery.channel = None;

@@ -36,7 +36,7 @@ pub const BOND_QUEUE_TIME: Duration = Duration::from_millis(50);
 /// The bytes of appends that may always be queued in a member's channel. It exceeds what a driver
 /// may send without reporting it.
 pub const BOND_QUEUE_MIN: u64 = 2 * DRAIN_REPORT;
-/// Snapshot chunks that one member may request at once from a member with the ability `WINDOWS`.
+/// Snapshot chunks that one member may request at once.
 pub const FETCH_ASKS_MAX: usize = 128 * 1024 * 1024 / SNAPSHOT_CHUNK;
 /// Payload bytes up to which a request or response is sent ahead of larger ones and of streams.
 pub const CALL_SMALL: usize = 4 * 1024;

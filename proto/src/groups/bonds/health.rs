@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     admission::MemberRoom,
-    discovery::Abilities,
     groups::{SessionState, context::Cx},
     ids::PeerId,
     limits,
@@ -146,7 +145,6 @@ impl Bonds {
     pub(in crate::groups) fn announce_room(&mut self, room: Option<u64>, cx: &mut Cx<'_>) {
         let outdated = |peer: &PeerId| {
             self.bond(peer).is_some_and(|bond| bond.health.told_room != room)
-                && cx.has_ability(peer, Abilities::COMPACTION)
         };
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
             if self.signal(&peer, Signal::Room(room), cx)
@@ -202,7 +200,7 @@ impl Bonds {
         }
     }
 
-    /// Sends a member those of the signals that have changed. It must be able to read them.
+    /// Sends a member those of the signals that have changed.
     pub(in crate::groups) fn announce_memory(
         &mut self,
         peer: &PeerId,
@@ -234,7 +232,6 @@ impl Bonds {
     pub(in crate::groups) fn announce_sessions(&mut self, state: SessionState, cx: &mut Cx<'_>) {
         let outdated = |peer: &PeerId| {
             self.bond(peer).is_some_and(|bond| bond.health.told_sessions != Some(state))
-                && cx.has_ability(peer, Abilities::SESSIONS)
         };
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
             if self.signal(&peer, Signal::Sessions(state), cx)

@@ -4,7 +4,6 @@ use alloc::{format, string::String, sync::Arc};
 
 use super::bond::Bond;
 use crate::{
-    discovery::Abilities,
     groups::{Schema, context::Cx},
     ids::{GroupId, PeerId},
     schema::layout::history::LayoutHistory,
@@ -76,9 +75,7 @@ impl Types {
     ) -> Option<&LayoutHistory> {
         let ours = self.layouts.as_mut()?;
         let theirs = bond.layouts.take();
-        // Our record of the peer may be from before its upgrade.
-        let reads = theirs.is_some() || cx.has_ability(peer, Abilities::COMMAND_LAYOUTS);
-        if reads && !core::mem::replace(&mut bond.has_our_layouts, true) {
+        if !core::mem::replace(&mut bond.has_our_layouts, true) {
             bond.main.put_layouts(&wire::encode(ours), cx);
         }
         let theirs = theirs?;

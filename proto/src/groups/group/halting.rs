@@ -12,7 +12,6 @@ use super::{
     recovery::Recovery,
 };
 use crate::{
-    discovery::Abilities,
     groups::{
         bonds::frames::{CatchUp, Halt, Signal},
         context::Cx,
@@ -285,8 +284,8 @@ impl Halting {
         let Some((raft, leader)) = member.cluster.raft().zip(member.cluster.leader()) else {
             return false;
         };
-        // The voters in this member's log may be outdated, so a leader that can tell is believed.
-        if leader != cx.me && cx.has_ability(&leader, Abilities::GROUP_INTAKE) {
+        // The voters in this member's log may be outdated, so the leader is believed.
+        if leader != cx.me {
             return Self::catch_up(member).is_needed;
         }
         raft.holds() && lacks_quorum(member, raft, false)
@@ -324,7 +323,7 @@ impl Halting {
                 && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
                 && (known.is_none() || self.may_request(cx.now()))
         } else {
-            // An older leader tells the size of its snapshot only when asked.
+            // The leader has announced no size yet, and tells it when asked.
             catch_up.content.is_none() && self.may_request(cx.now())
         };
         let fits = |size| member.memory.fits(size, Self::obsolete_log(member));

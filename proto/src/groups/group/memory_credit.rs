@@ -99,13 +99,8 @@ impl MemoryCredit {
         }
     }
 
-    /// Decides on a proposal. `is_checked` if its writer applies MEM-03 to the rooms that it knows.
-    pub(super) fn admit_proposal(
-        &mut self,
-        member: &LocalMember,
-        batch: &[u8],
-        is_checked: bool,
-    ) -> Verdict {
+    /// Decides on a proposal. Its writer has applied MEM-03 to the rooms that it knows.
+    pub(super) fn admit_proposal(&mut self, member: &LocalMember, batch: &[u8]) -> Verdict {
         if self.takes_only_removals
             && let Some(counter) = member.options.entry_counter
             && let Some(size) = counter.each(batch).flatten().next()
@@ -117,9 +112,9 @@ impl MemoryCredit {
         let Some(size) = self.weigh(member, batch, allowance) else { return Verdict::Fits };
         let least = Self::least_cost(member, size);
         let most = member.memory.cost(size);
-        let verdict = if most == 0 || is_checked && size.bytes <= SMALL_PROPOSAL_BYTES {
+        let verdict = if most == 0 || size.bytes <= SMALL_PROPOSAL_BYTES {
             Verdict::Fits
-        } else if least > allowance && !(is_checked && self.may_replace(member, size, limit)) {
+        } else if least > allowance && !self.may_replace(member, size, limit) {
             Verdict::Lacks(least)
         } else if self.charged > allowance / 8 && self.charged.saturating_add(most) > allowance / 2
         {

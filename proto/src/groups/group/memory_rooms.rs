@@ -6,7 +6,6 @@ use core::mem::{replace, take};
 use super::worker_rooms::{self, WorkerRooms};
 use crate::{
     admission::{ContentSize, MemberRoom, MemoryRoom, NodeRoom},
-    discovery::Abilities,
     groups::{
         Report,
         bonds::{
@@ -145,18 +144,7 @@ impl MemoryRooms {
         let worker = worker_rooms::own_room(member);
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             let catch_up = self.catch_up(member, &peer);
-            let mut signals = MemorySignals { room, halt, catch_up, is_saturated, limit, worker };
-            if limit.is_some() && !cx.has_ability(&peer, Abilities::WORKER_ROOMS) {
-                signals = MemorySignals { limit: None, worker: None, ..signals };
-            }
-            if signals != MemorySignals::default()
-                && !cx.has_ability(&peer, Abilities::GROUP_INTAKE)
-            {
-                // An older writer is limited by every room that it hears of.
-                let room = room
-                    .filter(|_| is_voter(member) && cx.has_ability(&peer, Abilities::MEMORY_ROOM));
-                signals = MemorySignals { room, ..MemorySignals::default() };
-            }
+            let signals = MemorySignals { room, halt, catch_up, is_saturated, limit, worker };
             member.bonds.announce_memory(&peer, signals, cx);
         }
     }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::{Group, memory_credit::Verdict};
 use crate::{
-    discovery::Abilities,
     groups::{
         bonds::frames::RefusalReason,
         commands::{Admission, Proposal, ProposalHeader, Response, control::Control},
@@ -44,7 +43,7 @@ impl Group {
             return Err(RefusalReason::NotLeader);
         }
         if kind == Kind::Commands && self.credit.limits_leader() {
-            self.admit_proposal(&peer, &data, cx)?;
+            self.admit_proposal(&data)?;
         }
         let asker = self.member.bonds.get(&peer).map(|it| Seat { peer, id: it.seat });
         let appended =
@@ -53,14 +52,8 @@ impl Group {
     }
 
     /// MEM-22: checks that the voters have the memory for these commands.
-    fn admit_proposal(
-        &mut self,
-        peer: &PeerId,
-        data: &[u8],
-        cx: &Cx<'_>,
-    ) -> Result<(), RefusalReason> {
-        let is_checked = *peer == cx.me || !cx.lacks(peer, Abilities::MEMORY_ROOM);
-        let verdict = self.credit.admit_proposal(&self.member, data, is_checked);
+    fn admit_proposal(&mut self, data: &[u8]) -> Result<(), RefusalReason> {
+        let verdict = self.credit.admit_proposal(&self.member, data);
         if !self.credit.is_idle() {
             self.mark_changed();
         }

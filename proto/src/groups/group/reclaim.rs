@@ -7,7 +7,6 @@ use super::erasure::Erasure;
 use crate::{
     admission::NodeRoom,
     compaction::Garbage,
-    discovery::Abilities,
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
     ids::{PeerId, RequestId},
     limits,
@@ -267,9 +266,7 @@ impl Reclaim {
         }
         // The leader's own timer comes first, unless this member has skipped a marker.
         let due = garbage.poll(now, 2, may_ask && (garbage.is_tight() || garbage.is_hastened()));
-        if let Some(leader) = member.cluster.leader().filter(|_| due || erases || requested)
-            && cx.has_ability(&leader, Abilities::COMPACTION)
-        {
+        if let Some(leader) = member.cluster.leader().filter(|_| due || erases || requested) {
             self.next_ask = now + ASK_AGAIN;
             member.bonds.signal(&leader, Signal::Compact(requested), cx);
         }
@@ -284,11 +281,6 @@ impl Reclaim {
             let result = match member.cluster.leader() {
                 _ if self.held > Some(request.after) => Ok(()),
                 _ if failed > Some(request.after) => Err(OperatorError::CompactionFailed),
-                Some(leader)
-                    if leader != cx.me && !cx.has_ability(&leader, Abilities::COMPACTION) =>
-                {
-                    Err(OperatorError::LeaderTooOld(leader))
-                }
                 _ if cx.now() < request.until => {
                     self.requests.push(request);
                     continue;

@@ -25,7 +25,6 @@ use self::{
 };
 use crate::{
     core::Outbox,
-    discovery::Abilities,
     groups::{
         InstallFault, Output,
         bonds::frames::{Frame, Manifest},
@@ -309,9 +308,8 @@ impl Fetch {
         let Some(target) = &mut self.target else { return };
         let rtt = self.sources.keys().filter_map(|peer| cx.env.paths.long_rtt(peer)).max();
         let window = target.tune(rtt, &cx.shared.resources.budget, cx.now());
-        for (peer, source) in &mut self.sources {
-            let able = cx.has_ability(peer, Abilities::WINDOWS);
-            source.max_pending = if able { window } else { limits::FETCH_ASKS };
+        for source in self.sources.values_mut() {
+            source.max_pending = window;
         }
     }
 

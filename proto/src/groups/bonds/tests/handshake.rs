@@ -433,7 +433,7 @@ fn grp_04_a_revoked_ticket_ends_the_bond() {
     assert_eq!(harness.closed[0], [CloseCode::GROUP_NOT_ALLOWED]);
 }
 
-/// Returns a configuration with the legacy id that older versions use for the group.
+/// Returns a configuration with the legacy id of the group.
 fn former() -> GroupConfig {
     GroupConfig { id: GroupId::from("as it was called"), ..config() }
 }
@@ -484,24 +484,19 @@ fn grp_01_the_current_id_is_preferred() {
     }
 }
 
-/// One side's record of the other may lack the ability, because it predates an upgrade.
 #[test]
-fn grp_87_layouts_go_only_to_members_that_read_them() {
+fn grp_87_members_compare_their_layouts() {
     use crate::schema::{Schema, Shape, layout::Layout};
-    for reads in [[false, false], [true, false], [false, true], [true, true]] {
-        let mut harness = Harness::new([&config(), &config()]);
-        for ((side, reads), number) in harness.sides.iter_mut().zip(reads).zip(["u64", "i64"]) {
-            let mut schema = Schema::default();
-            schema.insert("command".into(), Shape::Other(number.into()));
-            side.bonds.add_layouts(LayoutHistory::new(&Layout::new(schema)).expect("known"));
-            let abilities = if reads { Abilities::OURS } else { Abilities::NONE };
-            side.entry.edit(side.now.wall, |draft| draft.set_abilities(abilities)).expect("small");
-        }
-        harness.meet(None);
-        harness.run();
-        assert!(harness.is_up());
-        for side in &harness.sides {
-            assert_eq!(side.bonds.mismatches().count(), usize::from(reads.contains(&true)));
-        }
+    let mut harness = Harness::new([&config(), &config()]);
+    for (side, number) in harness.sides.iter_mut().zip(["u64", "i64"]) {
+        let mut schema = Schema::default();
+        schema.insert("command".into(), Shape::Other(number.into()));
+        side.bonds.add_layouts(LayoutHistory::new(&Layout::new(schema)).expect("known"));
+    }
+    harness.meet(None);
+    harness.run();
+    assert!(harness.is_up());
+    for side in &harness.sides {
+        assert_eq!(side.bonds.mismatches().count(), 1);
     }
 }

@@ -94,8 +94,6 @@ impl Side {
         entry
             .edit(UnixMillis(WALL), |draft| {
                 draft.groups().insert(group);
-                // Frames that the first release does not know have tests of their own.
-                draft.set_abilities(Abilities::NONE);
             })
             .expect("small");
         let me = entry.id();

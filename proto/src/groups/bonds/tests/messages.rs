@@ -428,23 +428,14 @@ fn raft_21_members_exchange_their_heartbeat_intervals() {
     let slow = Duration::from_millis(900);
     let mut configs = [config(), config()];
     configs[0].timing.heartbeat_interval = slow;
-    for reads in [true, false] {
-        let mut harness = Harness::new([&configs[0], &configs[1]]);
-        let [first, second] = peers(&harness);
-        if reads {
-            let side = &mut harness.sides[1];
-            let all =
-                |draft: &mut crate::discovery::Draft<'_>| draft.set_abilities(Abilities::OURS);
-            side.entry.edit(side.now.wall, all).expect("small");
-        }
-        harness.meet(None);
-        harness.run();
-        assert!(harness.is_up());
-        assert_eq!(harness.sides[1].bonds.heartbeat(&first), reads.then_some(slow));
-        assert_eq!(
-            harness.sides[0].bonds.heartbeat(&second),
-            None,
-            "nothing is sent to the first release"
-        );
-    }
+    let mut harness = Harness::new([&configs[0], &configs[1]]);
+    let [first, second] = peers(&harness);
+    harness.meet(None);
+    harness.run();
+    assert!(harness.is_up());
+    assert_eq!(harness.sides[1].bonds.heartbeat(&first), Some(slow));
+    assert_eq!(
+        harness.sides[0].bonds.heartbeat(&second),
+        Some(configs[1].timing.heartbeat_interval)
+    );
 }
