@@ -152,14 +152,8 @@ async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
     }
     let id = *group.id();
     let skip = |request| Message::Fact(Fact::SkipPast { group: id, request, index: seen });
-    match group.admin().request(skip).await {
-        Ok(()) => commit(1).await.filter(|token| *token > seen),
-        Err(OperatorError::Outdated(peer)) => {
-            tracing::warn!(%token, %seen, %peer, "the fencing token is lower than an earlier one of this node, because a member runs a version that cannot skip indexes; upgrade it");
-            Some(token)
-        }
-        Err(_) => None,
-    }
+    group.admin().request(skip).await.ok()?;
+    commit(1).await.filter(|token| *token > seen)
 }
 
 /// Records the last token of a group when the node leaves it, also by cancellation.

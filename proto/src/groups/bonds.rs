@@ -154,7 +154,7 @@ impl Bonds {
         }
     }
 
-    /// GRP-01: adds a legacy id under which older versions know the group.
+    /// GRP-01: adds another id under which peers may list the group.
     pub(super) fn also_known_as(&mut self, former: GroupId, config: &GroupConfig) {
         self.identity.add_legacy_id(former, config);
     }
@@ -232,19 +232,18 @@ impl Bonds {
         }
     }
 
-    /// Sends a signal to a member. Returns false if it is not connected or cannot decode signals.
+    /// Sends a signal to a member. Returns false if it is not connected.
     pub(super) fn signal(&mut self, to: &PeerId, signal: Signal, cx: &mut Cx<'_>) -> bool {
-        let sent = !cx.is_legacy(to) && self.send(to, &Frame::Signal(signal), cx);
+        let sent = self.send(to, &Frame::Signal(signal), cx);
         if let Some(bond) = self.bond_mut(to).filter(|_| sent && signal == Signal::Ping) {
             bond.health.pings += 1;
         }
         sent
     }
 
-    /// Sends a frame to all members that have the ability `MEMBER_DETAILS`.
+    /// Sends a frame to all members.
     pub(super) fn broadcast(&mut self, frame: &Frame, cx: &mut Cx<'_>) {
-        let peers = self.peers().map(|(peer, _)| peer);
-        for peer in peers.filter(|peer| cx.reads_details(peer)).collect::<Vec<_>>() {
+        for peer in self.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             self.send(&peer, frame, cx);
         }
     }
@@ -278,9 +277,9 @@ impl Bonds {
         let Some(before) = before else { return self.check_all_peers(cx) };
         let Some(mine) = &self.mine else { return };
         let moved = (before.lineage, before.seat) != (mine.lineage, mine.seat);
-        for (peer, kept) in &mut self.peers {
+        for kept in self.peers.values_mut() {
             let Some(bond) = &mut kept.bond else { continue };
-            let sealed = seal_for(peer, bond, mine, cx);
+            let sealed = seal_for(bond, mine, cx.me);
             bond.main.put_announce(&sealed, cx);
             bond.count.announced += 1;
             if moved {
@@ -373,7 +372,7 @@ impl Bonds {
         let channel_state = Channel::new(channel, FrameReader::new());
         let mut bond =
             Bond::new(Phase::Opening, serial, prover, link.binding, channel_state, cx.now());
-        let sealed = seal_for(peer, &bond, mine, cx);
+        let sealed = seal_for(&bond, mine, cx.me);
         bond.count.announced = 1;
         bond.count.moved = 1;
         let open = Open { group: prover.group, class: Class::Bond, serial };
@@ -426,7 +425,7 @@ impl Bonds {
         let mut bond = Bond::new(phase, open.serial, prover, binding, channel_state, cx.now());
         bond.theirs = Some(theirs);
         bond.count.heard = 1;
-        let sealed = seal_for(&peer, &bond, &mine, cx);
+        let sealed = seal_for(&bond, &mine, cx.me);
         bond.count.announced = 1;
         bond.count.moved = 1;
         cx.shared.channels.assign(channel, (self.group, peer));
@@ -683,7 +682,7 @@ impl Bonds {
         let Some(kept) = self.peers.get_mut(peer) else { return };
         let Some(mut bond) = kept.bond.take() else { return };
         // Before the announcement is taken, which shows whether the peer is a writer.
-        self.liveness.keep_last_data(peer, &bond, cx);
+        self.liveness.keep_last_data(peer, &bond);
         let announced = bond.theirs.take();
         let was_up = bond.is_up();
         if was_up && cx.now().since(bond.since) >= limits::BOND_RETRY_MAX {

@@ -97,8 +97,6 @@ pub(super) struct ClusterState {
     /// The leader and id of a conflicting established lineage.
     conflict: Option<(PeerId, Lineage)>,
     conflicts: Conflicts,
-    /// True if a member cannot replay a gap in the log, and so needs a snapshot (STORE-30).
-    pub(super) gap_excludes_member: bool,
     /// Incremented whenever this member enters or leaves a lineage.
     tenure: u64,
 }
@@ -130,7 +128,6 @@ impl ClusterState {
             replaces_history: false,
             conflict: None,
             conflicts: Conflicts::new(),
-            gap_excludes_member: false,
             tenure: 0,
         }
     }

@@ -229,26 +229,6 @@ impl Cx<'_> {
         self.env.catalog.get(peer).is_some_and(|entry| !entry.abilities().has(abilities))
     }
 
-    /// True unless both this node and the peer advertise [`Abilities::LIFECYCLE`].
-    pub(super) fn is_legacy(&self, peer: &PeerId) -> bool {
-        let catalog = self.env.catalog;
-        !self.has_ability(peer, Abilities::LIFECYCLE)
-            || catalog.local().is_some_and(|ours| !ours.abilities().has(Abilities::LIFECYCLE))
-    }
-
-    /// True if both this node and the peer advertise [`Abilities::MEMBER_DETAILS`].
-    pub(super) fn reads_details(&self, peer: &PeerId) -> bool {
-        let ability = Abilities::MEMBER_DETAILS;
-        self.has_ability(peer, ability)
-            && self.env.catalog.local().is_none_or(|ours| ours.abilities().has(ability))
-    }
-
-    /// Returns `true` if the peer is known to run an older version. A peer without a record does
-    /// not count.
-    pub(super) fn is_outdated(&self, peer: &PeerId) -> bool {
-        self.env.catalog.get(peer).is_some() && self.is_legacy(peer)
-    }
-
     /// STORE-72: true if a restore or a recovery may have discarded whole groups of this network.
     pub(super) fn follows_rollback(&self) -> bool {
         let catalog = self.env.catalog;

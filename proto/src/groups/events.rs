@@ -447,17 +447,12 @@ pub enum OperatorError {
         super::health::AUTOMATIC_RECOVERY
     )]
     NoQuorum,
-    /// The leader runs a version that does not support the request.
-    #[error(
-        "leader {0} does not support this request; nothing changed: upgrade it or transfer leadership"
-    )]
-    LeaderTooOld(PeerId),
     /// The snapshot that a recovery starts from could not be written.
     #[error(
         "the snapshot for the recovery could not be written; nothing changed: check the disk and retry"
     )]
     SnapshotFailed,
-    /// A member runs a version that does not support the feature.
+    /// A member lacks an ability that the request needs, because of its version or its driver.
     #[error("member {0} runs an older version of mosaik; nothing changed: upgrade it and retry")]
     Outdated(PeerId),
     /// A voter is unreachable, and may run a version that does not support the feature.

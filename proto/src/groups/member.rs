@@ -173,7 +173,6 @@ impl LocalMember {
             && self.changes.is_empty()
             && !self.cluster.is_blank()
             && !self.cluster.is_copy()
-            && !self.cluster.gap_excludes_member
             && !self.leaving.has_begun()
             && self.retention.release != Release::Writing
             && !self.operator.is_yielding()

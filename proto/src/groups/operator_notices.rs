@@ -52,8 +52,8 @@ pub enum Notice {
         /// The index of the last write in the backup or copy.
         through: Index,
     },
-    /// A recovery or a yield could not skip the indexes of the discarded writes, because this member
-    /// runs an older version.
+    /// This lineage yielded to that of the given leader, which had not skipped the indexes of the
+    /// discarded writes.
     IndexesReused(PeerId),
     /// This lineage was deleted, and this member has discarded its replica.
     Deleted(Lineage),
@@ -128,8 +128,8 @@ impl fmt::Display for Notice {
             ),
             Self::IndexesReused(peer) => write!(
                 f,
-                "member {} runs an older version, so the versions and fencing tokens of the discarded \
-                 writes may be issued again; restart watches without a stored version, and reset \
+                "the cluster of member {} has not skipped the versions and fencing tokens of the \
+                 discarded writes, so they may be issued again; restart watches without a stored version, and reset \
                  whatever checks these tokens",
                 Short(peer)
             ),

@@ -216,17 +216,9 @@ impl Snapshots {
     }
 
     /// GRP-101: returns the index up to which Raft may compact the log, if that has advanced.
-    /// `urgent` disregards members that catch up.
-    pub(super) fn compaction(
-        &mut self,
-        raft: &RaftCore,
-        urgent: bool,
-        now: Instant,
-    ) -> Option<LogIndex> {
+    pub(super) fn compaction(&mut self, raft: &RaftCore, now: Instant) -> Option<LogIndex> {
         let mut index = self.local.floor();
-        if urgent {
-            self.retention.clear();
-        } else if !self.retention.is_empty() {
+        if !self.retention.is_empty() {
             index =
                 self.retention.advance(index, self.local.bounds(), raft.log(), raft.lags(), now);
         }
@@ -244,12 +236,6 @@ impl Snapshots {
     /// The log size at which proposals are refused.
     pub(super) fn log_limit(&self) -> u64 {
         self.local.log_limit()
-    }
-
-    /// Sets whether the log size limit stays fixed, because a member running an older version may
-    /// become leader.
-    pub(super) const fn fix_log_limit(&mut self, fixed: bool) {
-        self.local.fix_log_limit(fixed);
     }
 
     /// Records that a snapshot marker was appended at this index.

@@ -1,7 +1,6 @@
 //! Tests that no index is issued twice when an operator discards a history.
 
 use mosaik_proto::{
-    discovery::Abilities,
     groups::{Blocked, GroupConfig, Index, Input, Notice, Outcome},
     ids::RequestId,
 };
@@ -135,25 +134,12 @@ fn grp_95_a_member_without_a_leader_has_its_indexes_skipped_too() {
 }
 
 #[test]
-fn grp_95_an_older_member_prevents_the_gap_and_is_named() {
-    let (mut cluster, last) = split_brain(1);
-    cluster.set_abilities(1, Abilities::NONE);
-    cluster.heal();
-    cluster.run(5 * SECOND);
-    yield_to(&mut cluster, 0, 1);
-    assert!(cluster.hosts[0].notices.contains(&Notice::IndexesReused(peer(1))));
-    cluster.until("one cluster", 5 * SECOND, Cluster::is_converged);
-    assert!(next_index(&mut cluster, 1) < last);
-}
-
-#[test]
-fn store_30_an_older_member_joins_from_a_snapshot_after_a_gap() {
+fn store_30_an_empty_member_joins_after_a_gap() {
     let (mut cluster, _) = formed(1, 2, |_| GroupConfig { snapshots: true, ..durable() });
     cluster.crash(1);
     cluster.run(5 * SECOND);
     recover(&mut cluster, 0, &[1]);
     cluster.commit(0);
-    cluster.set_abilities(1, Abilities::NONE);
     cluster.hosts[1].disk.put_back(None);
     cluster.start(1);
     cluster.until("it has joined", 10 * SECOND, Cluster::is_converged);

@@ -70,17 +70,6 @@ fn col_05_a_long_silence_is_retracted_before_the_next_probe() {
 }
 
 #[test]
-fn col_05_a_released_writer_is_alive_while_it_has_a_bond() {
-    let (mut cluster, leader) = led(1, 3, |_| durable());
-    let holder = (leader + 1) % 3;
-    cluster.set_abilities(holder, Abilities::NONE);
-    cluster.paused.insert(holder);
-    assert_eq!(longest_silence(&mut cluster, leader, holder), Duration::ZERO);
-    cluster.crash(holder);
-    assert!(longest_silence(&mut cluster, leader, holder) > limits::MEMBER_AWAY);
-}
-
-#[test]
 fn col_11_an_outdated_member_or_an_unreachable_voter_is_named() {
     let (mut cluster, _) = formed(1, 3, |_| durable());
     let check = |cluster: &mut Cluster| {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     groups::context::Cx,
-    ids::{ChannelId, PeerId},
+    ids::ChannelId,
     schema::layout::history::LayoutHistory,
     support::meter::Meter,
     time::Instant,
@@ -192,16 +192,10 @@ impl Bond {
         self.writes || self.theirs.as_ref().is_some_and(|announced| announced.can_vote)
     }
 
-    /// Returns when data last arrived. Older versions cannot be pinged, so they count as responsive
-    /// while connected.
-    pub(super) fn heard_at(&self, peer: &PeerId, cx: &Cx<'_>) -> Instant {
-        if cx.is_legacy(peer) { cx.now() } else { self.last_data }
-    }
-
-    /// Like [`heard_at`](Self::heard_at), if the bond is up and the peer has been a writer on it. One
+    /// Returns when data last arrived, if the bond is up and the peer has been a writer on it. One
     /// that returned as a reader cannot remove the entries of its earlier process itself.
-    pub(super) fn heard_as_writer_at(&self, peer: &PeerId, cx: &Cx<'_>) -> Option<Instant> {
-        (self.is_up() && (self.may_write() || self.could_vote)).then(|| self.heard_at(peer, cx))
+    pub(super) fn heard_as_writer_at(&self) -> Option<Instant> {
+        (self.is_up() && (self.may_write() || self.could_vote)).then_some(self.last_data)
     }
 
     /// Iterates over the bond's open channels.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
-    Bonds,
+    Bond, Bonds,
     frames::{CatchUp, Halt, Signal},
 };
 use crate::{
@@ -63,7 +63,7 @@ impl MemorySignals {
 }
 
 impl Bonds {
-    /// Pings a member, and returns the number of the ping. Returns `None` if it cannot be pinged.
+    /// Pings a member, and returns the number of the ping. Returns `None` if it is not connected.
     pub(in crate::groups) fn ping(&mut self, peer: &PeerId, cx: &mut Cx<'_>) -> Option<u64> {
         self.signal(peer, Signal::Ping, cx).then(|| Some(self.bond(peer)?.health.pings))?
     }
@@ -88,7 +88,7 @@ impl Bonds {
         cx: &mut Cx<'_>,
     ) -> Duration {
         let now = cx.now();
-        let heard = self.bond(&peer).and_then(|bond| bond.heard_as_writer_at(&peer, cx));
+        let heard = self.bond(&peer).and_then(Bond::heard_as_writer_at);
         let mut since = self.liveness.begin_probe(&peer, heard, now);
         self.ping_if_quiet(&peer, cx);
         if now.since(since) >= limits::MEMBER_PROBE_GAP / 2 {
@@ -97,8 +97,7 @@ impl Bonds {
         // A partitioned leader hears from no peer, yet a removal that it proposes could commit
         // later.
         let recent = |at: Instant| now.since(at) <= limits::MEMBER_PROBE_GAP;
-        let responds =
-            |peer: &PeerId| *peer == cx.me || self.last_data(peer, cx).is_some_and(recent);
+        let responds = |peer: &PeerId| *peer == cx.me || self.last_data(peer).is_some_and(recent);
         if now.since(since) >= limits::MEMBER_PROBE_GAP
             && !voters.has_majority(|seat| responds(&seat.peer), |_| false)
         {
@@ -109,12 +108,12 @@ impl Bonds {
     }
 
     /// Returns when data last arrived from a connected member.
-    pub(in crate::groups) fn last_data(&self, peer: &PeerId, cx: &Cx<'_>) -> Option<Instant> {
-        self.bond(peer).map(|bond| bond.heard_at(peer, cx))
+    pub(in crate::groups) fn last_data(&self, peer: &PeerId) -> Option<Instant> {
+        self.bond(peer).map(|bond| bond.last_data)
     }
 
     fn ping_if_quiet(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if self.last_data(peer, cx).is_some_and(|at| cx.now().since(at) >= limits::MEMBER_PROBE) {
+        if self.last_data(peer).is_some_and(|at| cx.now().since(at) >= limits::MEMBER_PROBE) {
             self.signal(peer, Signal::Ping, cx);
         }
     }
@@ -143,9 +142,8 @@ impl Bonds {
 
     /// Tells this member's room to the members that do not know it yet.
     pub(in crate::groups) fn announce_room(&mut self, room: Option<u64>, cx: &mut Cx<'_>) {
-        let outdated = |peer: &PeerId| {
-            self.bond(peer).is_some_and(|bond| bond.health.told_room != room)
-        };
+        let outdated =
+            |peer: &PeerId| self.bond(peer).is_some_and(|bond| bond.health.told_room != room);
         for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
             if self.signal(&peer, Signal::Room(room), cx)
                 && let Some(bond) = self.bond_mut(&peer)

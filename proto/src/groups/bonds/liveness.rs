@@ -52,7 +52,7 @@ impl Liveness {
         cx: &mut Cx<'_>,
     ) {
         if let Some(series) = self.probed.get_mut(peer).filter(|series| series.is_reported_away)
-            && bond.heard_as_writer_at(peer, cx).is_some()
+            && bond.heard_as_writer_at().is_some()
         {
             series.is_reported_away = false;
             cx.shared.reports.push(Report::Silence { group, peer: *peer, silence: Duration::ZERO });
@@ -61,8 +61,8 @@ impl Liveness {
 
     /// Keeps the time of the last data on a bond that is about to end. The writer may have renewed
     /// its session since the last probe, and counts from then (LOCK-04).
-    pub(super) fn keep_last_data(&mut self, peer: &PeerId, bond: &Bond, cx: &Cx<'_>) {
-        if let Some(heard) = bond.heard_as_writer_at(peer, cx)
+    pub(super) fn keep_last_data(&mut self, peer: &PeerId, bond: &Bond) {
+        if let Some(heard) = bond.heard_as_writer_at()
             && let Some(series) = self.probed.get_mut(peer)
         {
             series.since = series.since.max(heard);

@@ -19,13 +19,9 @@ pub(super) fn verify(
     Announcement::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
 }
 
-/// Encodes this member's announcement as the peer's version reads it, and prefixes its proof.
-pub(super) fn seal_for(peer: &PeerId, bond: &Bond, mine: &Announcement, cx: &Cx<'_>) -> Vec<u8> {
-    // A bond can outlive the peer's record.
-    let has_sent_details = bond.theirs.as_ref().is_some_and(|theirs| theirs.details.are_reported);
-    let with_details =
-        cx.reads_details(peer) || has_sent_details && cx.env.catalog.get(peer).is_none();
-    seal(&bond.prover, bond, cx.me, &mine.encode(with_details))
+/// Encodes this member's announcement, and prefixes its proof for this bond.
+pub(super) fn seal_for(bond: &Bond, mine: &Announcement, me: PeerId) -> Vec<u8> {
+    seal(&bond.prover, bond, me, &mine.encode())
 }
 
 /// Prefixes an encoded announcement of this member with its proof.

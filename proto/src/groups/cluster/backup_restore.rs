@@ -40,14 +40,6 @@ impl ClusterState {
             && housekeeping.covers_all(log.runs().cloned());
         is_replaced.then_some(restored)
     }
-
-    /// STORE-30: returns `true` while the log contains the index gap of a restore, which older
-    /// versions would miscount.
-    pub(in crate::groups) fn has_gap(&self) -> bool {
-        let log =
-            self.raft().map(RaftCore::log).filter(|log| log.commands() >= limits::RESTORE_GAP);
-        log.is_some_and(|log| log.runs().any(|run| run.gap() > 0))
-    }
 }
 
 /// Returns the parent lineage of a restored cluster that has had no command and no second voter

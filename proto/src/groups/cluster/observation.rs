@@ -51,7 +51,7 @@ impl ClusterState {
         cx: &Cx<'_>,
     ) -> View {
         let present = bonds.peers().filter(|(_, announced)| !announced.left);
-        let peers: Vec<_> = present.map(|(peer, it)| state_of(peer, it, cx)).collect();
+        let peers: Vec<_> = present.map(|(peer, it)| state_of(peer, it)).collect();
         let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         let waits = Waits {
             knows_cluster: self.is_refilling() || self.guard.has_met(),
@@ -123,7 +123,6 @@ impl ClusterState {
             } else {
                 replica.had_provisional_leader
             },
-            has_proof: self.roster.dead().any(|replica| membership.lists(&replica)),
             abandoned_by,
             is_sole_voter: replica.is_sole_voter(),
             has_stepped_down: raft.leadership_blocked(),
@@ -154,7 +153,7 @@ impl ClusterState {
     }
 }
 
-fn state_of(peer: PeerId, announced: &Announcement, cx: &Cx<'_>) -> MemberState {
+fn state_of(peer: PeerId, announced: &Announcement) -> MemberState {
     MemberState {
         peer,
         can_vote: announced.can_vote,
@@ -170,8 +169,6 @@ fn state_of(peer: PeerId, announced: &Announcement, cx: &Cx<'_>) -> MemberState 
         end: announced.end,
         parent: announced.parent,
         inherited: announced.details.inherited,
-        ranks_by_count: cx.is_legacy(&peer),
-        knows_proofs: announced.details.are_reported,
-        reluctance: announced.details.are_reported.then_some(announced.details.reluctance),
+        reluctance: announced.details.reluctance,
     }
 }

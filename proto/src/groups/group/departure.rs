@@ -69,7 +69,7 @@ impl Group {
         let is_default =
             member.config.timing.leave_timeout == ConsensusConfig::default().leave_timeout;
         let limit = cx.shared.leave_by.unwrap_or(since + limits::DELIVERY);
-        let heard = successor_heard_at(member, cx);
+        let heard = successor_heard_at(member);
         let progresses = member.cluster.leader().is_some()
             && heard.is_some_and(|at| at > since && now.since(at) < limits::FETCH_SILENCE);
         if is_default && progresses && now < limit {
@@ -152,11 +152,7 @@ fn awaits_replacement(member: &LocalMember) -> bool {
     else {
         return false;
     };
-    // An older leader does not know that this member is leaving.
-    let leader = member.cluster.leader().and_then(|leader| bonds.get(&leader));
-    if leader.is_some_and(|leader| !leader.details.are_reported)
-        || successors(raft, bonds).next().is_none()
-    {
+    if successors(raft, bonds).next().is_none() {
         return false;
     }
     let voters = &raft.membership().voters;
@@ -169,10 +165,10 @@ fn awaits_replacement(member: &LocalMember) -> bool {
 }
 
 /// Returns when a handover that is not complete last showed progress, or `None` if there is none.
-fn successor_heard_at(member: &LocalMember, cx: &Cx<'_>) -> Option<Instant> {
+fn successor_heard_at(member: &LocalMember) -> Option<Instant> {
     let hands_over = member.leaving.resigns() || awaits_replacement(member);
     let raft = member.cluster.raft().filter(|raft| raft.holds() && hands_over)?;
-    let heard = |peer| member.bonds.last_data(&peer, cx);
+    let heard = |peer| member.bonds.last_data(&peer);
     let successor = successors(raft, &member.bonds).filter_map(|(peer, _)| heard(peer)).max()?;
     // A follower hears only from its leader.
     Some(member.cluster.leader().and_then(heard).unwrap_or(successor))

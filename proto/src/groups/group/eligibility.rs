@@ -33,19 +33,13 @@ pub(super) struct Eligibility {
 impl Eligibility {
     /// Tells Raft about changes in the set of connected members.
     pub(super) fn link_members(member: &mut LocalMember, cx: &mut Cx<'_>) {
-        let legacy =
-            member.bonds.peers().any(|(peer, announced)| announced.can_vote && cx.is_legacy(&peer));
-        member.snapshots.fix_log_limit(legacy);
         let met = member.cluster.replica_mut().and_then(|replica| replica.meet(&member.bonds));
         if let Some(met) = met {
             member.raft(met, cx);
         }
         Self::place_members(member, cx);
-        let gap = member.cluster.has_gap();
-        member.cluster.gap_excludes_member =
-            gap && member.bonds.peers().any(|(peer, _)| cx.is_outdated(&peer));
         let required = member.required;
-        let admits = |peer: &PeerId| !(gap && cx.is_legacy(peer) || cx.lacks(peer, required));
+        let admits = |peer: &PeerId| !cx.lacks(peer, required);
         let members =
             member.cluster.replica_mut().map(|replica| replica.link(&member.bonds, admits));
         for event in members.into_iter().flatten() {
@@ -64,8 +58,7 @@ impl Eligibility {
                 is_leaving: announced.details.is_leaving,
                 is_usable: member.bonds.is_usable(&peer),
                 is_weaker: member.options.autopilot
-                    && (!announced.details.are_reported
-                        || announced.details.reluctance > member.reluctance()
+                    && (announced.details.reluctance > member.reluctance()
                         || memory_rooms::is_smaller(member, &peer)),
                 intake: memory_rooms::intake_of(member, &peer, announced.holds),
                 domain: announced.details.domain,

@@ -28,8 +28,7 @@ impl Failover {
         member.bonds.pin(others, cx);
         let fast = member.config.timing.has_fast_failover() && member.cluster.holds();
         // Fewer than three voters cannot replace their leader.
-        let probes =
-            |leader: &PeerId| fast && voters.len() > 2 && *leader != cx.me && !cx.is_legacy(leader);
+        let probes = |leader: &PeerId| fast && voters.len() > 2 && *leader != cx.me;
         let leader = member.cluster.leader().filter(probes);
         self.probe(member, leader, cx);
         if fast

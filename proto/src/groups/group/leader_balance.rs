@@ -69,7 +69,7 @@ fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<Seat> {
     let limit = member.reluctance() / limits::RELUCTANCE_FACTOR;
     let is_willing = |voter: &Seat| {
         let announced = member.bonds.get(&voter.peer);
-        announced.is_some_and(|it| it.details.are_reported && it.details.reluctance <= limit)
+        announced.is_some_and(|it| it.details.reluctance <= limit)
     };
     member.cluster.raft()?.preferred_leader(is_willing, now)
 }

@@ -59,9 +59,6 @@ impl Removals {
                 _ if cx.now() < until => return true,
                 None => Err(OperatorError::NoQuorum),
                 Some(_) if bonds.get(&peer).is_some() => Err(OperatorError::NotGone(peer)),
-                Some(leader) if leader != cx.me && peer != cx.me && cx.is_legacy(&leader) => {
-                    Err(OperatorError::LeaderTooOld(leader))
-                }
                 Some(_) => Err(OperatorError::TimedOut),
             };
             member.reply(request, result, cx);

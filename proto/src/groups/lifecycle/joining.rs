@@ -12,19 +12,14 @@ use crate::{
 };
 
 /// GRP-12: the rank of a lineage. The highest wins.
-type Rank = (bool, u64, Reverse<(UnixMillis, Lineage)>);
+type Rank = (bool, bool, Reverse<(UnixMillis, Lineage)>);
 
 impl MemberState {
     /// Returns the rank of the member's lineage. Two leaders must use the same order, or both could
     /// yield.
-    pub(super) fn rank(&self, by_count: bool) -> Option<Rank> {
+    pub(super) fn rank(&self) -> Option<Rank> {
         let lineage = self.lineage?;
-        let (commands, created) = if by_count {
-            (self.commands, UnixMillis(0))
-        } else {
-            (self.commands.min(1), lineage.created())
-        };
-        Some((self.established, commands, Reverse((created, lineage))))
+        Some((self.established, self.commands > 0, Reverse((lineage.created(), lineage))))
     }
 }
 
@@ -109,7 +104,7 @@ fn is_covered_by(view: &View, fork: &MemberState) -> bool {
             inherited.end >= extent.end
         }
         Some(inherited) => inherited.covers(&extent),
-        // An older version announces only a count. One that includes a gap says nothing.
+        // A fork without `Inherited` announces only a count. One that includes a gap says nothing.
         None => (own.commands..own.commands + limits::RESTORE_GAP / 2).contains(&fork.commands),
     }
 }
@@ -121,7 +116,7 @@ fn follow_best<'a>(view: &View, targets: impl Iterator<Item = &'a MemberState>) 
 }
 
 fn best<'a>(members: impl Iterator<Item = &'a MemberState>) -> Option<&'a MemberState> {
-    members.max_by_key(|member| member.rank(false))
+    members.max_by_key(|member| member.rank())
 }
 
 /// GRP-13, GRP-14: a provisional lineage yields to a higher rank. Established ones negotiate.
@@ -132,8 +127,7 @@ fn meet_as_leader(view: &View) -> Option<Step> {
         let rival = leaders.find(|peer| peer.established)?;
         return Some(Step::Conflict(rival.peer, rival.lineage?));
     }
-    let is_above =
-        |peer: &&MemberState| peer.rank(peer.ranks_by_count) > own.rank(peer.ranks_by_count);
+    let is_above = |peer: &&MemberState| peer.rank() > own.rank();
     // Invariant 2: an empty lineage also yields to data that has no leader.
     let has_data = |peer: &&MemberState| {
         own.commands == 0 && (peer.holds && peer.established || peer.keeps_commands())
@@ -151,7 +145,7 @@ fn replacement(view: &View) -> Option<Lineage> {
         !gone.is_empty() && peer.commands > 0 && (peer.leads || gone.contains(&peer.peer))
     };
     let others = view.strangers().filter(|peer| peer.parent != view.own.lineage);
-    others.filter(has_replaced).max_by_key(|peer| (peer.leads, peer.rank(false)))?.lineage
+    others.filter(has_replaced).max_by_key(|peer| (peer.leads, peer.rank()))?.lineage
 }
 
 /// STORE-29: merges restores of the same backup before they accept writes.

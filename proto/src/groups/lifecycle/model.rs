@@ -75,8 +75,8 @@ fn explore(setup: &Setup, budget: Budget, probe: &mut Probe) -> Result<usize, St
     Ok(seen.len())
 }
 
-/// Each letter is a process: `m` in memory, `d` durable, `o` in memory and announcing as an older
-/// version does, `r` a reader.
+/// Each letter is a process: `m` in memory, `d` durable, `o` in memory and announcing forks without
+/// what they have inherited, `r` a reader.
 const fn setup(processes: &'static str, voters: usize) -> Setup {
     Setup { processes, voters, autopilot: false, bug: None }
 }

@@ -107,7 +107,6 @@ fn grp_13_provisional_lineages_yield_to_a_higher_rank() {
     ] {
         assert!(yields(lower, higher) && !yields(higher, lower), "{lower:?} {higher:?}");
     }
-    assert!(yields(open(1, old, 2), MemberState { ranks_by_count: true, ..open(2, new, 3) }));
     assert!(!yields(open(1, M, 1), voter(2, L, 3)));
 }
 
@@ -136,10 +135,10 @@ fn grp_15_a_voter_follows_only_a_running_fork_that_covers_it() {
         step_if(own, &[fork], |view| view.replica.last_write = at(2, 7))
             == Step::Join(fork.lineage.unwrap(), Discard::Covered)
     };
-    let older = |commands| MemberState { parent: Some(L), ..leader(2, M, commands) };
+    let by_count = |commands| MemberState { parent: Some(L), ..leader(2, M, commands) };
     let fork = |last_write, end| MemberState {
         inherited: Some(LogExtent { end, last_write }),
-        ..older(5)
+        ..by_count(5)
     };
     assert!(follows(fork(at(2, 7), at(2, 7))));
     assert!(follows(fork(at(2, 6), at(5, 7))), "the write was never committed");
@@ -148,7 +147,7 @@ fn grp_15_a_voter_follows_only_a_running_fork_that_covers_it() {
     assert!(!follows(MemberState { is_stopped: true, ..fork(at(2, 7), at(4, 9)) }));
     let lineage = Some(Beginning::Automatic.mark(M));
     assert!(!follows(MemberState { lineage, ..fork(at(2, 7), at(2, 7)) }));
-    assert!(follows(older(5)) && !follows(older(4)) && !follows(older(1 << 50)));
+    assert!(follows(by_count(5)) && !follows(by_count(4)) && !follows(by_count(1 << 50)));
 }
 
 #[test]
@@ -172,6 +171,4 @@ fn grp_16_the_most_up_to_date_writer_recovers() {
     }
     assert_eq!(lost(voter(1, L, 5), &[], None), wait(Blocker::Delay(Delay::Recovery)));
     assert_eq!(lost(voter(1, L, 5), &[], Some(Delay::Recovery)), recover);
-    let older = MemberState { knows_proofs: false, ..empty(2) };
-    assert_eq!(lost(voter(1, L, 5), &[older], Some(Delay::Recovery)), wait(Blocker::Writers));
 }

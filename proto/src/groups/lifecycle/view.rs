@@ -49,20 +49,16 @@ pub(in crate::groups) struct MemberState {
     pub(in crate::groups) is_stopped: bool,
     /// True if the member is a reader, or a diskless learner of durable voters.
     pub(in crate::groups) is_cache: bool,
-    /// The announced number of commands. Only older versions are compared by it.
+    /// The announced number of commands. It ranks lineages only by whether it is zero.
     pub(in crate::groups) commands: u64,
     /// The end of the log, while the member has no leader.
     pub(in crate::groups) end: Position,
     /// The lineage that the member's lineage was forked from.
     pub(in crate::groups) parent: Option<Lineage>,
-    /// What it has inherited, unless an older version has forked or announced it.
+    /// What it has inherited, if the log of the fork records that.
     pub(in crate::groups) inherited: Option<LogExtent>,
-    /// True if the member ranks lineages by their number of commands, as the oldest versions do.
-    pub(in crate::groups) ranks_by_count: bool,
-    /// True if the member's version knows proofs of death and automatic forks.
-    pub(in crate::groups) knows_proofs: bool,
-    /// How unwilling the member is to lead, if its version announces that (GRP-143).
-    pub(in crate::groups) reluctance: Option<Duration>,
+    /// How unwilling the member is to lead (GRP-143).
+    pub(in crate::groups) reluctance: Duration,
 }
 
 impl MemberState {
@@ -83,9 +79,7 @@ impl MemberState {
             end: Position::default(),
             parent: None,
             inherited: None,
-            ranks_by_count: false,
-            knows_proofs: true,
-            reluctance: None,
+            reluctance: Duration::ZERO,
         }
     }
 
@@ -105,8 +99,6 @@ pub(in crate::groups) struct ReplicaState {
     /// See [`LogExtent::last_write`].
     pub(in crate::groups) last_write: Position,
     pub(in crate::groups) quorum: Quorum,
-    /// True if a voter is proven dead in a way that older versions do not know.
-    pub(in crate::groups) has_proof: bool,
     /// True if the member's last leader, which may be itself, led a provisional lineage.
     pub(in crate::groups) is_provisional: bool,
     /// The voters that have lost their replicas, if they are at least half of all and no command is

@@ -67,26 +67,19 @@ pub(super) fn may_recover(view: &View) -> bool {
 pub(super) fn recovery(view: &View) -> Vec<Blocker> {
     let View { own, peers, waits, census, .. } = view;
     let order = |member: &MemberState| (member.end, member.is_durable, Reverse(member.peer));
-    let is_ahead = |peer: &MemberState| {
-        let would_recover = peer.knows_proofs || !view.replica.has_proof;
-        (peer.can_vote || peer.holds)
-            && order(peer) > order(own)
-            && (would_recover || peer.end > own.end)
-    };
+    let is_ahead = |peer: &MemberState| (peer.can_vote || peer.holds) && order(peer) > order(own);
     // A member of the parent may have been too late to join this fork.
     let is_inherited = |peer: &MemberState| {
         peer.lineage == own.parent && own.inherited.is_some_and(|it| it.end >= peer.end)
     };
     let is_taken = peers.iter().any(MemberState::has_leader) || view.fellows().any(is_ahead);
     let is_immediate = is_last_copy(view);
-    // An older voter would never follow the fork.
-    let is_mixed = peers.iter().any(|peer| peer.can_vote && !peer.knows_proofs);
     let has_waited = view.elapsed == Some(Delay::Recovery) || resigns_with_only_copy(view);
     let mut blockers = rows([
         (Blocker::Commands, view.strangers().any(|it| it.keeps_commands() && !is_inherited(it))),
         // The dead may have handed their votes to any of these.
         (Blocker::Members, waits.possible_voters || waits.handshakes),
-        (Blocker::Writers, census.lacks_founders || is_mixed && !is_immediate),
+        (Blocker::Writers, census.lacks_founders),
         (Blocker::AnotherMember, is_taken),
         (Blocker::Delay(Delay::Recovery), !is_immediate && !has_waited),
     ]);
@@ -115,7 +108,7 @@ pub(super) fn founder_steps_down(view: &View) -> bool {
     }
     // Of two founders that have stepped down, one must lead again.
     let has_taken_over =
-        |peer: &MemberState| peer.has_leader() || peer.holds && peer.rank(false) > own.rank(false);
+        |peer: &MemberState| peer.has_leader() || peer.holds && peer.rank() > own.rank();
     let in_minority = census.reachable <= census.unreachable;
     in_minority
         || view.waits.zone && !view.is_forced
@@ -152,11 +145,9 @@ fn is_last_copy(view: &View) -> bool {
 /// Of several writers, the least reluctant one with the smallest id bootstraps without delay, unless
 /// any member knows a lineage, whose voter may be about to return.
 fn goes_first(view: &View) -> bool {
-    let rivals = || view.peers.iter().filter(|peer| peer.can_vote);
-    // All must use the same order, and older versions know only the ids.
-    let all_know = rivals().all(|peer| peer.reluctance.is_some());
-    let order = |member: &MemberState| (member.reluctance.filter(|_| all_know), member.peer);
-    rivals().map(order).min().is_some_and(|other| other > order(&view.own))
+    let rivals = view.peers.iter().filter(|peer| peer.can_vote);
+    let order = |member: &MemberState| (member.reluctance, member.peer);
+    rivals.map(order).min().is_some_and(|other| other > order(&view.own))
         && view.peers.iter().chain([&view.own]).all(|member| member.lineage.is_none())
 }
 

@@ -32,7 +32,7 @@ impl LocalMember {
         let empty = MemberState {
             can_vote: self.votes(),
             is_durable: self.config.durable,
-            reluctance: Some(self.reluctance()),
+            reluctance: self.reluctance(),
             ..MemberState::empty(me)
         };
         let Some(replica) = self.cluster.replica() else { return empty };
@@ -97,7 +97,6 @@ impl LocalMember {
         };
         let farewell = self.cluster.raft().filter(|_| self.is_closed() && !self.config.durable);
         let details = Details {
-            are_reported: true,
             is_stopped: state.is_stopped,
             is_cache: state.is_cache,
             is_leaving: self.seeks_replacement(),

@@ -19,13 +19,8 @@ use crate::{
 
 impl LocalMember {
     /// Returns how many indexes to skip to pass both this log and `other`, the last known index of
-    /// the discarded history. Returns zero, and warns, if a member could not follow the gap.
-    pub(super) fn gap_after(&self, other: u64, cx: &mut Cx<'_>) -> u64 {
-        let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|peer| cx.is_outdated(peer));
-        if let Some(peer) = outdated {
-            self.notice(Notice::IndexesReused(peer), cx);
-            return 0;
-        }
+    /// the discarded history.
+    pub(super) fn gap_after(&self, other: u64, cx: &Cx<'_>) -> u64 {
         let own = self.cluster.last_stored_index().unwrap_or_default().0;
         let last = own.max(other.min(limits::RESTORE_INDEX));
         // A floor is exact. A margin would add up if a name is deleted several times a second.
@@ -49,7 +44,7 @@ impl LocalMember {
         let gap = self.gap_after(other, cx);
         let (kind, origin, data) = (Kind::Control, Origin::gap(gap), Bytes::new());
         let event = raft::Input::Propose { kind, count: 1, origin, data, asker: None };
-        gap == 0 || matches!(self.raft(event, cx), Some(Ok(_)))
+        matches!(self.raft(event, cx), Some(Ok(_)))
     }
 
     /// STORE-36: appends a gap on request, after which commands have higher indexes than `index`.
@@ -59,12 +54,7 @@ impl LocalMember {
         index: Index,
         cx: &mut Cx<'_>,
     ) {
-        let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|peer| cx.is_outdated(peer));
-        let result = match outdated {
-            Some(peer) => Err(OperatorError::Outdated(peer)),
-            None if self.append_gap(index.0, cx) => Ok(()),
-            None => Err(OperatorError::NotLeader),
-        };
+        let result = self.append_gap(index.0, cx).then_some(()).ok_or(OperatorError::NotLeader);
         self.reply(request, result, cx);
     }
 
@@ -74,9 +64,9 @@ impl LocalMember {
             if self.operator.yields_to(lineage) {
                 continue;
             }
-            let before = self.cluster.last_stored_index();
-            if self.append_gap(last, cx) {
-                let end = self.cluster.last_stored_index().filter(|end| Some(*end) != before);
+            if self.append_gap(last, cx)
+                && let Some(end) = self.cluster.last_stored_index()
+            {
                 self.cluster.on_skipped(lineage, end);
             } else {
                 self.cluster.decide_again();
@@ -98,8 +88,7 @@ impl LocalMember {
         let Some((leader, announced)) = self.bonds.leader_of(to) else { return };
         // A stopped lineage announces no commands, and issues no indexes.
         if own > 0 && (1..=own.max(limits::RESTORE_GAP)).contains(&announced.commands) {
-            let outdated = self.bonds.peers().map(|(peer, _)| peer).find(|it| cx.is_outdated(it));
-            self.notice(Notice::IndexesReused(outdated.unwrap_or(leader)), cx);
+            self.notice(Notice::IndexesReused(leader), cx);
         }
     }
 }

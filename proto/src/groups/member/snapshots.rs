@@ -33,12 +33,10 @@ impl LocalMember {
     /// GRP-41, GRP-101: drops the entries that a snapshot covers and no member needs.
     pub(in crate::groups) fn compact_log(&mut self, unreadable: Option<LogIndex>, cx: &mut Cx<'_>) {
         let Some(raft) = self.cluster.raft() else { return };
-        let urgent = self.cluster.gap_excludes_member;
-        let due = self.snapshots.compaction(raft, urgent, cx.now());
+        let due = self.snapshots.compaction(raft, cx.now());
         // GRP-103: an entry that cannot be read is kept for nobody.
         let replaced = unreadable.and_then(|at| self.snapshots.last().filter(|last| *last >= at));
         if let Some(index) = replaced.or(due) {
-            self.changes |= Changes::BONDS.when(self.cluster.has_gap());
             self.raft(raft::Input::Compact(index), cx);
         }
     }
@@ -58,7 +56,7 @@ impl LocalMember {
             return;
         }
         // An entry that the current snapshot covers is still there if that ends within its run.
-        let urgent = unreadable.is_some() || self.cluster.gap_excludes_member;
+        let urgent = unreadable.is_some();
         if reclaims || self.snapshots.wants_marker(raft, urgent, is_too_soon) {
             // A full log must not refuse the entry that compacts it.
             self.limit_log(u64::MAX, cx);

@@ -43,8 +43,6 @@ pub(super) struct LocalSnapshots {
     marked: Option<LogIndex>,
     /// The number of consecutive failures to take a snapshot.
     failures: u64,
-    /// True if the log limit does not grow with the snapshot.
-    fixed_limit: bool,
     serving: Serving,
 }
 
@@ -60,7 +58,6 @@ impl LocalSnapshots {
             in_progress: None,
             marked: None,
             failures: 0,
-            fixed_limit: false,
             serving: Serving::default(),
         }
     }
@@ -142,14 +139,8 @@ impl LocalSnapshots {
 
     /// The log size at which proposals are refused.
     pub(super) fn log_limit(&self) -> u64 {
-        let held = self.held.as_ref().filter(|_| !self.fixed_limit).map_or(0, |held| held.bytes);
+        let held = self.held.as_ref().map_or(0, |held| held.bytes);
         limits::LOG_BYTES.saturating_add(held.saturating_mul(3))
-    }
-
-    /// Sets whether the log is kept within [`limits::LOG_BYTES`], the most that a leader running an
-    /// older version accepts.
-    pub(super) const fn fix_log_limit(&mut self, fixed: bool) {
-        self.fixed_limit = fixed;
     }
 
     /// GRP-100: returns how far the log may grow while a member catches up. Writes that are slower
@@ -335,8 +326,6 @@ mod tests {
                 &FrozenHead { head: Bytes::new(), bytes, digest: "it".into() },
             );
         }
-        snapshots.fix_log_limit(true);
-        assert!(snapshots.due().max(snapshots.max_log_while_serving()) < limits::LOG_BYTES);
     }
 
     /// GRP-40: a long log triggers one snapshot marker at a time, and later while a member is

@@ -1,4 +1,4 @@
-//! The state that a member announces, and its encodings for current and older versions (GRP-138).
+//! The state that a member announces, and its encoding (GRP-138).
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    groups::{log_extent::LogExtent, precedence::is_automatic},
+    groups::log_extent::LogExtent,
     ids::PeerId,
     raft::{FailureDomain, Lineage, Position, Seat, SeatId},
     wire::{self, DecodeError},
@@ -53,12 +53,9 @@ pub(in crate::groups) struct Announcement {
     pub(in crate::groups) details: Details,
 }
 
-/// The part of an announcement that needs the ability `MEMBER_DETAILS`.
+/// The part of an announcement that is encoded after the other fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) struct Details {
-    /// True if the member has sent these details. Otherwise they are inferred.
-    #[serde(skip)]
-    pub(in crate::groups) are_reported: bool,
     /// True if the member's cluster has lost a split brain.
     pub(in crate::groups) is_stopped: bool,
     /// True if the member gives up its replica for any new leader (GRP-15).
@@ -84,16 +81,12 @@ impl Announcement {
         self.life.boot > 0
     }
 
-    /// Encodes the announcement for a peer that does or does not read details.
-    pub(in crate::groups) fn encode(&self, with_details: bool) -> Bytes {
-        if with_details {
-            return wire::encode(&(self, &self.details));
-        }
-        // An older voter would follow an automatic fork of its cluster, whatever that lacks.
-        let parent = self.parent.filter(|_| !self.lineage.is_some_and(is_automatic));
-        wire::encode(&Self { parent, details: Details::default(), ..*self })
+    pub(in crate::groups) fn encode(&self) -> Bytes {
+        wire::encode(&(self, &self.details))
     }
 
+    /// Infers the details if they are missing. A node of 0.1.7 omits them if it loses the peer's
+    /// record during the handshake.
     pub(in crate::groups) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let (base, rest) = wire::decode_first::<Self>(bytes)?;
         let details = if rest.is_empty() {
@@ -103,13 +96,13 @@ impl Announcement {
                 ..Details::default()
             }
         } else {
-            Details { are_reported: true, ..wire::decode(rest)? }
+            wire::decode(rest)?
         };
         Ok(Self { details, ..base })
     }
 }
 
-/// The facts that share the field [`Announcement::commands`], in which all versions read them.
+/// The facts that share the field [`Announcement::commands`].
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct CommandCount {
     pub(in crate::groups) exact: u64,

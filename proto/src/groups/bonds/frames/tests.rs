@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    groups::{log_extent::LogExtent, precedence::Beginning},
+    groups::log_extent::LogExtent,
     ids::PeerId,
     raft::{
         Ack, Append, FailureDomain, Kind, Origin, Outcome, Position, Run, Voters,
@@ -413,7 +413,7 @@ fn grp_08_the_largest_frames_fit() {
     round_trip(&said(Message::Append(append)), u32::MAX);
     let outcome = Outcome::Conflict { at: LogIndex(NUMBER_MAX - 1), hint: last };
     round_trip(&said(Message::Ack(Ack { term, round: u64::MAX, outcome })), u32::MAX);
-    let sealed = [&[1; PROOF][..], &largest_announcement().encode(true)].concat();
+    let sealed = [&[1; PROOF][..], &largest_announcement().encode()].concat();
     assert!(sealed.len() <= limit(Class::Bond, true, ANNOUNCE).unwrap_or(0) as usize);
     let open = Open { group: digest, class: Class::Snapshot, serial: u64::MAX };
     let mut length = 0;
@@ -439,7 +439,6 @@ fn largest_announcement() -> Announcement {
         parent: Some(Lineage([255; 16])),
         left: true,
         details: Details {
-            are_reported: true,
             domain: Some(FailureDomain([255; 8])),
             inherited: Some(LogExtent { end: last, last_write: last }),
             committed: last,
@@ -451,13 +450,11 @@ fn largest_announcement() -> Announcement {
 }
 
 #[test]
-fn grp_138_older_versions_get_neither_details_nor_the_parent_of_an_automatic_fork() {
-    let mut mine = largest_announcement();
-    assert_eq!(Announcement::decode(&mine.encode(true)), Ok(mine.clone()));
-    let as_older = |it: &Announcement| wire::decode::<Announcement>(&it.encode(false)).unwrap();
-    assert_eq!(as_older(&mine), Announcement { details: Details::default(), ..mine.clone() });
-    mine.lineage = mine.lineage.map(|lineage| Beginning::Automatic.mark(lineage));
-    assert_eq!(as_older(&mine).parent, None);
+fn grp_138_an_announcement_is_decoded_with_or_without_its_details() {
+    let mine = largest_announcement();
+    assert_eq!(Announcement::decode(&mine.encode()), Ok(mine.clone()));
+    let without = Announcement::decode(&wire::encode(&mine));
+    assert_eq!(without, Ok(Announcement { details: Details::default(), ..mine }));
 }
 
 /// A channel takes the frames of its class and direction, and no others.

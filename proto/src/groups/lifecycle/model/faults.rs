@@ -175,8 +175,7 @@ impl State {
                 .iter()
                 .any(|voter| self.fate(at, voter, setup) == Fate::LostDisk)
         });
-        let has_old_version = living().any(|at| setup.is(at, b'o'));
-        let is_blocked = has_silent_death || has_lost_disk || has_old_version;
+        let is_blocked = has_silent_death || has_lost_disk;
         let cannot_start = living().all(|at| setup.is(at, b'r'))
             || living().any(|at| self.view(at, setup).waits.seeds);
         let is_true =

@@ -136,7 +136,7 @@ impl Process {
             setup.all().any(|it| log.voters[it].is_some() && setup.is(it, b'd'));
         let inherited = log.fork.filter(|_| !setup.is(at, b'o'));
         let is_stopped = log.split_brain.is_stopped();
-        // An older version gives only the number of commands that its fork has inherited.
+        // The leader of a fork announces the number of commands that it has inherited.
         let count = match log.fork {
             Some((.., last_write)) if self.role == Role::Leader => last_write,
             _ => log.last_write,
@@ -156,7 +156,6 @@ impl Process {
             parent: log.fork.map(|(parent, ..)| parent),
             inherited: inherited
                 .map(|(_, end, last)| LogExtent { end: position(end), last_write: position(last) }),
-            knows_proofs: !setup.is(at, b'o'),
             ..MemberState::empty(seat(at, 0).peer)
         }
     }

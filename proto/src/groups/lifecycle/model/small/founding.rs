@@ -23,24 +23,19 @@ impl Model for Founding {
         |view| view.census.unreachable = 0,
         |view| view.census.is_calling_roll = false,
         |view| view.replica.has_stepped_down = false,
-        |view| view.peers.iter_mut().for_each(|peer| peer.reluctance = None),
+        |view| view.peers.iter_mut().for_each(|peer| peer.reluctance = Duration::MAX),
     ];
 
     fn initial() -> Vec<World<Self>> {
-        let world = |partitions_left, reluctances: &[Option<u64>]| {
+        let world = |partitions_left, reluctances: &[u64]| {
             let facts = Self { partitions_left, ..Self::default() };
             let mut world = World::new(facts, (0..reluctances.len()).map(Member::empty));
             for (member, seconds) in world.members.iter_mut().zip(reluctances) {
-                member.state.reluctance = seconds.map(Duration::from_secs);
+                member.state.reluctance = Duration::from_secs(*seconds);
             }
             world
         };
-        vec![
-            world(2, &[Some(0); 3]),
-            world(1, &[Some(0); 4]),
-            world(0, &[Some(2), Some(1), Some(1)]),
-            world(0, &[Some(2), Some(1), None]),
-        ]
+        vec![world(2, &[0; 3]), world(1, &[0; 4]), world(0, &[2, 1, 1])]
     }
 
     fn observe(world: &World<Self>, at: usize, view: &mut View) {
@@ -52,10 +47,6 @@ impl Model for Founding {
             census.is_calling_roll = true;
         } else if world.facts.founder != Some(at) {
             census.unreachable = absent;
-        }
-        // An older version knows only the ids.
-        if view.own.reluctance.is_none() {
-            view.peers.iter_mut().for_each(|peer| peer.reluctance = None);
         }
     }
 
@@ -94,9 +85,8 @@ impl Model for Founding {
                 Ok(())
             }
             Action::Start(_) => {
-                let all_know = world.states().all(|it| it.reluctance.is_some());
                 let is_first = world.peers(at).all(|peer| {
-                    if all_know && peer.reluctance != own.state.reluctance {
+                    if peer.reluctance != own.state.reluctance {
                         peer.reluctance > own.state.reluctance
                     } else {
                         peer.peer > own.state.peer

@@ -1,9 +1,9 @@
-//! GRP-12, GRP-13: two provisional leaders meet, of which one may be of the oldest version.
+//! GRP-12, GRP-13: two provisional leaders meet.
 
 use alloc::vec::Vec;
 
 use super::{
-    Mask, Model, Probe, Violation, flags, require,
+    Mask, Model, Probe, Violation, require,
     world::{Action, Member, World, lineage},
 };
 use crate::groups::lifecycle::{Decision, Step, View};
@@ -12,29 +12,23 @@ use crate::groups::lifecycle::{Decision, Step, View};
 pub(super) struct Merging;
 
 impl Model for Merging {
-    const NEEDS: &[Mask] = &[|view| {
-        // The oldest version has no such input.
-        view.peers.iter_mut().for_each(|peer| peer.ranks_by_count = view.own.ranks_by_count);
-    }];
+    const NEEDS: &[Mask] = &[|view| view.own.commands = 0];
 
     fn initial() -> Vec<World<Self>> {
-        let world = |commands: [u8; 2], is_oldest: [bool; 2]| {
+        let world = |commands: [u8; 2]| {
             let leaders = [0, 1].map(|at| {
                 let mut member = Member::voter(at, lineage(at as u8 + 1), commands[at]);
                 member.is_sole_voter = true;
                 member.state.leads = true;
                 member.state.established = false;
-                member.state.ranks_by_count = is_oldest[at];
                 member
             });
             World::new(Self, leaders)
         };
-        (0..9).flat_map(|pair| flags().map(move |it| world([pair / 3, pair % 3], it))).collect()
+        (0..9).map(|pair| world([pair / 3, pair % 3])).collect()
     }
 
-    fn observe(_: &World<Self>, _: usize, view: &mut View) {
-        view.peers.iter_mut().for_each(|peer| peer.ranks_by_count |= view.own.ranks_by_count);
-    }
+    fn observe(_: &World<Self>, _: usize, _: &mut View) {}
 
     fn events(_: &World<Self>) -> Vec<World<Self>> {
         Vec::new()

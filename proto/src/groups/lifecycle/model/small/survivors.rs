@@ -22,7 +22,6 @@ pub(super) struct Survivors {
 
 impl Model for Survivors {
     const NEEDS: &[Mask] = &[
-        |view| view.replica.has_proof = false,
         |view| view.replica.is_deleted_elsewhere = false,
         |view| view.waits.fresh_search = false,
         |view| view.waits.handshakes = false,
@@ -30,13 +29,10 @@ impl Model for Survivors {
     ];
 
     fn initial() -> Vec<World<Self>> {
-        let world = |commands, flags: [bool; 4]| {
-            let [has_surviving_voter, has_successor, needs_three_founders, is_older] = flags;
+        let world = |commands, flags: [bool; 3]| {
+            let [has_surviving_voter, has_successor, needs_three_founders] = flags;
             let mut first = Member::voter(0, lineage(1), commands);
             first.state.holds = false;
-            // An older version does not know of the proof, and only waits.
-            first.state.knows_proofs = !is_older;
-            first.is_passive = is_older;
             let mut second = Member::voter(1, lineage(1), 2);
             second.state.holds = has_surviving_voter;
             let mut third = if has_successor {
@@ -64,7 +60,6 @@ impl Model for Survivors {
         view.census.lacks_founders = facts.needs_three_founders && !world.is_connected();
         if view.own.lineage == Some(lineage(1)) && view.own.commands > 0 {
             view.replica.is_deleted_elsewhere = facts.is_deleted;
-            view.replica.has_proof = facts.is_proven;
             if facts.is_proven {
                 view.replica.quorum =
                     Quorum::Lost { has_survivor: facts.has_surviving_voter, has_lost_disk: false };
@@ -109,16 +104,13 @@ impl Model for Survivors {
 
     fn judge_rest(world: &World<Self>, decisions: &[Decision]) -> Result<(), Violation> {
         let facts = world.facts;
-        let [first, second] = [0, 1].map(|at| world.members[at].state);
         if facts.is_deleted {
             return require(
                 world.starts > 0 || !decisions[1].may_lead,
                 "a deleted group can get a leader",
             );
         }
-        let needs_operator =
-            !first.knows_proofs && (facts.has_surviving_voter || first.end > second.end);
-        let is_due = facts.has_searched && world.is_connected() && !needs_operator;
+        let is_due = facts.has_searched && world.is_connected();
         let works = world.members.iter().all(|it| it.is_passive || it.state.has_leader());
         require(works || !is_due, "invariant 5: the group does not resume")
     }

@@ -97,15 +97,12 @@ impl Member {
     }
 
     fn enter(&mut self, lineage: Lineage, is_founder: bool) {
-        let MemberState { peer, is_durable, ranks_by_count, knows_proofs, reluctance, .. } =
-            self.state;
+        let MemberState { peer, is_durable, reluctance, .. } = self.state;
         let state = MemberState {
             lineage: Some(lineage),
             holds: is_founder,
             leads: is_founder,
             is_durable,
-            ranks_by_count,
-            knows_proofs,
             reluctance,
             ..MemberState::empty(peer)
         };
