@@ -257,7 +257,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// QUE-20: true if members without the ability `QUEUES` cannot decode this kind.
+    /// True if deleting a collection of this kind adds [`Part::GATE`](crate::part_id::Part::GATE) to its store.
     pub(crate) const fn is_gated(self) -> bool {
         matches!(self, Self::Queue | Self::Log)
     }

@@ -9,9 +9,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::{Blob, Lease},
-    discovery::Abilities,
     ids::StoreId,
-    internal::abilities,
     limits,
 };
 
@@ -27,8 +25,8 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeleteError {
-    /// The group refused the request, for example because a member runs an older version, other nodes
-    /// have it closed, or there is no quorum. After [`OperatorError::TimedOut`] the deletion may still take effect.
+    /// The group refused the request, for example because other nodes have it closed, or
+    /// there is no quorum. After [`OperatorError::TimedOut`] the deletion may still take effect.
     #[error("deleting the collection failed: {0}")]
     Group(OperatorError),
     /// The store has no quorum, or the types of the collection are incompatible with its data.
@@ -105,26 +103,8 @@ async fn submit(
     // COL-46: the deletion erases from the files only what was removed before it.
     let responses = Doomed::new(group, &prefix, part);
     responses.forget(group, None).await.map_err(DeleteError::Write)?;
-    let are_ahead = group.read_at(|machine, at| Some(machine.highest_id(&prefix, part)? > at.0));
-    let command = Command::Delete { prefix: prefix.clone(), part };
-    let mut command = match group.admin().check_last_known(abilities::DELETED_LOCKS).await {
-        Ok(()) => command.keeping_leases(since),
-        Err(OperatorError::Outdated(_)) => command.since(since),
-        Err(error) => return Err(DeleteError::Group(error)),
-    };
-    // COL-33: every member has to continue at the same ids.
-    if let Some(are_ahead) = are_ahead {
-        match group.admin().check_last_known(Abilities::ID_FLOOR).await {
-            Ok(()) => command = command.keeping_ids(are_ahead),
-            Err(OperatorError::Outdated(peer)) if are_ahead => tracing::warn!(
-                store = %group.admin(),
-                %peer,
-                "a member runs an older version of mosaik, so a queue or log that replaces the deleted one may repeat its job ids or offsets"
-            ),
-            Err(OperatorError::Outdated(_)) => {}
-            Err(error) => return Err(DeleteError::Group(error)),
-        }
-    }
+    let command =
+        Command::Delete { prefix: prefix.clone(), part }.keeping_leases(since).keeping_ids();
     let deleted = WriteContext::EXEMPT.enter(|| group.execute(command)).await;
     let deleted = deleted.map_err(|error| DeleteError::Write(Error::of_command(error)))?;
     // Requests may have ended meanwhile. The collection is deleted even if this fails.

@@ -15,7 +15,6 @@ use mosaik_proto::{
         queue::Queue,
         table::v2::{Command, Condition, Step},
     },
-    discovery::Abilities,
     ids::{GroupId, StoreId},
 };
 
@@ -112,7 +111,7 @@ impl<C: Content> Handle<C> {
         {
             let is_done =
                 |replica: &Replica<C>| replica.content().queue().is_some_and(Queue::is_gated);
-            drop(group.upgrade_automatically(Abilities::SESSIONS, enable, is_done));
+            drop(group.upgrade_automatically(enable, is_done));
         }
         let when = When::new(group.when());
         Self { peer: origin.peer, location: Location::Standalone(group), when, origin }

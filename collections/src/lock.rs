@@ -11,9 +11,8 @@ use mosaik_driver::Network;
 use mosaik_proto::{
     PeerId,
     collections::Lease,
-    discovery::Abilities,
     ids::{GroupId, StoreId},
-    limits, wire,
+    wire,
 };
 
 use self::claim::Claim;
@@ -98,8 +97,6 @@ impl Lock<true> {
     /// Sets for how long this handle's holders and waiters may be out of contact, from 3 s, which is
     /// the default, to an hour. It is rounded up to seconds. A longer time lets a holder block its
     /// thread or survive an outage, and delays the takeover after a crash as much.
-    ///
-    /// While a member runs a version of mosaik without this method, 3 s applies and a warning is logged.
     #[must_use]
     pub const fn with_session_timeout(mut self, timeout: Duration) -> Self {
         self.1.session_timeout = timeout;
@@ -117,7 +114,7 @@ impl Lock<true> {
     /// deleted or the node shuts down. The caller holds nothing then.
     pub async fn lock(&self) -> Result<LockGuard, Error<()>> {
         loop {
-            let mut claim = self.submit().await?;
+            let mut claim = Claim::submit(&self.0, self.1.session_timeout).await?;
             if let Some(token) = claim.wait_for_turn().await? {
                 return Ok(LockGuard::new(claim, token));
             }
@@ -134,7 +131,7 @@ impl Lock<true> {
     /// As [`lock`](Self::lock).
     pub async fn try_lock(&self) -> Result<Option<LockGuard>, Error<()>> {
         loop {
-            let mut claim = self.submit().await?;
+            let mut claim = Claim::submit(&self.0, self.1.session_timeout).await?;
             if claim.is_waiting() {
                 // The next caller must not find this claim ahead of its own.
                 return claim.release().await.map(|()| None);
@@ -143,22 +140,5 @@ impl Lock<true> {
                 return Ok(Some(LockGuard::new(claim, token)));
             }
         }
-    }
-
-    /// COL-19: a guard may rely on a longer timeout only if every possible leader does.
-    async fn submit(&self) -> Result<Claim, Error<()>> {
-        let mut timeout = self.1.session_timeout;
-        if timeout > limits::MEMBER_AWAY {
-            let group = self.admin();
-            // The check needs the current voters. If this fails, so does the claim.
-            if !group.is_online() {
-                self.0.catch_up().await;
-            }
-            if let Err(error) = group.check_abilities(Abilities::SESSIONS).await {
-                tracing::warn!(%group, %error, "a lock uses the default session timeout of 3 s");
-                timeout = limits::MEMBER_AWAY;
-            }
-        }
-        Claim::submit(&self.0, timeout).await
     }
 }

@@ -1,4 +1,4 @@
-//! Commits what older versions of mosaik cannot apply: a queue or a log in a store, or the job rules.
+//! Commits a write that is needed once: a queue or a log in a store, or the job rules.
 
 use std::{
     future::ready,
@@ -11,10 +11,10 @@ use mosaik_driver::{
     groups::Blocked,
     internal::{GroupUpgrade, WriteContext},
 };
-use mosaik_proto::{discovery::Abilities, groups::Rejection};
+use mosaik_proto::groups::Rejection;
 
 use crate::{
-    Admin, Error, OperatorError, SyncError, When,
+    Admin, Error, SyncError, When,
     content::Content,
     handle::Handle,
     store_machine::{Command, StoreMachine},
@@ -31,9 +31,6 @@ pub enum OpenError {
     /// The store has lost its quorum or cannot be read, or the types of the collection are incompatible with its data.
     #[error("the collection was not opened: {0}")]
     Unavailable(SyncError),
-    /// A member runs a version of mosaik without this feature, or a voter's version is unknown.
-    #[error("cannot add a queue, a log or the job rules: {0}")]
-    Members(OperatorError),
     /// The write that creates the collection failed.
     #[error("creating the collection failed: {0}")]
     Write(Error<()>),
@@ -52,8 +49,7 @@ impl OpenError {
                     | Blocked::Timing(_)
                     | Blocked::TooManyGroups
             ),
-            Self::Members(OperatorError::NoQuorum | OperatorError::VersionUnknown(_))
-            | Self::Write(
+            Self::Write(
                 Error::Offline(())
                 | Error::Unknown(())
                 | Error::Refused(
@@ -85,28 +81,22 @@ impl<C: Content> Handle<C> {
         let creation = Creation {
             admin: self.admin(),
             when: self.when(),
-            // A store with the job rules admits no older member, so none has to be reachable.
-            abilities: (!store.read(StoreMachine::has_sessions)).then_some(Abilities::QUEUES),
             exists: &|| binding.has_data(),
             write: &|| self.write((), Ok(open(&binding.reported_name()))),
         };
         creation.run().await?;
         if C::ENABLE_SESSIONS.is_some() {
             let enable = || Command::EnableSessions;
-            store
-                .upgrade_automatically(Abilities::SESSIONS, enable, StoreMachine::has_sessions)
-                .await;
+            store.upgrade_automatically(enable, StoreMachine::has_sessions).await;
         }
         Ok(())
     }
 }
 
-/// A write that is needed once, and that only members with some abilities can apply.
+/// A write that is needed once.
 pub(crate) struct Creation<'a> {
     pub(crate) admin: Admin,
     pub(crate) when: &'a When,
-    /// What the members have to be checked for.
-    pub(crate) abilities: Option<Abilities>,
     /// Returns true if the local replica has the effect of the write.
     pub(crate) exists: &'a (dyn Fn() -> bool + Sync),
     pub(crate) write: &'a (dyn Fn() -> WriteFuture<()> + Sync),
@@ -148,9 +138,6 @@ impl Creation<'_> {
             return Ok(());
         }
         synced.map_err(OpenError::Unavailable)?;
-        if let Some(abilities) = self.abilities {
-            self.admin.check_abilities(abilities).await.map_err(OpenError::Members)?;
-        }
         WriteContext::EXEMPT.enter(self.write).await.map(drop).map_err(OpenError::Write)
     }
 

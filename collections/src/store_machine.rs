@@ -38,11 +38,9 @@ use mosaik_proto::{
         queue::{self, Queue, Refusal},
         table::v2::Condition,
     },
-    discovery::Abilities,
     ids::UniqueId,
     inspect::JobQueue,
     internal::{
-        abilities,
         admission::ContentSize,
         encoded_len,
         invariants::{Check, Invariants},
@@ -109,19 +107,17 @@ pub(crate) enum Command {
     /// Deletes the collections with this name or family in the catalog, and the one with this id.
     Delete { prefix: Blob, part: Option<Part> },
     /// A command whose sender had applied the deletions up to this index. Any other had applied none.
-    /// With index zero, it means the same as `KeepIds`; see [`Command::keeping_ids`].
+    /// With index zero, it means the same as `KeepIds`.
     Since(Index, Box<Self>),
     /// A deletion after which offsets and job ids continue above those of its collections.
     KeepIds(Box<Self>),
-    /// Permits the gated commands of queues. Older releases would skip those, but stop at this.
+    /// Permits the gated commands of queues.
     EnableSessions,
 }
 
-/// Type declarations are encoded as the first steps of a transaction, which older releases can
-/// apply.
+/// Type declarations are encoded as the first steps of a transaction.
 impl Command {
-    /// Marks the command with the last deletion that this node has applied. Until there is one, older
-    /// releases can decode the result.
+    /// Marks the command with the last deletion that this node has applied.
     pub(crate) fn since(self, deletion: Index) -> Self {
         if deletion.is_zero() { self } else { Self::Since(deletion, Box::new(self)) }
     }
@@ -333,8 +329,6 @@ pub(crate) struct StoreMachine {
     /// The index of the last deletion.
     last_deletion: Index,
     id_floor: IdFloor,
-    /// True once a deletion has kept the lease of a lock, which older versions would drop.
-    has_kept_lease: bool,
     /// The index at which the change journals of all collections begin. `None` from a snapshot to the next command.
     unchanged_since: Option<Index>,
     histories: HistoryBudget,
@@ -355,7 +349,6 @@ impl StoreMachine {
             restores_finished: 0,
             last_deletion: Index::ZERO,
             id_floor: IdFloor::default(),
-            has_kept_lease: false,
             unchanged_since: Some(Index::ZERO),
             histories: HistoryBudget::default(),
             claimed_kinds: Mutex::default(),
@@ -662,19 +655,7 @@ impl StateMachine for StoreMachine {
             here.require_deletion();
             here.erase_through(since);
         }
-        if self.id_floor.is_required() {
-            here.require(Abilities::ID_FLOOR);
-        }
-        if self.has_kept_lease {
-            here.require(abilities::DELETED_LOCKS);
-        }
         self.parts().upkeep(here, |part, replica| {
-            if part.kind.is_gated() && replica.digest() != 0 {
-                here.require(Abilities::QUEUES);
-            }
-            if part == Part::SESSIONS {
-                here.require(Abilities::SESSIONS);
-            }
             if [Part::REQUESTS, Part::SESSIONS].contains(&part) {
                 return Upkeep::default();
             }
@@ -753,7 +734,6 @@ impl StateMachine for StoreMachine {
             unchanged_since,
             last_deletion: Index::ZERO,
             id_floor: IdFloor::default(),
-            has_kept_lease: false,
             ..machine
         })
     }

@@ -1,8 +1,7 @@
 //! Versions of map entries, and writes that are conditional on them.
 
-use std::{fmt, vec::Vec};
+use std::fmt;
 
-use mosaik_driver::{groups::OperatorError, internal::WriteContext};
 use mosaik_proto::collections::{
     Table,
     table::v2::{Command, Condition, Step},
@@ -15,7 +14,6 @@ use crate::{
     handle::{Handle, sync_before_write},
     key::{EncodeError, encode_key, encode_value},
     request_ids::unrecorded,
-    store_machine::{self, StoreMachine},
 };
 
 /// A value of a map with the version of its entry.
@@ -39,8 +37,6 @@ pub enum VersionError {
     Undecodable(Version, Box<dyn std::error::Error + Send + Sync>),
     /// No quorum responded. Nothing changed.
     Unavailable(SyncError),
-    /// A member runs a version of mosaik without entry versions, or may do so. Nothing changed.
-    Members(OperatorError),
     /// The write that enables versions failed. It is safe to retry.
     Write(Error<()>),
 }
@@ -83,12 +79,10 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// Makes the map track the version of each entry. Existing entries get the version of this write.
     /// Later calls return at once, so a program can call this at every start.
     ///
-    /// This cannot be undone. Afterwards, nodes that run a version of mosaik without this method
-    /// cannot join the map, or the store that contains it.
+    /// This cannot be undone.
     ///
     /// # Errors
-    /// [`VersionError::Members`] while such a node is a member, or a voter is unreachable. That
-    /// cannot happen in a store after [`enable_sessions`](crate::Store::enable_sessions).
+    /// [`VersionError::Unavailable`] without a quorum, and [`VersionError::Write`] if the write fails.
     ///
     /// ```no_run
     /// # async fn add(cents: &mosaik_collections::Map<u32, u64>) -> Result<(), Box<dyn std::error::Error>> {
@@ -142,8 +136,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
 }
 
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
-    /// The condition that a key has a version. It is refused unless versions are enabled, because
-    /// members that cannot decode it may be present until then.
+    /// The condition that a key has a version. It is refused unless versions are enabled.
     pub(crate) fn version_is(
         &self,
         key: &K,
@@ -172,25 +165,8 @@ pub(crate) async fn enable_versions(map: &dyn AnyMap) -> Result<(), VersionError
     if has_versions() {
         return Ok(());
     }
-    // A store with the job rules admits no older member, so none has to be reachable.
-    if !map.store().is_some_and(|(store, _)| store.read(StoreMachine::has_sessions)) {
-        map.admin().check_upgraded().await.map_err(VersionError::Members)?;
-    }
-    commit_versions(map).await.map_err(VersionError::Write)
-}
-
-async fn commit_versions(map: &dyn AnyMap) -> Result<(), Error<()>> {
-    // Older releases skip an undecodable step of a store, but stop at an undecodable condition.
-    // Sending such a condition first stops an old member before it can diverge.
-    if let Some((group, binding)) = map.store() {
-        let part = group.read(|machine| binding.part(machine));
-        let when = vec![(part, Condition::HasVersions)];
-        let guard =
-            store_machine::Command::Transact { when, then: Vec::new(), or_else: Vec::new() };
-        WriteContext::EXEMPT.enter(|| group.execute(guard)).await.map_err(Error::of_command)?;
-    }
     let write = || map.with_scope(map.scope().detached()).write(Command::EnableVersions);
-    unrecorded(write).await.map(drop)
+    unrecorded(write).await.map(drop).map_err(VersionError::Write)
 }
 
 impl fmt::Display for VersionError {
@@ -205,7 +181,6 @@ impl fmt::Display for VersionError {
                 write!(f, "the value of version {version} cannot be decoded: {why}")
             }
             Self::Unavailable(why) => write!(f, "entry versions were not enabled: {why}"),
-            Self::Members(why) => write!(f, "entry versions were not enabled: {why}"),
             Self::Write(why) => write!(f, "enabling entry versions failed: {why}"),
         }
     }

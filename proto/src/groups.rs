@@ -328,12 +328,9 @@ impl GroupsCore {
             | Fact::Session { group, .. }
             | Fact::EndSession { group, .. }
             | Fact::SkipPast { group, .. }
-            | Fact::CheckUpgraded { group, .. }
             | Fact::CheckRedundancy { group, .. }
             | Fact::BarrierReached { group, .. }
-            | Fact::RequireUpgraded { group, .. }
             | Fact::CheckAbilities { group, .. }
-            | Fact::CheckLastKnown { group, .. }
             | Fact::RequireAbilities { group, .. }
             | Fact::Deletion { group, .. }
             | Fact::SetAside { group, .. }

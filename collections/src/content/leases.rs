@@ -67,9 +67,6 @@ impl Leases {
         is_delay: impl Fn(&Blob) -> bool,
         encode_removal: EncodeRemoval,
     ) -> Upkeep<Command> {
-        if table.has_versions() {
-            here.require_upgraded();
-        }
         if std::mem::take(self.snapshot_taken.get_mut()) {
             self.expiry.on_snapshot();
         }

@@ -13,7 +13,6 @@ use mosaik_proto::{
         queue::{Answer, Command, Incident, Queue, Refusal},
         table::v2,
     },
-    discovery::Abilities,
     inspect::JobQueue,
     internal::invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
@@ -259,9 +258,6 @@ impl<T: Value> Content for Jobs<T> {
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
-        if self.queue.is_gated() {
-            here.require(Abilities::SESSIONS);
-        }
         self.log_incidents(here);
         let is_delay = |key: &Blob| self.queue.is_delay(key);
         let removal = |keys| wire::encode(&Command::Expire(keys));

@@ -1,4 +1,4 @@
-//! The gate of the job rules that older versions of mosaik cannot apply (QUE-23).
+//! The gate that switches a queue or a store to the current job rules (QUE-23).
 
 use std::{pin::pin, time::Duration};
 
@@ -7,7 +7,7 @@ use mosaik_driver::{
     groups::{Group, GroupFuture},
     internal::WriteOptions,
 };
-use mosaik_proto::{collections::queue::Command, discovery::Abilities};
+use mosaik_proto::collections::queue::Command;
 
 use super::Queue;
 use crate::{
@@ -36,11 +36,8 @@ impl Store<true> {
     /// - a dead letter cannot be confirmed;
     /// - [`postpone`](crate::Job::postpone), [`pause`](Queue::pause) and [`replace`](Queue::replace) work.
     ///
-    /// Nodes that run a version of mosaik without this method can no longer join the store, including
-    /// those that are down now.
-    ///
     /// A node [with the autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) does this by
-    /// itself once a queue is in use and all members can. Until then, `postpone`, `pause` and
+    /// itself once a queue is in use. Until then, `postpone`, `pause` and
     /// `replace` try it first, and so send nothing unless they are awaited. A `pause` or `replace`
     /// that is dropped then fails the next awaited write.
     ///
@@ -48,7 +45,7 @@ impl Store<true> {
     /// If the future is dropped, the rules may or may not be enabled.
     ///
     /// # Errors
-    /// [`OpenError`] without a quorum, or while a member runs such a version.
+    /// [`OpenError`] without a quorum.
     #[must_use = "the rules are enabled when the future is awaited"]
     pub fn enable_sessions(&self) -> GroupFuture<Result<(), OpenError>> {
         Box::pin(enable_in_store(self.group().clone()))
@@ -78,7 +75,6 @@ async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
     let creation = Creation {
         admin: store.admin(),
         when: &When::new(store.when()),
-        abilities: Some(Abilities::SESSIONS),
         exists: &|| store.read(StoreMachine::has_sessions),
         write: &|| Box::pin(execute(&store, store.scope(), command(), WriteOptions::default())),
     };
@@ -109,7 +105,6 @@ impl<T: Value> Handle<Jobs<T>> {
             let creation = Creation {
                 admin: queue.admin(),
                 when: queue.when(),
-                abilities: Some(Abilities::SESSIONS),
                 exists: &|| queue.has_sessions(),
                 write: &|| queue.write((), Ok(Command::EnableSessions)),
             };

@@ -22,8 +22,7 @@ use crate::{
 const KEEPS_LEASES: Index = Index(u64::MAX);
 
 impl Command {
-    /// Like [`since`](Self::since), for a deletion that keeps the leases of locks. Older versions read
-    /// a plain deletion, which has the same effect unless a lock has a holder.
+    /// Like [`since`](Self::since), for a deletion that keeps the leases of locks.
     pub(crate) fn keeping_leases(self, deletion: Index) -> Self {
         Self::Since(KEEPS_LEASES, Box::new(Self::Since(deletion, Box::new(self))))
     }
@@ -63,7 +62,6 @@ impl StoreMachine {
             && let Some(command) = encoded(&holder.revocation())
         {
             self.write(part, &command, context);
-            self.has_kept_lease = true;
         }
     }
 

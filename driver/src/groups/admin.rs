@@ -215,7 +215,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`OperatorError::NotOpen`] after 5 s if the data is on nodes that have the group closed,
-    /// [`OperatorError::Outdated`] while a member runs a version without deletion,
+    /// [`OperatorError::Outdated`] while a member's driver does not support deletion,
     /// [`OperatorError::ReadOnly`], [`OperatorError::SplitBrain`], or [`OperatorError::NoQuorum`]. After
     /// [`OperatorError::TimedOut`] the group may still be deleted. Succeeds if it already is.
     pub fn delete_group(&self) -> GroupFuture<Result<(), OperatorError>> {
@@ -356,15 +356,9 @@ impl Admin {
         self.member.serials.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Checks that all voters are reachable and that no member runs release 0.1.1 or older.
-    #[doc(hidden)]
-    pub fn check_upgraded(&self) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        self.request(move |request| Message::Fact(Fact::CheckUpgraded { group, request }))
-    }
-
-    /// Checks that all voters and connected members are known to have the abilities. Waits up to
-    /// [`limits::MEMBER_AWAY`] for the record of a voter that this node has not met yet.
+    /// Checks that all voters and connected members are known to have the abilities, as the sender of
+    /// a new kind of command must (QUE-21). Waits up to [`limits::MEMBER_AWAY`] for the record of a
+    /// voter that this node has not met yet.
     #[doc(hidden)]
     pub fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
         const ATTEMPTS: u32 = 30;
@@ -381,15 +375,6 @@ impl Admin {
                 this.member.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
             }
             this.request(ask).await
-        })
-    }
-
-    /// Checks that no member lacked the abilities when this node last saw it.
-    #[doc(hidden)]
-    pub fn check_last_known(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        self.request(move |request| {
-            Message::Fact(Fact::CheckLastKnown { group, request, abilities })
         })
     }
 

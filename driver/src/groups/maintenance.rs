@@ -212,12 +212,6 @@ impl Here<'_> {
         }
     }
 
-    /// Declares that releases 0.1.0 and 0.1.1 cannot read this state machine's log or snapshots.
-    #[doc(hidden)]
-    pub fn require_upgraded(&self) {
-        self.require(Abilities::LIFECYCLE);
-    }
-
     /// Declares that only members which support deletion can apply this state machine's log.
     #[doc(hidden)]
     pub fn require_deletion(&self) {

@@ -172,8 +172,7 @@ impl Served {
         }
         // A replica that is catching up may not know of them yet.
         self.replica().check()?;
-        let why = "the map has no versions yet; to enable them, all voters must be reachable, and no \
-            member may run release 0.1.1 or older";
+        let why = "the map has no versions yet; enabling them needs a writer and a quorum";
         Err(Error::invalid(field, why))
     }
 

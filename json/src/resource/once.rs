@@ -6,7 +6,6 @@ use mosaik_collections::{
     Version,
     internal::{Attempt, Progress, RequestId, Retention},
 };
-use mosaik_proto::internal::abilities::KEY_SCOPES;
 
 use super::{
     Replica, Request, Resource, Write, locks::not_held, transaction::has_step, versioned,
@@ -56,7 +55,7 @@ impl Once<'_> {
         };
         for _ in 0..RESTARTS {
             let (attempt, begun) = match &scoped {
-                Some(scoped) => self.begin_either(scoped, &shared).await,
+                Some(scoped) => Self::begin_either(scoped, &shared),
                 None => (&shared, shared.begin()),
             };
             let (progress, version) = begun.ok_or_else(reused)?;
@@ -96,27 +95,18 @@ impl Once<'_> {
         Err(unknown_outcome("other nodes are executing it too"))
     }
 
-    /// JSON-44: begins the attempt under a token's own id, or under the one that all callers share.
-    async fn begin_either<'a>(
-        &self,
+    /// JSON-44: begins the attempt under a token's own id, unless the one that all callers share has
+    /// a result, as stored data may.
+    fn begin_either<'a>(
         scoped: &'a Attempt,
         shared: &'a Attempt,
     ) -> (&'a Attempt, Option<(Progress, Version)>) {
-        // An older member would miss a scoped record, and apply a repetition again.
-        let is_upgraded = match &self.resource.replica {
-            Replica::Raft(admin, _) => admin.check_last_known(KEY_SCOPES).await.is_ok(),
-            Replica::Eventual(_) | Replica::None => false,
-        };
         let own = scoped.begin();
         let common = shared.begin();
         scoped.yield_to(shared);
         shared.yield_to(scoped);
         let has_result = |begun: &Option<_>| !matches!(begun, None | Some((Progress::Open, _)));
-        if has_result(&own) || !has_result(&common) && (is_upgraded || scoped.has_record()) {
-            (scoped, own)
-        } else {
-            (shared, common)
-        }
+        if has_result(&own) || !has_result(&common) { (scoped, own) } else { (shared, common) }
     }
 
     /// Returns true if the request stores a value.

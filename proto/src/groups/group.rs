@@ -87,7 +87,6 @@ pub(super) struct Group {
     pub(super) member: LocalMember,
     /// True if the driver has leases from a deleted generation of this group (GRP-151).
     pub(super) withholds_locks: bool,
-    eligibility: Eligibility,
     failover: Failover,
     inquiries: Inquiries,
     balance: LeaderBalance,
@@ -118,7 +117,6 @@ impl Group {
         Self {
             member: LocalMember::new(config, cx),
             withholds_locks: false,
-            eligibility: Eligibility::default(),
             failover: Failover::default(),
             inquiries: Inquiries::default(),
             balance: LeaderBalance::default(),
@@ -243,17 +241,8 @@ impl Group {
             Fact::RemoveVoter { request, peer, .. } => {
                 self.removals.remove_voter(member, request, peer, cx)
             }
-            Fact::CheckUpgraded { request, .. } => {
-                member.reply(request, Eligibility::check_upgraded(member, cx), cx);
-            }
-            Fact::RequireUpgraded { required, .. } => {
-                Eligibility::require_upgraded(member, required, cx)
-            }
             Fact::CheckAbilities { request, abilities, .. } => {
                 member.reply(request, Eligibility::check(member, abilities, cx), cx);
-            }
-            Fact::CheckLastKnown { request, abilities, .. } => {
-                member.reply(request, self.eligibility.check_last_known(member, abilities, cx), cx);
             }
             Fact::RequireAbilities { abilities, .. } => Eligibility::require(member, abilities, cx),
             Fact::CheckRedundancy { request, .. } => {
@@ -461,7 +450,6 @@ impl Group {
                 cx,
             );
             self.deletion.note_outdated_voters(member, cx);
-            self.eligibility.note_abilities(member, cx);
             Eligibility::link_members(member, cx);
         }
     }

@@ -74,7 +74,7 @@ pub(super) struct LocalMember {
     pub(super) withdrawn: bool,
     /// The value of the last [`Report::KeptStore`](super::Report::KeptStore).
     pub(super) keeps_data: Option<bool>,
-    /// The abilities that a member needs to apply this replica's log (COL-12, COL-15, QUE-21).
+    /// The abilities that a member needs to apply this replica's log (COL-15, QUE-21).
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
     pub(super) changes: Changes,

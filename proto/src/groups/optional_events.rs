@@ -79,13 +79,6 @@ pub enum Fact {
         /// The number of the session that owns this process's ephemeral entries.
         number: [u8; 8],
     },
-    /// Asks whether all voters are reachable and no member runs an older version (COL-11).
-    CheckUpgraded {
-        /// The id of the group.
-        group: GroupId,
-        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
-        request: RequestId,
-    },
     /// Asks whether the group can lose any one voter, counting only those that store something
     /// after this request (GRP-73). Before the first command, it asks for three such writers.
     CheckRedundancy {
@@ -111,15 +104,7 @@ pub enum Fact {
         /// The last index to skip.
         index: Index,
     },
-    /// Sets whether the log and the snapshots hold data that older versions cannot read. If so, the
-    /// log is not replicated to members that run such a version (COL-12).
-    RequireUpgraded {
-        /// The id of the group.
-        group: GroupId,
-        /// True if the data requires the current version.
-        required: bool,
-    },
-    /// Asks whether all voters and connected members are known to have these abilities (QUE-20).
+    /// Asks whether all voters and connected members are known to have these abilities (QUE-21).
     CheckAbilities {
         /// The id of the group.
         group: GroupId,
@@ -128,19 +113,8 @@ pub enum Fact {
         /// The abilities that a command will require.
         abilities: Abilities,
     },
-    /// Like `CheckAbilities`, but a voter that is down counts with the abilities that it last
-    /// advertised, and as upgraded if this member has never seen it (COL-33).
-    #[doc(hidden)]
-    CheckLastKnown {
-        /// The id of the group.
-        group: GroupId,
-        /// The id of the request, which ends with [`Output::Reply`](super::Output::Reply).
-        request: RequestId,
-        /// The abilities that a command will require.
-        abilities: Abilities,
-    },
     /// Sets the abilities that a member needs to read the log and the snapshots. The log is not
-    /// replicated to members that lack one (COL-12, COL-15, QUE-21).
+    /// replicated to members that lack one (COL-15, QUE-21).
     RequireAbilities {
         /// The id of the group.
         group: GroupId,
@@ -200,12 +174,12 @@ pub enum Fact {
         result: Result<Vec<Run>, StoreFault>,
     },
     /// Registers the legacy id ([`GroupKey::group_id`](super::GroupKey::group_id)) under which
-    /// older versions know a group, and which our peer record also lists (GRP-01). Report this
+    /// a store of the group may be listed, and which our peer record also lists (GRP-01). Report this
     /// before joining. It is forgotten when the group is left.
     FormerId {
         /// The current id of the group.
         group: GroupId,
-        /// The id that earlier versions have for the group.
+        /// The legacy id.
         former: GroupId,
     },
     /// Registers the schema of a group whose types can change between deployments. Members with

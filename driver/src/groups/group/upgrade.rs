@@ -1,9 +1,9 @@
-//! Commits a command that older members cannot apply, once the group has none of them (QUE-32).
+//! Commits the command that enables new rules, once the group is in use (QUE-32).
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
-use mosaik_proto::{discovery::Abilities, groups::Index};
+use mosaik_proto::groups::Index;
 
 use super::Group;
 use crate::{
@@ -22,13 +22,12 @@ const RETRY: Duration = Duration::from_secs(5);
 /// The automatic upgrade of a [`Group`].
 pub trait GroupUpgrade<M: StateMachine> {
     /// With the autopilot preset, sends an idempotent command in the background until `is_done`
-    /// holds. It waits until the group has other commands, and all members have the abilities.
+    /// holds. It waits until the group has other commands.
     /// A member has one such upgrade, which does not keep it in the group.
     ///
     /// The future resolves after the first attempt, or when the member is offline. It may be dropped.
     fn upgrade_automatically(
         &self,
-        abilities: Abilities,
         command: fn() -> M::Command,
         is_done: fn(&M) -> bool,
     ) -> GroupFuture<()>;
@@ -37,7 +36,6 @@ pub trait GroupUpgrade<M: StateMachine> {
 impl<M: StateMachine> GroupUpgrade<M> for Group<M> {
     fn upgrade_automatically(
         &self,
-        abilities: Abilities,
         command: fn() -> M::Command,
         is_done: fn(&M) -> bool,
     ) -> GroupFuture<()> {
@@ -49,7 +47,6 @@ impl<M: StateMachine> GroupUpgrade<M> for Group<M> {
             let machine_lock = Arc::clone(&self.machine_lock);
             let upgrade = Upgrade {
                 admin: self.admin(),
-                abilities,
                 send: Box::new(move || {
                     let command = command();
                     let encode = encoding::prepare(&command, &member.callers.tracer);
@@ -74,7 +71,6 @@ fn first_attempt(attempted: Arc<Watched<bool>>, offline: GroupFuture<()>) -> Gro
 /// An upgrade, without the type of the state machine.
 struct Upgrade {
     admin: Admin,
-    abilities: Abilities,
     send: Box<dyn Fn() + Send + Sync>,
     is_done: Box<dyn Fn() -> bool + Send + Sync>,
 }
@@ -107,7 +103,7 @@ impl Upgrade {
     }
 
     async fn attempt(&self) {
-        if (self.is_done)() || self.admin.check_abilities(self.abilities).await.is_err() {
+        if (self.is_done)() {
             return;
         }
         (self.send)();

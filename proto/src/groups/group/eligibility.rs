@@ -1,8 +1,7 @@
 //! Tells Raft which connected members get the log, and what it needs to know to choose the voters.
 //!
-//! A member that runs an older version gets no log that it cannot read (COL-12, QUE-21).
-
-use alloc::vec::Vec;
+//! A store skips a command that it cannot decode, so a new kind of command needs an ability: its
+//! sender checks the members first, and a member without it gets no log that has one (QUE-21).
 
 use super::memory_rooms;
 use crate::{
@@ -10,25 +9,11 @@ use crate::{
     groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::{GroupId, PeerId},
     raft::{self, Intake, Placement, Profile, Seat},
-    support::{sorted::SortedMap, title::Title},
+    support::title::Title,
 };
 
-/// The abilities that a log can require, and the features that require them.
-const FEATURES: [(Abilities, &str); 6] = [
-    (Abilities::LIFECYCLE, "entry versions"),
-    (Abilities::DELETION, "deleting collections"),
-    (Abilities::QUEUES, "queues and logs in a store"),
-    (Abilities::ID_FLOOR, "the offsets and job ids of recreated collections"),
-    (Abilities::SESSIONS, "the job rules of `enable_sessions`"),
-    (Abilities::DELETED_LOCKS, "the leases on deleted locks"),
-];
-
-/// What this member knows about the eligibility of the others.
-#[derive(Debug, Default)]
-pub(super) struct Eligibility {
-    /// The abilities that each voter last advertised. Its record goes when it stops.
-    last_known: SortedMap<PeerId, Abilities>,
-}
+/// Decides on the eligibility of the other members.
+pub(super) struct Eligibility;
 
 impl Eligibility {
     /// Tells Raft about changes in the set of connected members.
@@ -95,31 +80,6 @@ impl Eligibility {
         }
     }
 
-    pub(super) fn note_abilities(&mut self, member: &LocalMember, cx: &Cx<'_>) {
-        let Some(raft) = member.cluster.raft() else { return };
-        let earlier = core::mem::take(&mut self.last_known);
-        for seat in raft.membership().seats() {
-            let advertised = cx.env.catalog.get(&seat.peer).map(|entry| entry.abilities());
-            if let Some(abilities) = advertised.or_else(|| earlier.get(&seat.peer).copied()) {
-                self.last_known.insert(seat.peer, abilities);
-            }
-        }
-    }
-
-    /// Checks that no connected member lacks the abilities, and that no voter did when it was last seen.
-    pub(super) fn check_last_known(
-        &self,
-        member: &LocalMember,
-        abilities: Abilities,
-        cx: &Cx<'_>,
-    ) -> Result<(), OperatorError> {
-        let connected = member.bonds.peers().map(|(peer, _)| peer);
-        let lacking = connected.filter(|peer| cx.lacks(peer, abilities));
-        let voters = self.last_known.iter().filter(|(_, known)| !known.has(abilities));
-        let away = voters.map(|(peer, _)| *peer).filter(|peer| !cx.has_ability(peer, abilities));
-        lacking.chain(away).next().map_or(Ok(()), |peer| Err(OperatorError::Outdated(peer)))
-    }
-
     /// Replicates only to members that have all these abilities.
     pub(super) fn require(member: &mut LocalMember, abilities: Abilities, cx: &Cx<'_>) {
         member.required = abilities;
@@ -129,18 +89,13 @@ impl Eligibility {
         }
     }
 
-    pub(super) fn require_upgraded(member: &mut LocalMember, required: bool, cx: &Cx<'_>) {
-        let others = member.required.without(Abilities::LIFECYCLE);
-        Self::require(member, if required { others.and(Abilities::LIFECYCLE) } else { others }, cx);
-    }
-
     pub(super) fn warn_if_outdated(member: &LocalMember, peer: &PeerId, cx: &Cx<'_>) {
-        let is_missing = |ability| member.required.has(ability) && cx.lacks(peer, ability);
-        if let Some((_, feature)) = FEATURES.iter().find(|(ability, _)| is_missing(*ability)) {
+        if cx.lacks(peer, member.required) {
             tracing::warn!(
                 %peer,
                 group = %Title(member.config.id),
-                "not replicating to this peer until it is upgraded: it does not support {feature}"
+                required = ?member.required,
+                "not replicating to this peer until it is upgraded: it could not apply the log"
             );
         }
     }
@@ -159,22 +114,11 @@ impl Eligibility {
             return Err(OperatorError::Outdated(cx.me));
         }
         // A voter that is down may have been upgraded since its last record.
-        let mut others = connected().chain(Self::other_voters(member, cx)?);
+        let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
+        let voters = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me);
+        let mut others = connected().chain(voters);
         let unknown = others.find(|peer| !cx.has_ability(peer, abilities));
         unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
-    }
-
-    /// COL-11: checks that no member runs release 0.1.1 or older, and every voter is connected.
-    pub(super) fn check_upgraded(member: &LocalMember, cx: &Cx<'_>) -> Result<(), OperatorError> {
-        Self::check(member, Abilities::LIFECYCLE, cx)?;
-        let mut voters = Self::other_voters(member, cx)?.into_iter();
-        let unreachable = voters.find(|peer| member.bonds.get(peer).is_none());
-        unreachable.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
-    }
-
-    fn other_voters(member: &LocalMember, cx: &Cx<'_>) -> Result<Vec<PeerId>, OperatorError> {
-        let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
-        Ok(voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect())
     }
 }
 
