@@ -443,7 +443,7 @@ impl Target {
         if parse::<Entry>(&plain)?.version.is_some() {
             return Ok(plain);
         }
-        // JSON-22: eventual maps and earlier releases refuse the argument, so it is sent only if needed.
+        // JSON-22: eventual maps refuse the argument, so it is sent only if needed.
         let arguments = text(second.with("with_version", &true))?;
         match self.client.send(&self.name, Verb::Get, &arguments).await {
             Err(error) if error.kind() == ErrorKind::Invalid => Ok(plain),

@@ -114,12 +114,12 @@ pub(crate) struct WriteHeader {
     pub(crate) operation: String,
     pub(crate) id: Option<WriteId>,
     pub(crate) stage: Option<Stage>,
-    /// The name of the HTTP token whose key this write has (JSON-44). Release 0.1.6 ignores it.
+    /// The name of the HTTP token whose key this write has (JSON-44).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
 }
 
-/// Until when a write may be accepted. It is sent as the cursor, which older releases ignore.
+/// Until when a write may be accepted. It is sent as the cursor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Validity {
     /// For how long the client still waited when the node had accepted the upload (JSON-38). The lower
@@ -153,7 +153,7 @@ pub(crate) enum Stage {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Frame {
     /// This node has accepted the read. With a cursor, another node can continue it. A watch
-    /// repeats the frame when its cursor has passed versions without a line, which older clients ignore.
+    /// repeats the frame when its cursor has passed versions without a line.
     Open(PeerId, Option<u64>),
     /// The next bytes of a long line.
     Part(String),
@@ -217,11 +217,6 @@ impl WriteHeader {
     pub(crate) fn to_operation(&self) -> String {
         format!("{WRITE}{}", serde_json::to_string(self).expect("strings always serialize"))
     }
-
-    /// Returns true if this is the answer of a release that takes the header for an unknown operation.
-    pub(crate) fn is_unknown_to(error: &Error) -> bool {
-        refuses_batches(error) && error.message().contains(&format!("which has no `{WRITE}"))
-    }
 }
 
 impl Validity {
@@ -269,8 +264,8 @@ pub(crate) fn no_batches() -> Error {
     Error::new(ErrorKind::Invalid, why)
 }
 
-/// Returns true if the answer to a numbered batch refuses the request as a whole, as [`no_batches`] does,
-/// and as a release does that takes the header for an unknown operation. Invalid input names its field.
+/// Returns true if the answer to a numbered batch refuses the request as a whole, as [`no_batches`] does.
+/// Invalid input names its field.
 pub(crate) fn refuses_batches(error: &Error) -> bool {
     error.kind() == ErrorKind::Invalid && error.field().is_none()
 }

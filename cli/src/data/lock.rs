@@ -37,9 +37,9 @@ use crate::{
 /// How long a signal waits for the withdrawal of a request, or for a release. An election takes less.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(3);
 
-const LOST_AS_PRINCIPAL: &str = "the lock was lost. A node runs an older version of mosaik or refused a \
+const LOST_AS_PRINCIPAL: &str = "the lock was lost. A node refused a \
     derived key, so this process connected with --key itself, and a copy of that key may have \
-    disconnected it. Upgrade the nodes, or give each host its own key";
+    disconnected it. Give each host its own key";
 
 const EXIT_CODES: &str = "The command gets the fencing token in MOSAIK_LOCK_TOKEN, and the name in MOSAIK_LOCK_NAME.
 

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     connect::Stay,
     format,
-    process::{self, FAILED, Failure, Fallible, PROBLEM},
+    process::{self, Failure, Fallible, PROBLEM},
 };
 
 /// The number of bytes that are collected for one write, if more lines are ready.
@@ -146,13 +146,7 @@ impl Get {
             return print_response(&target, verb, &arguments(false));
         }
         let with_version = self.with_version && target.kind == Kind::Map;
-        let response = match target.request(verb, &arguments(with_version)) {
-            // Earlier releases refuse the argument, and give the version if the map has one.
-            Err(refusal) if with_version && refusal.code == FAILED => {
-                target.request(verb, &arguments(false))?
-            }
-            response => response?,
-        };
+        let response = target.request(verb, &arguments(with_version))?;
         let prints_value = verb == Verb::Get && !self.with_version;
         Ok(print::line(if prints_value { print::value_of(&response)? } else { &response })?)
     }

@@ -102,7 +102,7 @@ impl Nodes {
         Ok(self.members.client(guest)?.with_timeout(self.options.timeout()))
     }
 
-    /// Returns false if one of these nodes serves the name with an earlier release, or the guest is refused.
+    /// Returns false if these nodes refuse the guest.
     fn accept_delegate(&self, session: &Session, name: &str) -> Result<bool, Failure> {
         let timeout = self.options.timeout().max(REFUSAL_TIME);
         let mut client = session.client.clone().with_timeout(timeout);

@@ -421,15 +421,14 @@ fn unanswered(verb: Verb, failure: Option<&Error>) -> Error {
     Error::unavailable(format_args!("no quorum has confirmed `{verb}` in time{cause}"))
 }
 
-/// A node of release 0.1.3 serves no writes for a lock, as if it had a reader handle.
+/// A node with a reader handle serves no writes for a lock.
 fn explain_refusal(error: Error) -> Error {
     let is_explained = error.names_a_right() || error.is_shut_out() || error.rejects_member();
     if error.kind() != ErrorKind::NotPermitted || is_explained {
         return error;
     }
     let why = format_args!(
-        "{error}. Clients can take a lock only if the service exposes a writer handle, and runs \
-         mosaik 0.1.4 or later"
+        "{error}. Clients can take a lock only if the service exposes a writer handle"
     );
     Error::new(ErrorKind::NotPermitted, why)
 }

@@ -20,11 +20,7 @@ use mosaik_driver::{
     functions::{CallError, Caller, caller::Builder},
 };
 use mosaik_proto::{
-    Digest, PeerId,
-    functions::Ranking,
-    internal::{abilities::KEY_SCOPES, sorted},
-    tickets::Refusal,
-    wire::CloseCode,
+    Digest, PeerId, functions::Ranking, internal::sorted, tickets::Refusal, wire::CloseCode,
 };
 
 use super::{retries::Setback, scope::Scope};
@@ -271,13 +267,6 @@ impl Router {
 impl Route {
     pub(super) fn function(&self) -> &str {
         &self.target.0
-    }
-
-    /// Returns true if the route leads to one node, which keeps the keys of tokens apart.
-    pub(super) fn scopes_keys(&self) -> bool {
-        let catalog = self.scope.network.discovery().catalog();
-        let node = self.target.1.and_then(|node| catalog.get(&node));
-        node.is_some_and(|node| node.abilities().has(KEY_SCOPES))
     }
 
     pub(super) fn was_served(&self) -> bool {

@@ -1,14 +1,12 @@
 //! Which nodes a client may use.
 
-use std::future::{pending, ready};
+use std::future::pending;
 
-use futures::{StreamExt, stream::FuturesUnordered};
 use mosaik_driver::{Datum, Network, functions::caller::Builder};
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     ids::{FunctionId, Tag},
-    internal::abilities,
     tickets::Zone,
 };
 
@@ -16,8 +14,7 @@ use super::Client;
 use crate::{
     audience::Audience,
     error::{Error, ErrorKind},
-    wait::before,
-    wire::{CHECKS_RIGHTS, EXISTS, Function},
+    wire::{CHECKS_RIGHTS, EXISTS},
 };
 
 /// The tag of a node whose clients have to name the members (JSON-35).
@@ -75,14 +72,6 @@ impl Scope {
             && self.members.as_ref().is_none_or(|members| members.includes(peer))
     }
 
-    /// Resolves when one node of a function has sent its catalog, or all have failed to.
-    async fn sync(&self, function: &str) {
-        let nodes = self.nodes(function).into_iter();
-        let rounds: FuturesUnordered<_> =
-            nodes.map(|node| self.network.discovery().sync_with(node)).collect();
-        rounds.any(|round| ready(round.is_ok())).await;
-    }
-
     fn id(&self, function: &str) -> FunctionId {
         let id = FunctionId::from(function);
         self.zone.as_ref().map_or(id, |zone| zone.id_of(&id))
@@ -98,30 +87,18 @@ pub async fn members_are_limited(network: &Network, function: FunctionId) -> Err
     Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS).shut_out()
 }
 
-/// Returns false if this delegate is refused, or if the client may send the writes of this name to a
-/// node that takes a delegate for a stranger (LINK-45).
+/// Returns false if this delegate is refused (LINK-45).
 ///
 /// # Errors
 /// Those of [`Client::kind`], except for a refusal.
 pub async fn is_delegate_accepted(client: &Client, name: &str) -> Result<bool, Error> {
-    let scope = &client.router.scope;
-    let function = Function::Write.of(name);
-    let id = scope.id(&function);
-    let is_older = |peer: &PeerEntry| {
-        scope.is_usable(peer, &id) && !peer.abilities().has(abilities::DELEGATES)
-    };
-    match before(until_peer(&scope.network, is_older), client.kind(name)).await {
-        Some(Ok(_)) => {}
-        Some(Err(error)) if error.kind() != ErrorKind::NotPermitted => return Err(error),
-        Some(Err(_)) | None => return Ok(false),
+    match client.kind(name).await {
+        Err(error) if error.kind() != ErrorKind::NotPermitted => Err(error),
+        result => Ok(result.is_ok()),
     }
-    // A node can answer before it has sent the records of the others.
-    before(client.router.clock.sleep(client.timeout), scope.sync(&function)).await;
-    Ok(!scope.network.discovery().catalog().iter().any(is_older))
 }
 
-/// Returns true if a peer serves created names without [rights](crate::Api::rights), as every earlier
-/// release does (JSON-55).
+/// Returns true if a peer serves created names without [rights](crate::Api::rights) (JSON-55).
 #[must_use]
 pub fn ignores_rights(peer: &PeerEntry) -> bool {
     peer.serves(&FunctionId::from(EXISTS)) && !peer.serves(&FunctionId::from(CHECKS_RIGHTS))

@@ -19,7 +19,7 @@ use crate::{
     error::{Error, ErrorKind, Result, unknown_outcome},
     operations::{Class, Verb},
     resource::once::is_recorded,
-    wait::{SECOND, before},
+    wait::before,
     wire::{
         self, Failure, Frame, Function, KEY_FIELD, KIND, REVOKE, Request, Stage, Validity,
         WRITE_TIME_MAX, WriteHeader, WriteId,
@@ -30,8 +30,6 @@ use crate::{
 const QUICK_WRITE_BYTES: usize = 2 << 20;
 /// The same for `entries` or `values` that cannot be repeated, whose unknown outcome is costly to resolve.
 const QUICK_BATCH_BYTES: usize = 4 << 10;
-/// For how long a write with a random id looks for a node that knows ids, once it has met an older one.
-const ID_SEARCH: Duration = SECOND;
 
 /// A write, and how it treats a node that does not answer.
 pub(super) struct Write<'a> {
@@ -51,18 +49,10 @@ enum Role {
     Revocable,
     /// It has to look for a node with consumers.
     Publication,
-    /// Some nodes do not know this form of request.
+    /// Only a collection of a store takes it.
     NumberedBatch,
-    /// The same for this header.
+    /// It has an id, or a stage.
     WithHeader(WriteHeader),
-}
-
-/// The nodes that have refused a random id, because they run an older release.
-#[derive(Default)]
-struct OlderNodes {
-    nodes: Vec<PeerId>,
-    /// The uptime at the first refusal.
-    since: Option<Duration>,
 }
 
 impl<'a> Write<'a> {
@@ -128,7 +118,6 @@ impl<'a> Write<'a> {
             .then(|| publish::Attempts::new(client.timeout, may_choose_node));
         let until = client.uptime().saturating_add(client.timeout);
         let tag = matches!(self.role, Role::Revocable).then(|| client.new_tag());
-        let mut older = OlderNodes::default();
         let mut run = Run::new(client, name, Function::Write, self.effect);
         loop {
             let route = run.route(self.once.as_deref()).await?;
@@ -143,7 +132,7 @@ impl<'a> Write<'a> {
                     header.token = client.token().filter(|_| id.is_chosen);
                 }
                 request.operation = header.to_operation();
-            } else if self.once.is_some() && client.token().is_some() && route.scopes_keys() {
+            } else if self.once.is_some() && client.token().is_some() {
                 let operation = request.operation;
                 let header =
                     WriteHeader { operation, id: None, stage: None, token: client.token() };
@@ -156,12 +145,6 @@ impl<'a> Write<'a> {
                         && attempts.is_final(&error, node, client.uptime()) =>
                 {
                     Err(Setback::Final(error))
-                }
-                Err(Setback::Unsupported(error, node))
-                    if matches!(self.role, Role::WithHeader(_))
-                        && older.may_find_newer(client, &route, node) =>
-                {
-                    Err(Setback::Refused(Error::unavailable(error.message()), node))
                 }
                 result => result,
             };
@@ -247,19 +230,6 @@ impl<'a> Write<'a> {
     }
 }
 
-impl OlderNodes {
-    /// Records a refusal, and returns true if the write should try other nodes with its id.
-    fn may_find_newer(&mut self, client: &Client, route: &Route, node: PeerId) -> bool {
-        if !self.nodes.contains(&node) {
-            self.nodes.push(node);
-        }
-        let now = client.uptime();
-        let serving = client.router.scope.nodes(route.function());
-        now < *self.since.get_or_insert(now) + ID_SEARCH.min(client.timeout / 4)
-            && serving.iter().any(|node| !self.nodes.contains(node))
-    }
-}
-
 /// JSON-42: resolves when a write is revoked, or else when its time is over.
 async fn invalidate(client: &Client, name: &str, validity: Validity) {
     let revoked = async {
@@ -281,14 +251,6 @@ async fn invalidate(client: &Client, name: &str, validity: Validity) {
 
 /// Classifies a node's answer to a write with a header.
 fn on_header_error(header: &WriteHeader, route: &Route, node: PeerId, error: Error) -> Setback {
-    if WriteHeader::is_unknown_to(&error) {
-        route.avoid(Some(node));
-        let why = "the serving node runs an older version of mosaik, which has no ids for writes";
-        return match &header.id {
-            Some(id) if !id.is_chosen => Setback::Unsupported(Error::invalid(KEY_FIELD, why), node),
-            _ => Setback::Refused(Error::unavailable(format_args!("{why}; nothing changed")), node),
-        };
-    }
     if error.kind() == ErrorKind::UnknownOutcome {
         route.avoid(Some(node));
     }

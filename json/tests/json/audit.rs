@@ -293,7 +293,7 @@ fn json_58_the_refusals_of_an_audience_are_logged_also_without_a_report() {
             script(&node.client(), "visits add => NotPermitted").await;
             assert_eq!(lines_of(node, Level::INFO).await, line("add"));
 
-            // A client that leaves before the refusal is final reports nothing, like an earlier release.
+            // A client that leaves before the refusal is final reports nothing.
             let client = node.client();
             futures::select! {
                 result = client.request_one("visits", "add", "").fuse() => panic!("{result:?}"),

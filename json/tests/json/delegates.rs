@@ -7,7 +7,7 @@ use mosaik::{
     inspect::GUEST,
     json::{Audience, ErrorKind, internal::is_delegate_accepted},
     proto::{
-        discovery::{Abilities, LocalEntry, UnverifiedEntry},
+        discovery::{LocalEntry, UnverifiedEntry},
         internal::delegation::{authorized_id, delegate},
         time::UnixMillis,
         wire,
@@ -126,28 +126,15 @@ fn link_45_a_delegate_loses_access_with_its_principal() {
 }
 
 #[test]
-fn link_45_an_older_node_counts_only_if_the_client_may_use_it() {
-    let mut site = Site::new();
-    let service = site.service.network.discovery().me();
-    let now = site.service.host.now().wall;
-    let mut older = LocalEntry::new(*service.network_id(), SecretKey::from_bytes(&[4; 32]), now);
-    let edited = older.edit(now, |draft| {
-        draft.set_abilities(Abilities::NONE);
-        draft.functions().extend(service.functions().iter().copied());
-    });
-    edited.unwrap();
-    let guest = site.delegate(0);
-    assert!(guest.network.discovery().insert(older.signed().entry().clone()));
-    for (client, expected) in [
-        (guest.client(), false),
-        (guest.client().with_node(service.id()), true),
-        (guest.client().with_members(Audience::only(service.id())), true),
-        (guest.client().with_node(older.id()), false),
-    ] {
-        assert_eq!(
-            run(&mut site.cluster, is_delegate_accepted(&client, "lock")).unwrap(),
-            expected
-        );
+fn link_45_a_client_learns_whether_its_delegate_is_accepted() {
+    for is_admitted in [true, false] {
+        let mut site = Site::new();
+        let admission = site.service.network.admission();
+        admission.require(move |peer| is_admitted || peer.id() != principal().public());
+        let guest = site.delegate(0);
+        let client = guest.client();
+        let accepted = run(&mut site.cluster, is_delegate_accepted(&client, "lock"));
+        assert_eq!(accepted.unwrap(), is_admitted);
     }
 }
 

@@ -99,7 +99,7 @@ fn gated<T: Value>(
     .boxed())
 }
 
-/// QUE-23: only the service can pass the gate, because that excludes nodes of older versions.
+/// QUE-23: only the service can pass the gate, because that changes the rules of all its queues.
 async fn require_sessions<T: Value>(queue: Queue<T>) -> Result<()> {
     if !queue.has_sessions() {
         Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
