@@ -10,11 +10,7 @@ const NAMED: usize = 16;
 
 /// Only warns, because the groups may belong to another role.
 pub(super) fn warn(console: &dyn Console, findings: &Findings) {
-    let mut nodes = findings.missing.clone();
-    // An older node reports only these.
-    for peer in &findings.elsewhere {
-        nodes.entry(*peer).or_default().has_closed = true;
-    }
+    let nodes = &findings.missing;
     for (peer, elsewhere) in nodes.iter().take(NAMED) {
         console.err(&format!(
             "warning: the node {peer} {} that this node and its backups lack. `mosaik groups` there \

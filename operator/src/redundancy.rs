@@ -92,7 +92,6 @@ async fn check(session: &Session<'_>, node: Connection<'_>) -> Fallible<Report> 
         let result = match ids.iter().position(|id| *id == group.id) {
             _ if group.condition == Condition::Eventual => Ok(()),
             Some(at) if at < results.len() => results[at].clone(),
-            Some(_) if seems_redundant(&group) => Ok(()),
             _ if !is_stored(&group) || !was_stored(&group) => Err("not redundant".into()),
             _ if ids.is_empty() && (is_starting || !can_audit) => {
                 Err("the program has not opened it yet".into())
@@ -130,11 +129,4 @@ fn select(
         return Ok(Vec::new());
     }
     target.select_among(open, stored)
-}
-
-/// Judges a group of an older node, which cannot check. Before the first write, its members are not
-/// voters yet.
-fn seems_redundant(group: &GroupState) -> bool {
-    group.condition == Condition::Redundant
-        || group.last == 0 && group.is_online() && group.members.len() >= 3
 }

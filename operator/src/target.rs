@@ -43,7 +43,7 @@ impl Target {
     pub(super) fn stopped(&self) -> Fallible<()> {
         let Some(holder) = backup::holder(&self.dir)? else { return Ok(()) };
         Err(format!(
-            "{:?} is in use by {}, which has no control channel: it is starting, stopping, or an older version",
+            "{:?} is in use by {}, which has no control channel: it is starting or stopping",
             self.dir,
             format::clean(&holder)
         )

@@ -66,8 +66,7 @@ impl Coverage {
             for (group, result) in std::mem::take(&mut pending).into_iter().zip(results) {
                 let after = groups.iter().find(|it| it.id == group.id);
                 match result {
-                    Ok(()) if reported.is_some() => {}
-                    Ok(()) => confirmations.extend(infer(&group, after.unwrap_or(&group))),
+                    Ok(()) => {}
                     Err(why) if group.last > 0 || why == DISK_FAILED || remaining.is_zero() => {
                         let why = format::clean(&why);
                         return Err(format!("{}: {why}. {ADVICE}", title(&group)).into());
@@ -76,7 +75,7 @@ impl Coverage {
                     Err(_) => pending.extend(after.cloned()),
                 }
             }
-            confirmations.extend(reported.into_iter().flatten());
+            confirmations.extend(reported);
             if pending.is_empty() {
                 // The program may have opened or closed groups meanwhile.
                 open.retain(|group| !groups.iter().any(|it| it.id == group.id));
@@ -182,52 +181,5 @@ impl Coverage {
                 .any(is_unconfirmed)
                 .then_some("no quorum has confirmed any of its data"),
         }
-    }
-}
-
-/// Derives what a node up to 0.1.5 has confirmed from a group's states before and after its sync.
-fn infer(before: &GroupState, after: &GroupState) -> Option<Confirmation> {
-    // The winner of a split brain reports it only in this text.
-    let is_split = after.other_cluster.is_some()
-        || after.warning.as_ref().is_some_and(|text| text.starts_with("split brain"));
-    // Such a node counts a group without its founders as synced.
-    if is_split || (after.committed == 0 && !after.is_online()) {
-        return None;
-    }
-    Some(Confirmation {
-        id: after.id,
-        lineage: if before.committed > 0 { before.lineage } else { after.lineage },
-        // Writes that were committed after the sync may not be on the disk yet.
-        index: before.committed.max(after.committed.min(1)),
-        has_other_voter: after.voters().count() > 1,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use mosaik_proto::{ids::GroupId, raft::Lineage};
-
-    use super::*;
-
-    fn empty() -> GroupState {
-        target::named(GroupId::zero(), None, false)
-    }
-
-    fn filled() -> GroupState {
-        GroupState { lineage: Some(Lineage([1; 16])), committed: 7, ..empty() }
-    }
-
-    #[test]
-    fn store_24_an_older_node_that_joins_during_the_sync_is_confirmed() {
-        assert_eq!(infer(&empty(), &filled()).unwrap().lineage, filled().lineage);
-        assert!(infer(&empty(), &empty()).is_none());
-    }
-
-    #[test]
-    fn store_24_an_older_node_in_a_split_brain_is_not_confirmed() {
-        let leader = GroupState { other_cluster: filled().lineage, ..filled() };
-        let follower = GroupState { warning: Some("split brain: ...".into()), ..filled() };
-        assert!(infer(&filled(), &leader).is_none());
-        assert!(infer(&filled(), &follower).is_none());
     }
 }

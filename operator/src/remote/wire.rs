@@ -30,7 +30,7 @@ pub(super) struct Request {
 pub(super) enum Command {
     Groups {
         goal: Option<Goal>,
-        /// True if a wait for [`Goal::Online`] also returns the corrupt stores. Nodes of 0.1.4 ignore it.
+        /// True if a wait for [`Goal::Online`] also returns the corrupt stores.
         #[serde(default, skip_serializing_if = "Not::not")]
         with_corrupt: bool,
     },

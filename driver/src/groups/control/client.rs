@@ -44,7 +44,7 @@ impl Client {
     }
 
     /// Makes the node stop serving its functions with the operations of the following calls, unless
-    /// one of them fails. A node of an older version keeps serving.
+    /// one of them fails.
     #[must_use]
     pub fn retiring_node(self) -> Self {
         Self { retires_node: true, ..self }
@@ -65,7 +65,7 @@ impl Client {
     }
 
     /// Checks whether each group can lose any one voter, with a new response from each that it
-    /// counts. A node of an older version returns no results.
+    /// counts.
     ///
     /// # Errors
     /// Fails if the node stops or does not respond.

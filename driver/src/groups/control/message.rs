@@ -61,11 +61,11 @@ pub enum Scope {
 pub struct Findings {
     /// The groups for which the command has to fail, or of which a backup has to warn.
     pub risks: Vec<DataAtRisk>,
-    /// The nodes that have closed stores which this node lacks.
+    /// The nodes that have closed stores which this node lacks. The CLI of 0.1.7 requires this field.
     pub elsewhere: Vec<PeerId>,
     /// True while the program is expected to open more groups after its start.
     pub is_starting: bool,
-    /// The nodes that have groups, open or closed, which this node lacks. An older node reports none.
+    /// The nodes that have groups, open or closed, which this node lacks.
     #[serde(default)]
     pub missing: BTreeMap<PeerId, Elsewhere>,
 }
@@ -105,16 +105,16 @@ pub struct Response {
     pub results: Vec<Result<(), String>>,
     /// The groups that are open after the operations.
     pub groups: Vec<GroupState>,
-    /// Set if the closed stores were checked, which an older node does not do.
+    /// Set if the closed stores were checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Findings>,
-    /// The addresses of the members that the node sees. An older node reports none.
+    /// The addresses of the members that the node sees.
     #[serde(default)]
     pub addresses: Addresses,
-    /// What quorums have confirmed for [`Operation::Sync`], which an older node does not report.
+    /// What quorums have confirmed for [`Operation::Sync`].
     #[serde(default)]
-    pub confirmations: Option<Vec<Confirmation>>,
-    /// The eventual collections that are open. An older node reports none.
+    pub confirmations: Vec<Confirmation>,
+    /// The eventual collections that are open.
     #[serde(default)]
     pub replicas: Vec<ReplicaState>,
 }

@@ -75,7 +75,7 @@ impl Responder {
             }
         });
         let results = join_all(results).await;
-        let confirmations = Some(results.iter().flatten().flatten().copied().collect());
+        let confirmations = results.iter().flatten().flatten().copied().collect();
         let mut results: Vec<_> = results.into_iter().map(|result| result.map(drop)).collect();
         let is_done = results.iter().all(Result::is_ok);
         results.extend(join_all(checks.into_iter().map(|group| self.check(group))).await);

@@ -12,7 +12,7 @@ use super::mailbox::{Mailbox, MessageId, RESERVED_BODY_BYTES};
 
 /// The interval at which both ends poll during a transfer.
 pub(super) const PIECE_POLL: Duration = Duration::from_millis(1);
-/// No CBOR value begins with this byte, so an older version rejects a piece.
+/// No CBOR value begins with this byte, so a piece is never read as a whole message.
 const PIECE: u8 = 0xff;
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
