@@ -267,6 +267,17 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|other| self.link(at, other));
     }
 
+    /// Drops a host's record from the catalog of `at`, but keeps their connection.
+    pub(crate) fn drop_record(&mut self, at: usize, of: usize) {
+        let mut catalog = Catalog::new(network(), peer(at));
+        let kept = (0..self.hosts.len()).filter(|host| *host != of);
+        for entry in kept.filter_map(|host| self.hosts[at].catalog.signed(&peer(host))) {
+            catalog.set(entry.clone());
+        }
+        self.hosts[at].catalog = catalog;
+        self.feed(at, CoreInput::PeerChanged(peer(of)));
+    }
+
     /// Puts this entry of a host into the catalog of every host that knows it.
     pub(crate) fn know(&mut self, at: usize, entry: &SignedPeerEntry) {
         for other in self.known_to(at) {

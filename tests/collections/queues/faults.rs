@@ -151,6 +151,19 @@ fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
 }
 
 #[test]
+fn col_11_que_20_versions_logs_and_sessions_need_only_a_quorum() {
+    let (mut hosts, [(leader, _), _, (down, _)]) = cluster();
+    hosts.crash(HostId(down as _));
+    hosts.pass(10 * SECOND);
+    let store = <Store>::new(&hosts.node_at(leader), "app");
+    let map = store.map::<u8, u8>("versioned");
+    hosts.wait(map.enable_versions()).expect("enabled");
+    assert!(matches!(map.get_versioned(&1), Ok(None)));
+    hosts.wait(store.log::<u8>("events")).expect("created");
+    hosts.wait(store.enable_sessions()).expect("enabled");
+}
+
+#[test]
 fn que_20_opening_a_queue_waits_for_a_long_catch_up() {
     let mut nodes = Cluster::empty(1);
     let [first, second] = [(); 2].map(|()| nodes.start_node(|builder| builder));
