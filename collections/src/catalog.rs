@@ -1,6 +1,6 @@
 //! The catalog of a store, which records the id and the types of each collection. See ADR 0017.
 //!
-//! The catalog is a map with a reserved id, so older releases replicate it like any other map. Its
+//! The catalog is a map with a reserved id. Its
 //! keys are `name ‖ family ‖ hash of the schema`, one for each version of the types that has
 //! written.
 
@@ -51,7 +51,7 @@ pub(crate) enum Lookup {
     /// The catalog has only other versions of the types, and all of them are compatible.
     Compatible(Part),
     Incompatible(String),
-    /// The catalog has no entry: the collection is new, or only older releases have written it.
+    /// The catalog has no entry: the collection is new, or its data was stored without a declaration.
     Unknown,
 }
 

@@ -21,15 +21,14 @@ impl Part {
     /// An id that is never written. Among the candidates of a declaration, it says that the sender has
     /// not caught up yet, so that its write is meant for whichever generation exists.
     pub(crate) const ANY_GENERATION: Self = Self::reserved(2);
-    /// The id of an empty log that keeps older versions out of a store whose queues and logs were deleted.
+    /// The id of an empty log that the deletion of a queue or a log leaves. It is part of the digest.
     pub(crate) const GATE: Self = Self { kind: Kind::Log, id: UniqueId::zero() };
     /// The id under which a snapshot has the store's floor for offsets and job ids. The content is not a
-    /// log's, so older versions refuse the snapshot.
+    /// log's.
     pub(crate) const ID_FLOOR: Self = Self { kind: Kind::Log, ..Self::reserved(3) };
     /// QUE-23: the id of an empty, gated queue, which marks a store that has enabled sessions.
     pub(crate) const SESSIONS: Self = Self { kind: Kind::Queue, id: UniqueId::zero() };
-    /// The id of the map that holds the [records of requests](crate::request_ids). Older versions
-    /// replicate it as an ordinary map.
+    /// The id of the map that holds the [records of requests](crate::request_ids).
     pub(crate) const REQUESTS: Self = Self::reserved(5);
 
     const fn reserved(number: u8) -> Self {

@@ -91,14 +91,12 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// yet, which needs a quorum. If the store has not been online on this node yet, the call waits
     /// for the other members without a time limit. Later calls return at once.
     ///
-    /// From then on, nodes that run a version of mosaik without this method cannot join the store.
-    ///
     /// # Cancel safety
     /// If the future is dropped, the queue may or may not be created.
     ///
     /// # Errors
-    /// [`OpenError`] if the store has been online and has lost its quorum, if its storage cannot be
-    /// opened, or while a member runs such a version.
+    /// [`OpenError`] if the store has been online and has lost its quorum, or if its storage cannot be
+    /// opened.
     pub async fn queue<T: Value>(
         &self,
         name: impl Into<StoreId>,

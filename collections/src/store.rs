@@ -79,7 +79,7 @@ impl Store<true> {
     /// If the future is dropped, the store may or may not be deleted.
     ///
     /// # Errors
-    /// [`DeleteError`] without a quorum, or while a member runs a version of mosaik without this method.
+    /// [`DeleteError`] without a quorum.
     #[must_use = "the store is deleted when the future is awaited"]
     pub fn delete(&self) -> GroupFuture<Result<(), DeleteError>> {
         let group = self.group.clone();
@@ -100,7 +100,7 @@ impl Store<true> {
     /// If the future is dropped, the collections may or may not be deleted.
     ///
     /// # Errors
-    /// [`DeleteError`] without a quorum, or while a member runs a version of mosaik without this method.
+    /// [`DeleteError`] without a quorum.
     #[must_use = "the collections are deleted when the future is awaited"]
     pub fn delete_collection(
         &self,
@@ -235,11 +235,10 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     }
 
     /// Opens the event log `name` in this store. A writer creates it if necessary, which needs a
-    /// quorum; it waits for one if the store has not been online yet. From then on, nodes
-    /// that run a version of mosaik without logs cannot join the store.
+    /// quorum; it waits for one if the store has not been online yet.
     ///
     /// # Errors
-    /// [`OpenError`] if the log cannot be created, for example while such a node is a member.
+    /// [`OpenError`] if the log cannot be created.
     pub async fn log<T: Value>(
         &self,
         name: impl Into<StoreId>,
@@ -265,7 +264,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Handle::in_store(Arc::clone(&self.origin), &self.group, binding)
     }
 
-    /// Opens a collection of a kind that older versions lack. If the store does not have it yet, a
+    /// Opens a collection of a kind that has to be created. If the store does not have it yet, a
     /// writer creates it with the command that `open` returns for its name.
     pub(crate) async fn gated_part<C: Content>(
         &self,

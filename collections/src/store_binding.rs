@@ -42,7 +42,7 @@ pub(crate) struct Binding {
     types: Types,
     declaration: Declaration,
     can_change: bool,
-    /// The ids under which older releases may have written the collection, most recent types first.
+    /// The ids under which the collection may be stored without a declaration, most recent types first.
     candidates: OnceLock<Vec<Part>>,
     /// The last candidate id that had data. It is kept if the collection becomes empty.
     guess: Mutex<Part>,
@@ -125,7 +125,7 @@ impl Binding {
     pub(crate) fn changed(&self) -> GroupFuture<Index> {
         self.group.read(|machine| {
             let part = self.part(machine);
-            // An older release may yet write the collection under any of its ids.
+            // The log may yet have an undeclared write under any of its ids.
             let is_guess = self.can_change && self.bound_in.load(Relaxed) != machine.generation();
             let candidates = if is_guess { self.candidates() } else { &[] };
             let gate = (part.kind == Kind::Queue).then_some(&Part::SESSIONS);
@@ -217,7 +217,7 @@ impl Binding {
             return Ok((*part, None));
         }
         self.review();
-        // An online replica has all data of older releases. Otherwise the store picks a candidate.
+        // An online replica has all undeclared data. Otherwise the store picks a candidate.
         let mut candidates = if self.group.is_online() { &[] } else { self.candidates() }.to_vec();
         candidates.extend((!self.has_caught_up()).then_some(Part::ANY_GENERATION));
         let part = self.group.read(|machine| self.resolve(machine)).map_err(Refusal::Mismatch)?;
@@ -228,8 +228,8 @@ impl Binding {
     }
 
     /// Checks the collection once, when the store is online. Logs incompatible types, or data
-    /// stored under the same name with other types. Declares the types of data from an older
-    /// release, which protects it from later incompatible changes.
+    /// stored under the same name with other types. Declares the types of undeclared
+    /// data, which protects it from later incompatible changes.
     pub(crate) fn review(&self) {
         if self.reviewed.load(Relaxed)
             || !self.group.is_online()
@@ -259,7 +259,7 @@ impl Binding {
                 }
             }
             Ok(part) => {
-                // Older releases recorded no names, so such data may or may not belong to this
+                // Undeclared data has no name, so it may or may not belong to this
                 // collection.
                 let unclaimed = |machine: &StoreMachine| machine.has_unclaimed_data(part.kind);
                 if self.bound.get().is_none() && self.group.read(unclaimed) {

@@ -228,7 +228,7 @@ impl Binding {
             StoreMachine::check_response(&answer).inspect_err(|_| {
                 binding.upgrade().inspect(|binding| binding.review());
             })?;
-            // A snapshot from release 0.1.1 has another response for this command.
+            // A stored snapshot may have a response to this command without that byte.
             Ok((version, answer.starts_with(&[DECLARED]).then(|| answer.slice(1..))))
         })
     }

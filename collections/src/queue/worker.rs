@@ -182,7 +182,7 @@ impl<T: Value> Worker<T> {
     /// 3 s, which is the default, to an hour. It is rounded up to seconds.
     ///
     /// Raise it if a job can block the threads of the async runtime. The jobs of a crashed process
-    /// then wait as long. A leader that runs a version of mosaik without this method uses 3 s.
+    /// then wait as long.
     pub fn with_session_timeout(mut self, timeout: Duration) -> Self {
         self.leave();
         self.session_timeout = timeout;

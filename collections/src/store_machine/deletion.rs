@@ -59,7 +59,7 @@ impl StoreMachine {
     }
 
     /// COL-13: deletes the collections whose keys in the catalog begin with `prefix`. `part` is the id
-    /// that the sender's handle reads, which older releases did not enter into the catalog.
+    /// that the sender's handle reads, which is not in the catalog if its data is undeclared.
     pub(super) fn delete(
         &mut self,
         prefix: &Blob,
@@ -83,7 +83,7 @@ impl StoreMachine {
                 context.discard(Box::new(replica));
             }
         }
-        // QUE-21: older versions cannot decode these tombstones, and would ignore them silently.
+        // QUE-20: this write is part of the digest, so every replica of the log has to make it.
         if deleted.iter().any(|(part, _)| part.kind.is_gated())
             && let Some(open) = encoded(&log::Command::Open)
         {
@@ -144,7 +144,7 @@ impl StoreMachine {
             return Ok(());
         }
         let listed = self.catalog(Declaration::parts);
-        // Older versions must decide the same, and do not know the map of requests.
+        // The map of requests counts as an ordinary one, because a stored log must replay the same.
         let is_own = |part: &Part| part.is_reserved() && *part != Part::REQUESTS;
         let exists = |part: &Part| is_own(part) || listed.contains(part) || self.has_data(part);
         if parts.iter().all(exists) { Ok(()) } else { Err(Stale::Unknown) }

@@ -1,6 +1,6 @@
 //! The responses to the latest commands of requests with ids (COL-44).
 //!
-//! They are in no snapshot or digest, because older versions do not keep them.
+//! They are in no snapshot or digest.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Tests of a store shared with an older release, which does not know type declarations.
+//! Tests of a store's state machine, including data that was stored without type declarations.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ version!(v1: Free Paid);
 version!(v2: Free Paid Trial);
 version!(reordered: Paid Free);
 
-/// A store state machine that applies commands as release 0.1.1 does.
+/// A store state machine that applies type declarations as plain writes.
 struct Released(StoreMachine);
 
 impl StateMachine for Released {
@@ -151,9 +151,9 @@ fn opening_a_collection_does_not_copy_its_values() {
     assert!(std::ptr::eq(&raw.get(0).unwrap()[..], &typed.get(0).unwrap()[..]));
 }
 
-/// An older member would not decode the queue's tombstone, and apply the writes that the others skip.
+/// The reserved log is part of the digest, so replicas would disagree without it.
 #[tokio::test]
-async fn que_21_the_snapshot_of_a_store_keeps_a_new_kind_after_its_deletion() {
+async fn que_20_the_snapshot_of_a_store_keeps_a_new_kind_after_its_deletion() {
     let node = Network::new(NetworkId::random()).await.expect("a node");
     let store = <Store>::new(&node, "store");
     let has_new_kind = || {

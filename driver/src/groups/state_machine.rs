@@ -286,8 +286,8 @@ pub trait StateSync: Send + Sync + 'static {
     /// The state machine that this strategy is for.
     type Machine: StateMachine;
 
-    /// Identifies this strategy and its configuration. Only release 0.1.0 included it in a
-    /// group's id, so it is used to recognize that release's members and stores.
+    /// Identifies this strategy and its configuration. It is part only of a group's legacy id,
+    /// by which a store of release 0.1.0 is found.
     fn signature(&self) -> UniqueId;
 
     /// Returns true if [`freeze`](Self::freeze) and [`restore`](Self::restore) are implemented.

@@ -152,7 +152,7 @@ impl When {
     ///
     /// A voter counts only if, after the future was first polled, it has stored all acknowledged
     /// writes and completed a write to its disk. That takes a round trip, so the first poll is
-    /// always pending. A voter that runs an older version only has to respond.
+    /// always pending.
     pub fn redundant(&self) -> GroupFuture<()> {
         let this = self.clone();
         Box::pin(async move {

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Marks an [`End`](Command::End) as a checkpoint. No lease has this index, so the command changes
-/// nothing, even on members running older versions.
+/// nothing.
 const CHECKPOINT: Index = Index::ZERO;
 
 /// The state of the local member, passed to [`Expiry::poll`].

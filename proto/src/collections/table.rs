@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{groups::Index, wire};
 
-/// The prefix of a snapshot with entry versions. It is not a valid key length, so older versions of
-/// mosaik refuse the snapshot.
+/// The prefix of a snapshot with entry versions. It is not a valid key length, so no other snapshot
+/// begins with it.
 const VERSIONED: [u8; 10] = [0xff; 10];
 
 /// A command for a [`Table`].

@@ -1,6 +1,6 @@
 //! The split brains that age decides, whatever the number of voters (GRP-92, GRP-170).
 //!
-//! A lineage's id records how the lineage began, in bytes that older versions treat as random.
+//! A lineage's id records how the lineage began, in bytes that are otherwise random.
 
 use core::ops::Range;
 

@@ -100,8 +100,7 @@ impl Restore {
         let mut entries = alloc::vec![
             (Kind::Membership, Origin::default(), wire::encode(&self.base.membership)),
             (Kind::Control, Origin::gap(gap), Bytes::new()),
-            // Older versions do not understand the index gap, so they have to join from a later
-            // snapshot.
+            // STORE-30: the first start compacts the restored log.
             (Kind::Control, Origin::default(), Control::Mark.encode()),
         ];
         if self.succeeds {

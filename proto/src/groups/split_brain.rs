@@ -27,8 +27,8 @@ pub(in crate::groups) struct Weight {
     pub(in crate::groups) said: u32,
     /// True if the lineage has more than one voter.
     pub(in crate::groups) several: bool,
-    /// The cluster's number of voters, then its age, packed for comparison. Older versions put
-    /// their number of commands here, and compare weights in the same way.
+    /// The cluster's number of voters, then its age, packed for comparison. A stored weight
+    /// may have a number of commands here.
     pub(in crate::groups) standing: u64,
     pub(in crate::groups) lineage: Reverse<Lineage>,
 }

@@ -28,7 +28,7 @@ pub struct Tombstone {
     pub(super) end: Option<LogEnd>,
 }
 
-/// Where a deleted log ended. Tombstones of older versions do not say.
+/// Where a deleted log ended. A stored tombstone may lack it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogEnd {
     /// A term in which the deletion was known to be committed.

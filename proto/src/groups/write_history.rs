@@ -17,7 +17,7 @@ pub struct WriteHistory {
     /// The term of the last command, or of the snapshot that covers it.
     term: Term,
     committed: Index,
-    /// See [`StoreMarks::write_time`]. Older versions have not recorded it.
+    /// See [`StoreMarks::write_time`]. A store may lack it.
     since: Option<UnixMillis>,
     has_deletion: bool,
 }
@@ -53,7 +53,7 @@ impl WriteHistory {
         voters: &[PeerId],
     ) -> Option<DeletionClaim> {
         // A clock may be wrong. But a write needs a majority, whose members keep their replicas, so
-        // there was none if half of the voters have deleted theirs. Older versions always delete.
+        // there was none if half of the voters have deleted theirs. A claim without an end proves nothing.
         let has_checked =
             |(peer, claim): &&(PeerId, DeletionClaim)| claim.end.is_some() && voters.contains(peer);
         let is_outvoted = claims.iter().filter(has_checked).count() * 2 >= voters.len().max(1);
@@ -114,7 +114,7 @@ mod tests {
     fn grp_130_a_later_time_keeps_a_replica_unless_half_of_the_voters_have_checked_theirs() {
         let later = history(2, 7, Some(101));
         assert!(!is_deleted(&later, END, 1) && is_deleted(&later, END, 2));
-        assert!(!is_deleted(&later, None, 2), "tombstones of older versions");
+        assert!(!is_deleted(&later, None, 2), "tombstones without an end");
         for since in [Some(99), None] {
             assert!(is_deleted(&history(2, 7, since), None, 1));
         }

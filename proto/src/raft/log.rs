@@ -97,7 +97,7 @@ impl Log {
     #[must_use]
     pub fn before_tail(&self, bytes: u64) -> LogIndex {
         for (at, run) in self.runs.iter().enumerate().rev() {
-            // Released versions cannot replay a gap.
+            // STORE-30: the tail ends at a gap.
             if self.weight_from(at + 1) >= bytes || run.gap() > 0 {
                 return run.end().index;
             }

@@ -38,7 +38,7 @@ impl fmt::Debug for Seat {
     }
 }
 
-/// Marks an id that contains its creation time. Ids of older versions are entirely random.
+/// Marks an id that contains its creation time. A stored id may be entirely random.
 const TIMESTAMP_MARKER: [u8; 3] = *b"age";
 
 /// The id of one Raft cluster of a group, assigned at bootstrap. Members of different lineages

@@ -33,7 +33,7 @@ use crate::groups::{admin::Admin, member::LocalMember};
 ///
 /// - with `Offline` or another rejection if no leader can have it. Nothing has changed.
 /// - with `Unknown` if it was sent. It may be applied, but then before any write that is made after
-///   the deadline. That needs a leader of version 0.1.6 or later.
+///   the deadline.
 ///
 /// The error can be late for a write that waits in the node's queue, behind more than
 /// [`COMMANDS_IN_FLIGHT`](mosaik_proto::limits::COMMANDS_IN_FLIGHT) others or while the node waits

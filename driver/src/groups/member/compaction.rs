@@ -67,8 +67,8 @@ impl Admin {
     /// The compaction may continue if the future is dropped. It changes no data.
     ///
     /// # Errors
-    /// [`OperatorError`] if the group has no quorum, the state machine has no snapshots, the disk
-    /// has no room for one, or this member follows a leader of an older version.
+    /// [`OperatorError`] if the group has no quorum, the state machine has no snapshots, or the disk
+    /// has no room for one.
     pub fn compact(&self) -> GroupFuture<Result<(), OperatorError>> {
         let (admin, group) = (self.clone(), *self.id());
         Box::pin(async move {

@@ -130,7 +130,7 @@ impl Published {
 
     /// Publishes the position of the last applied command.
     pub(crate) fn applied(&self, at: Cursor) {
-        // A snapshot of an older version can give the same command a later term, which is no change.
+        // A snapshot without the record of GRP-175 can give the same command a later term, which is no change.
         self.applied.change(|applied| {
             if applied.index() != at.index() {
                 *applied = at;

@@ -11,8 +11,7 @@ use super::{
 };
 use crate::collections::{Decoder, Encoder, RestoreError, Table};
 
-/// The first byte of the snapshot of a gated queue. Older releases expect the tag of an `Option`
-/// there, and refuse it.
+/// The first byte of the snapshot of a gated queue. Any other has the tag of an `Option` there.
 const GATED: u8 = 2;
 
 impl Queue {

@@ -162,9 +162,9 @@ proptest! {
         }
     }
 
-    /// COL-12: the commands that older versions also send keep their encoding.
+    /// COL-12: the commands that do not concern versions keep their encoding.
     #[test]
-    fn col_12_released_commands_keep_their_encoding(command in command()) {
+    fn col_12_plain_commands_keep_their_encoding(command in command()) {
         prop_assert_eq!(wire::encode(&v2::Command::from(command.clone())), wire::encode(&command));
     }
 }
@@ -195,7 +195,7 @@ fn col_10_a_version_is_the_index_of_the_last_write() {
 }
 
 #[test]
-fn col_12_released_versions_refuse_versioned_data() {
+fn col_12_versioned_data_is_not_read_as_plain_data() {
     let mut table = Table::default();
     table.apply_v2(v2::Command::EnableVersions, Index(1), drop);
     assert!(wire::decode_first::<Blob>(&snapshot(&table)).is_err());

@@ -1,7 +1,7 @@
 //! The commands of a [`Table`](super::Table) with entry versions.
 //!
-//! The first variants of each enum are encoded like those of the original enums. Members running
-//! older versions cannot decode the others (ADR 0018).
+//! The first variants of each enum are encoded like those of the original enums. The others
+//! concern versions (ADR 0018).
 
 use alloc::vec::Vec;
 

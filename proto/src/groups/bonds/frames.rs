@@ -179,7 +179,7 @@ pub(in crate::groups) enum Told {
     Diverged { lineage: Lineage, at: LogIndex },
 }
 
-/// A message between members that have the ability `LIFECYCLE`.
+/// A short message between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) enum Signal {
     /// A liveness probe (GRP-61).
@@ -194,7 +194,7 @@ pub(in crate::groups) enum Signal {
     Leaving,
     /// The response to `Leaving` if the receiver is not a voter, and so may leave.
     Released,
-    /// Whether the sender is usable as a voter (GRP-72). Needs the ability `HEALTH`, like the next two.
+    /// Whether the sender is usable as a voter (GRP-72).
     Usable(bool),
     /// Asks the receiver to show that it stores entries (GRP-73).
     Check(u64),

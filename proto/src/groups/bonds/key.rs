@@ -64,9 +64,9 @@ impl GroupKey {
         Digest::from_hasher(&hasher)
     }
 
-    /// Returns the legacy group id, which the first release derived from the key and all settings.
-    /// Current members advertise it as well (GRP-01), so that members of that release can find
-    /// them. See [`Fact::FormerId`](crate::groups::Fact::FormerId).
+    /// Returns the legacy group id, which is derived from the key and all settings. A store may be
+    /// named after it, so members advertise it as well (GRP-01).
+    /// See [`Fact::FormerId`](crate::groups::Fact::FormerId).
     #[must_use]
     pub fn group_id(&self, terms: &GroupTerms<'_>) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(FORMER_ID);

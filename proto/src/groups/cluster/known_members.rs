@@ -32,7 +32,7 @@ enum Reachability {
 struct Writer {
     is_durable: bool,
     is_named_founder: bool,
-    /// False if it has no autopilot or an older version. Majorities of different sets exclude nothing.
+    /// False if it has no autopilot. Majorities of different sets exclude nothing.
     counts_first_voters: bool,
 }
 

@@ -50,8 +50,8 @@ pub(in crate::groups) enum Control {
         /// The leader's time.
         at: UnixMillis,
     },
-    /// Precedes `Fork`, and says how much of the parent's log the fork has (GRP-17). Older versions
-    /// ignore it.
+    /// Precedes `Fork`, and says how much of the parent's log the fork has (GRP-17). A stored fork
+    /// may lack it.
     Inherited {
         /// The parent lineage.
         from: Lineage,

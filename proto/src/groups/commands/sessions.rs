@@ -139,7 +139,7 @@ impl Sessions {
         let split_brain = encode_split_brain(&self.split_brain);
         let last_command = encode_last_command(self.last_command, at.term);
         let mut all = Vec::from_iter(self.table.iter().filter(|(_, it)| !it.is_over(at.index)));
-        // Older versions count it as a session, and refuse a table that exceeds the limit.
+        // In this format it counts as a session, and a table must not exceed the limit.
         if all.len() + split_brain.len() < limits::SESSIONS {
             all.extend(last_command.iter().map(|session| (&LAST_COMMAND_ID, session)));
         }
@@ -150,7 +150,7 @@ impl Sessions {
     /// Decodes the table of this snapshot. Returns `None` if the bytes are malformed.
     pub(super) fn restore(bytes: &[u8], snapshot: &Snapshot) -> Option<Self> {
         let mut sessions = Self::decode(bytes)?;
-        // The record is absent if the snapshot's term implies it. Older versions copy a former one.
+        // The record is absent if the snapshot's term implies it. A stored one may be outdated.
         if sessions.last_command != snapshot.commands {
             sessions.last_command = Cursor::new(snapshot.last.term, Index(snapshot.commands));
         }
@@ -175,8 +175,7 @@ impl Sessions {
 /// The id of the pseudo-session that stores the last command. It precedes those of a split brain.
 const LAST_COMMAND_ID: u64 = u64::MAX - 2;
 
-/// Encodes the last command as a pseudo-session, unless the snapshot's own term implies it. It was
-/// never used, so older versions evict it before any real session.
+/// Encodes the last command as a pseudo-session, unless the snapshot's own term implies it.
 fn encode_last_command(last: Cursor, snapshot_term: Term) -> Option<Session> {
     let mut peer = [0; 32];
     peer[..8].copy_from_slice(&last.index().0.to_be_bytes());
@@ -199,8 +198,8 @@ fn decode_last_command(live: &mut Vec<(u64, Session)>) -> Option<Cursor> {
 /// The peer id prefix that marks a pseudo-session, which stores split-brain state.
 const SPLIT_BRAIN_PREFIX: [u8; 10] = *b"mosaik say";
 
-/// Encodes the split-brain state as pseudo-sessions that never expire. Older versions have no other
-/// field for it in a snapshot, and preserve these unchanged.
+/// Encodes the split-brain state as pseudo-sessions that never expire. A snapshot has no other
+/// field for it.
 fn encode_split_brain(split_brain: &SplitBrainState) -> Vec<(u64, Session)> {
     let weights = [(1, split_brain.claimed), (2, split_brain.stopped)];
     let freeze = |(kind, weight): (u8, Option<Weight>)| {
@@ -322,7 +321,7 @@ mod tests {
         assert_eq!(restore(&later, 4, 8).last_command, command(4, 8), "an older version's copy");
     }
 
-    /// Older versions take the pseudo-session for a real one.
+    /// A stored snapshot may come from a member that took the pseudo-session for a real one.
     #[test]
     fn grp_175_older_versions_keep_the_same_real_sessions() {
         let as_older = |sessions: &Sessions| {

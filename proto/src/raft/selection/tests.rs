@@ -175,7 +175,7 @@ fn raft_43_only_an_equal_learner_takes_a_vote_of_a_sound_set() {
     assert_eq!(spread_votes(&all, &|_| true), None);
 }
 
-/// Older versions run [`select_voters`] alone, so it must accept each step.
+/// [`select_voters`] also runs alone, so it must accept each step.
 #[test]
 fn raft_43_spreading_ends_and_is_never_undone() {
     let mut rng = Rng::new([2; 32]);
