@@ -1,90 +1,67 @@
-//! The `MOSAIK_*` variables: binds them to the options, and removes what editors add to them.
+//! The `MOSAIK_*` variables, which configure servers and the connections of clients.
 //!
-//! `unused` warns of those that have no effect, and `empty` of restrictions without a value.
+//! clap reads them, except for those that `words` turns into options. `unread` refuses the variables
+//! that a command seems to read but does not, `unused` warns of others that have no effect, and `empty`
+//! checks for restrictions without a value.
 
 mod empty;
+mod unread;
 mod unused;
+mod words;
 
-use std::{env, path::Path};
+use std::{env, ffi::OsString};
 
-use clap::{Arg, ArgAction, ArgMatches, Command, builder::BoolishValueParser};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use mosaik::__private::driver::values::{Empty, is_blank, repaired, switch, trimmed};
 
-use crate::{input::is_blank, restriction::Empty};
+use crate::restriction;
 
 const ROOT: &str = "MOSAIK";
+/// The commands that run as services. Each of their options has a variable.
+const SERVERS: [&str; 3] = ["MOSAIK_SERVE", "MOSAIK_NODE", "MOSAIK_HTTP"];
 /// The network secret, which the library parses, and which must stay the same as in its programs.
 const SECRET: &str = "MOSAIK_SECRET";
 /// The variables that the library reads, and that belong to no option.
 const OF_LIBRARY: [&str; 4] =
     [SECRET, "MOSAIK_RUNTIME_DIR", "MOSAIK_MALLOC_TRIM", "MOSAIK_SMOL_THREADS"];
-/// The options whose values are keys, in which spaces are significant.
-const KEYS: [&str; 3] = ["from", "once", "order-key"];
 
 /// The variables of all commands and of the library.
 pub(crate) struct Variables(Vec<Variable>);
 
 struct Variable {
     name: String,
-    /// The start of the default names of its command, such as `MOSAIK_SERVE`.
+    /// The prefix of its command, such as `MOSAIK_SERVE`.
     command: String,
     /// The id of its option.
     option: Option<clap::Id>,
-    shape: Shape,
-}
-
-#[derive(Clone, Copy)]
-enum Shape {
-    Text,
-    List,
-    Key,
 }
 
 /// The command that a command line runs.
 pub(crate) struct Selected<'a> {
-    /// The start of the default names of its variables.
+    /// Its names in the form of a variable, such as `MOSAIK_TICKET_VERIFY`.
     prefix: String,
+    /// The number of these names.
+    depth: usize,
     command: &'a Command,
     matches: &'a ArgMatches,
 }
 
 impl Variables {
-    /// `root` must not have been [bound](bind), which drops the names of empty variables.
+    /// `root` must not have been [bound](bind), which drops the names of some variables.
     pub(crate) fn of(root: &Command) -> Self {
-        let of_library = |name: &str| Variable {
-            name: name.into(),
-            command: ROOT.into(),
-            option: None,
-            shape: Shape::Text,
-        };
+        let of_library =
+            |name: &str| Variable { name: name.into(), command: ROOT.into(), option: None };
         let mut variables = Self(OF_LIBRARY.map(of_library).into());
         variables.add(root, ROOT);
         variables
     }
 
-    /// Removes carriage returns, byte-order marks and surrounding white space, which a file of
-    /// variables can add to values. The library reads the same environment.
-    ///
-    /// # Safety
-    /// The process must have only one thread.
-    pub(crate) unsafe fn clean(&self) {
-        for (name, value) in text_variables() {
-            // An existing path may be a data directory or a key that is in use.
-            if let Some(cleaned) = self.find(&name).and_then(|variable| variable.cleaned(&value))
-                && !Path::new(&value).exists()
-            {
-                // SAFETY: the caller guarantees that no other thread reads the environment.
-                unsafe { env::set_var(name, cleaned) };
-            }
-        }
-    }
-
     fn add(&mut self, command: &Command, prefix: &str) {
         for option in command.get_arguments() {
-            self.0.extend(name_of(option, prefix).map(|name| Variable {
-                name,
+            self.0.extend(option.get_env().map(|name| Variable {
+                name: name.to_string_lossy().into(),
                 command: prefix.into(),
                 option: Some(option.get_id().clone()),
-                shape: Shape::of(option),
             }));
         }
         for inner in command.get_subcommands() {
@@ -95,94 +72,91 @@ impl Variables {
     fn find(&self, name: &str) -> Option<&Variable> {
         self.0.iter().find(|variable| variable.name == name)
     }
-}
 
-impl Variable {
-    /// Returns the value without its stray characters, or `None` if it has none.
-    fn cleaned(&self, value: &str) -> Option<String> {
-        let cleaned = self.shape.clean(value);
-        (cleaned != value && self.name != SECRET).then_some(cleaned)
+    /// Returns the variable that the running command reads for one of its options.
+    fn name_of(&self, option: &Arg, selected: &Selected<'_>) -> Option<&str> {
+        let mut own = self.0.iter().filter(|it| it.command == selected.prefix);
+        Some(&own.find(|it| it.option.as_ref() == Some(option.get_id()))?.name)
     }
 }
 
 impl<'a> Selected<'a> {
     /// Also accepts the partial matches of a usage error.
     pub(crate) fn of(root: &'a Command, matches: &'a ArgMatches) -> Self {
-        let mut selected = Self { prefix: ROOT.into(), command: root, matches };
+        let mut selected = Self { prefix: ROOT.into(), depth: 0, command: root, matches };
         while let Some((name, matches)) = selected.matches.subcommand()
             && let Some(command) = selected.command.find_subcommand(name)
         {
-            selected = Self { prefix: join(&selected.prefix, name), command, matches };
+            let prefix = join(&selected.prefix, name);
+            selected = Self { prefix, depth: selected.depth + 1, command, matches };
         }
         selected
     }
 
     /// Returns true for a command that runs as a service.
     pub(crate) fn is_server(&self) -> bool {
-        unused::SERVERS.contains(&&*self.prefix)
+        SERVERS.contains(&&*self.prefix)
     }
 }
 
-impl Shape {
-    fn of(option: &Arg) -> Self {
-        match option.get_long() {
-            Some(long) if KEYS.contains(&long) => Self::Key,
-            _ if option.get_value_delimiter().is_some() => Self::List,
-            _ => Self::Text,
+/// Gives each option of a server that names no variable the variable `MOSAIK_<COMMAND>_<OPTION>`.
+pub(crate) fn with_server_variables(root: Command) -> Command {
+    root.mut_subcommands(|command| {
+        let prefix = join(ROOT, command.get_name());
+        if !SERVERS.contains(&&*prefix) {
+            return command;
         }
-    }
-
-    fn clean(self, value: &str) -> String {
-        match self {
-            Self::Text => value.trim_matches(is_blank).into(),
-            Self::List => {
-                Vec::from_iter(value.split(',').map(|item| item.trim_matches(is_blank))).join(",")
+        command.mut_args(|option| match (option.get_env(), option.get_long()) {
+            (None, Some(long)) => {
+                let name = join(&prefix, long);
+                option.env(name)
             }
-            Self::Key => value.trim_start_matches('\u{feff}').trim_end_matches('\r').into(),
-        }
-    }
-}
-
-/// Binds every option to an environment variable, by default `MOSAIK_<COMMAND>_<OPTION>`.
-pub(crate) fn bind(root: Command) -> Command {
-    bind_below(root, ROOT)
-}
-
-fn bind_below(command: Command, prefix: &str) -> Command {
-    let command = command.mut_args(|option| {
-        let Some(name) = name_of(&option, prefix) else { return option };
-        // Service and container templates often define unused variables as empty.
-        if env::var_os(&name).is_some_and(|value| value.is_empty())
-            && Empty::of(&option) != Some(Empty::Refused)
-        {
-            return option.env(None);
-        }
-        // Values may be secrets, which help must not show.
-        let option = option.env(name).hide_env_values(true);
-        match option.get_action() {
-            ArgAction::SetTrue => option.value_parser(BoolishValueParser::new()),
             _ => option,
-        }
-    });
-    command.mut_subcommands(|inner| {
-        let prefix = join(prefix, inner.get_name());
-        bind_below(inner, &prefix)
+        })
     })
 }
 
-fn name_of(option: &Arg, prefix: &str) -> Option<String> {
-    let explicit = option.get_env().map(|name| name.to_string_lossy().into_owned());
-    explicit.or_else(|| Some(join(prefix, option.get_long()?)))
+/// Hides the variables from clap that it must not read as they are.
+pub(crate) fn bind(command: Command) -> Command {
+    command.mut_args(bind_option).mut_subcommands(bind)
+}
+
+fn bind_option(option: Arg) -> Arg {
+    let Some(value) = option.get_env().map(env::var_os) else { return option };
+    let is_hidden = value.is_some_and(|value| {
+        if trimmed(&value).is_empty() {
+            // Service and container templates often define unused variables as empty.
+            return restriction::of(&option) != Some(Empty::Refused);
+        }
+        !is_switch(&option) && repaired(&value, is_list(&option)).is_some()
+    });
+    if is_hidden {
+        return option.env(None);
+    }
+    // Values may be secrets, which help must not show.
+    let option = option.hide_env_values(true);
+    if is_switch(&option) {
+        return option.value_parser(|text: &str| switch(text.trim_matches(is_blank)));
+    }
+    option
+}
+
+fn is_switch(option: &Arg) -> bool {
+    matches!(option.get_action(), ArgAction::SetTrue)
+}
+
+fn is_list(option: &Arg) -> bool {
+    option.get_value_delimiter().is_some()
 }
 
 fn join(prefix: &str, name: &str) -> String {
     format!("{prefix}_{name}").to_uppercase().replace('-', "_")
 }
 
-/// Returns the variables whose names and values are UTF-8. Windows ignores the case of a name.
-fn text_variables() -> impl Iterator<Item = (String, String)> {
+/// Returns the variables of this process. Windows ignores the case of a name.
+fn set_variables() -> impl Iterator<Item = (String, OsString)> {
     env::vars_os().filter_map(|(name, value)| {
         let name = if cfg!(windows) { name.to_ascii_uppercase() } else { name };
-        Some((name.into_string().ok()?, value.into_string().ok()?))
+        Some((name.into_string().ok()?, value))
     })
 }

@@ -3,7 +3,6 @@
 mod audience;
 mod credentials;
 mod dht;
-mod list_variables;
 mod own_tickets;
 mod secret;
 mod units;
@@ -16,8 +15,8 @@ use std::{
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 pub(crate) use mosaik::__private::driver::values::{
-    Listen, default_founders, is_blank, is_void, listen, listen_addr_or, listen_addrs,
-    metrics_addr, name, reject_dash, seed, seeds, with_port,
+    Listen, default_founders, is_blank, listen, listen_addr_or, listen_addrs, metrics_addr, name,
+    reject_dash, seed, seeds, variable, with_port,
 };
 
 pub(crate) use self::{
@@ -26,7 +25,6 @@ pub(crate) use self::{
         SecretEncoding, algorithm, issuer, node_key, signing_key, ticket, tickets, verifying_keys,
     },
     dht::dht,
-    list_variables::with_lists_split,
     own_tickets::OwnTickets,
     secret::SecretOption,
     units::{DurationArg, Timestamp, byte_rate, bytes},

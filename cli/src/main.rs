@@ -44,7 +44,7 @@ mod why;
 #[cfg(not(feature = "sim"))]
 mod without_sim;
 
-use std::{io, process::ExitCode};
+use std::{env, io, process::ExitCode};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
@@ -102,10 +102,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let definition = help::grouped(restriction::complete(Arguments::command()));
+    let definition = definition();
     let variables = Variables::of(&definition);
-    // SAFETY: no other thread has been started.
-    unsafe { variables.clean() };
     let definition = environment::bind(definition);
     let done = parse(&definition, &variables).and_then(|command| run(command, &definition));
     let code = done.unwrap_or_else(|error| match error.downcast_ref::<io::Error>() {
@@ -122,6 +120,11 @@ fn main() -> ExitCode {
     code
 }
 
+/// Returns the commands with their options, variables and help.
+fn definition() -> clap::Command {
+    help::grouped(restriction::complete(environment::with_server_variables(Arguments::command())))
+}
+
 /// Reads the command line and the variables. Help and usage errors end the process.
 fn parse(definition: &clap::Command, variables: &Variables) -> Fallible<Command> {
     let check = |matches: &ArgMatches| {
@@ -130,16 +133,22 @@ fn parse(definition: &clap::Command, variables: &Variables) -> Fallible<Command>
             log::detach();
         }
         variables.warn_of_unused(&selected);
-        let checked = variables.check_restrictions(&selected);
+        let checked = variables.refuse_unread(&selected);
+        let checked = checked.and_then(|()| variables.check_restrictions(&selected));
         // A usage error ends the process at once.
         log::flush();
         checked
     };
-    let mut matches = match definition.clone().try_get_matches() {
+    let lenient = || definition.clone().ignore_errors(true);
+    let words = match lenient().try_get_matches() {
+        Ok(typed) => variables.command_line(&Selected::of(definition, &typed)),
+        Err(_) => env::args_os().collect(),
+    };
+    let matches = match definition.clone().try_get_matches_from(&words) {
         Ok(matches) => matches,
         Err(error) => {
-            // The cause may be a variable that is misspelled or empty.
-            if let Ok(partial) = definition.clone().ignore_errors(true).try_get_matches()
+            // The cause may be a variable that is misspelled, empty or not read.
+            if let Ok(partial) = lenient().try_get_matches_from(&words)
                 && let Err(refusal) = check(&partial)
                 && error.kind() == ErrorKind::MissingRequiredArgument
             {
@@ -149,9 +158,6 @@ fn parse(definition: &clap::Command, variables: &Variables) -> Fallible<Command>
         }
     };
     check(&matches)?;
-    if let Some(words) = input::with_lists_split(&matches) {
-        matches = definition.clone().get_matches_from(words);
-    }
     Ok(Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command)
 }
 

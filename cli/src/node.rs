@@ -23,7 +23,6 @@ use crate::{
     input::{self, Listen, listen, listen_addrs, metrics_addr},
     log, open_files,
     process::{self, Failure, Fallible, Outcome},
-    restriction::{Empty, Restriction as _},
     ticket,
 };
 
@@ -121,19 +120,16 @@ pub(crate) struct AccessOptions {
     pub(crate) inspection: Option<Inspection>,
     /// A peer that is never admitted; may be repeated
     #[arg(long, env = "MOSAIK_DENY", value_name = "PEER", value_delimiter = ',')]
-    #[arg(restriction = Empty::Allowed)]
     deny: Vec<PeerId>,
     /// Admit only peers with a JWT ticket that the key or JWKS in this file verifies; the file
     /// is reloaded on change
-    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE", restriction = Empty::Warned)]
+    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
     pub(crate) require_ticket: Option<PathBuf>,
     /// An accepted ticket issuer (`iss`); may be repeated
     #[arg(long, env = "MOSAIK_ISSUER", value_name = "NAME", requires = "require_ticket")]
-    #[arg(restriction = Empty::Warned)]
     issuer: Vec<String>,
     /// An accepted ticket audience (`aud`); may be repeated
     #[arg(long, env = "MOSAIK_AUDIENCE", value_name = "NAME", requires = "require_ticket")]
-    #[arg(restriction = Empty::Warned)]
     audience: Vec<String>,
     #[command(flatten)]
     rules: ticket::Rules,

@@ -1,26 +1,17 @@
 //! The mark of the options whose absence permits more than their presence.
 //!
-//! `environment` checks the marked options for empty values, as a failed substitution leaves them.
+//! The library's table of restricting variables marks their options. `environment` checks the marked
+//! options for empty values, as a failed substitution leaves them.
 
 #[cfg(test)]
 mod tests;
 
 use clap::{Arg, ArgAction, Command};
+pub(crate) use mosaik::__private::driver::values::Empty;
+use mosaik::__private::driver::values::RESTRICTIONS;
 
 /// The id of `--strict`.
 pub(crate) const STRICT: &str = "strict";
-
-/// What an empty value of a restriction leads to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Empty {
-    /// An error. This is the choice for every new option.
-    Refused,
-    /// A warning, and an error with `--strict`. Only for the options whose empty variable was
-    /// promised to count as unset.
-    Warned,
-    /// A warning, also with `--strict`. For a list of exclusions, which may well be empty.
-    Allowed,
-}
 
 /// Marks an option where it is declared: `#[arg(restriction = Empty::Refused)]`.
 pub(crate) trait Restriction {
@@ -29,32 +20,32 @@ pub(crate) trait Restriction {
 
 impl Restriction for Arg {
     fn restriction(self, empty: Empty) -> Self {
-        self.value_terminator(empty.mark())
+        self.value_terminator(mark(empty))
     }
 }
 
-impl Empty {
-    /// Returns `None` unless the option is a restriction.
-    pub(crate) fn of(option: &Arg) -> Option<Self> {
-        let mark = option.get_value_terminator()?;
-        [Self::Refused, Self::Warned, Self::Allowed].into_iter().find(|empty| mark == empty.mark())
-    }
+/// Returns `None` unless the option is a restriction.
+pub(crate) fn of(option: &Arg) -> Option<Empty> {
+    let found = option.get_value_terminator()?;
+    [Empty::Refused, Empty::Warned, Empty::Allowed].into_iter().find(|empty| found == mark(*empty))
+}
 
-    /// clap has no stable place for a program's own data. A value terminator with a NUL has no
-    /// effect, because no argument can contain one.
-    const fn mark(self) -> &'static str {
-        match self {
-            Self::Refused => "\0refused",
-            Self::Warned => "\0warned",
-            Self::Allowed => "\0allowed",
-        }
+/// clap has no stable place for a program's own data. A value terminator with a NUL has no effect,
+/// because no argument can contain one.
+const fn mark(empty: Empty) -> &'static str {
+    match empty {
+        Empty::Refused => "\0refused",
+        Empty::Warned => "\0warned",
+        Empty::Allowed => "\0allowed",
     }
 }
 
-/// Shows the marks in the help, and gives `--strict` to each command that has a use for it.
+/// Adds the marks of the library, shows all marks in the help, and gives `--strict` to each command
+/// that has a use for it.
 pub(crate) fn complete(command: Command) -> Command {
-    let command = command.mut_args(with_label).mut_subcommands(complete);
-    let may_warn = command.get_arguments().any(|option| Empty::of(option) == Some(Empty::Warned));
+    let command =
+        command.mut_args(with_library_mark).mut_args(with_label).mut_subcommands(complete);
+    let may_warn = command.get_arguments().any(|option| of(option) == Some(Empty::Warned));
     if !may_warn || command.get_arguments().any(|option| option.get_id() == STRICT) {
         return command;
     }
@@ -63,8 +54,15 @@ pub(crate) fn complete(command: Command) -> Command {
     command.arg(with_label(strict.restriction(Empty::Warned)))
 }
 
+fn with_library_mark(option: Arg) -> Arg {
+    match RESTRICTIONS.iter().find(|it| option.get_env().is_some_and(|name| name == it.variable)) {
+        Some(listed) => option.restriction(listed.empty),
+        None => option,
+    }
+}
+
 fn with_label(option: Arg) -> Arg {
-    if Empty::of(&option).is_none() {
+    if of(&option).is_none() {
         return option;
     }
     let help = option.get_help().map(|help| format!("{help} [restriction]"));

@@ -14,7 +14,8 @@ pub(crate) struct Arguments {
     #[arg(value_enum, ignore_case = true, default_value = "groups")]
     scenario: Scenario,
     /// The random seed; the same seed gives the same run as in `mosaik-sim`
-    #[arg(long, default_value_t = 1)]
+    // The simulator's tests read the same variable.
+    #[arg(long, env = "MOSAIK_SIM_SEED", default_value_t = 1)]
     seed: u64,
     /// How long faults are injected, from 5s to 1h [default: as in `mosaik-sim`]
     #[arg(long = "for", value_name = "DURATION")]

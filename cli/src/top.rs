@@ -117,8 +117,7 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
                 .into(),
         );
     }
-    // The variable may be set for all runs of `top`.
-    if arguments.port.is_some() && !arguments.web && std::env::var_os("MOSAIK_TOP_PORT").is_none() {
+    if arguments.port.is_some() && !arguments.web {
         return Err("--port needs --web".into());
     }
     let runtime = process::runtime(1)?;

@@ -15,18 +15,8 @@ use serde_json::Value;
 
 use crate::common::clear_env;
 
-/// The commands on a data directory whose `--timeout` only ends a failure, as their variables spell them.
-const OPERATIONS: [&str; 9] = [
-    "BACKUP",
-    "COMPACT",
-    "DELETE",
-    "GROUPS",
-    "MEMBERS",
-    "REMOVE_MEMBER",
-    "RETIRE",
-    "TRANSFER",
-    "YIELD",
-];
+/// The commands on a data directory whose `--timeout` only ends a failure.
+const OPERATIONS: &str = "backup compact delete groups members remove-member retire transfer yield";
 
 /// An isolated test host: a temporary working directory with its own registry of local nodes.
 pub(crate) struct Host(pub(crate) TempDir);
@@ -59,8 +49,7 @@ impl Host {
             .current_dir(self.0.path())
             .env("MOSAIK_RUNTIME_DIR", self.0.join("book"));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
-        command.envs(operation_timeouts());
-        for word in words.split_whitespace() {
+        for word in with_operation_timeout(words).split_whitespace() {
             match word.split_once('=').filter(|_| word.starts_with("MOSAIK_")) {
                 Some((name, value)) => command.env(name, value),
                 None => command.arg(word),
@@ -141,12 +130,28 @@ pub(crate) fn duration_arg(duration: Duration) -> String {
     format!("{}ms", duration.as_millis())
 }
 
-/// Returns the variables with which the timeouts of commands on a data directory only detect a hang.
-pub(crate) fn operation_timeouts() -> impl Iterator<Item = (String, String)> {
-    // `recover` lets its timeout expire to confirm that there is no quorum, so it keeps its default.
-    let recover = ("RECOVER", scaled(Duration::from_secs(15)));
-    let limits = OPERATIONS.into_iter().map(|name| (name, timeout())).chain([recover]);
-    limits.map(|(name, limit)| (format!("MOSAIK_{name}_TIMEOUT"), duration_arg(limit)))
+/// Gives a command on a data directory a `--timeout` that only detects a hang, unless it has one.
+pub(crate) fn with_operation_timeout(words: &str) -> String {
+    let name = words.split_whitespace().next().unwrap_or_default();
+    let limit = match name {
+        _ if words.contains("--timeout") => return words.into(),
+        // `recover` lets its timeout expire to confirm that there is no quorum, so it keeps its default.
+        "recover" => scaled(Duration::from_secs(15)),
+        _ if OPERATIONS.split(' ').any(|it| it == name) => timeout(),
+        _ => return words.into(),
+    };
+    words.replacen(name, &format!("{name} --timeout {}", duration_arg(limit)), 1)
+}
+
+/// Does the same for each call of `mosaik` in a line of a shell.
+#[cfg(target_os = "linux")]
+pub(crate) fn with_operation_timeouts(script: &str) -> String {
+    if script.contains("--timeout") {
+        return script.into();
+    }
+    let mut parts = script.split("mosaik ");
+    let start = parts.next().map(str::to_owned);
+    Vec::from_iter(start.into_iter().chain(parts.map(with_operation_timeout))).join("mosaik ")
 }
 
 /// Returns doubling values for a `--timeout` that has to expire, but also limits earlier steps.

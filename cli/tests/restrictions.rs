@@ -14,6 +14,8 @@ struct Restriction {
     command: String,
     flag: String,
     takes_json: bool,
+    /// False if the command refuses the variable that is named after the option.
+    reads_variable: bool,
 }
 
 /// Adds the restrictions of a command and of those below it, with one command for each variable.
@@ -21,14 +23,20 @@ fn find_restrictions(host: &Host, command: &str, found: &mut BTreeMap<String, Re
     let help = CommandOutput::of(&mut host.command(&format!("{command} -h"))).success();
     for option in help.split("\n  ").filter(|line| !line.is_empty()).fold(Vec::new(), join_lines) {
         let word = |start| option.split([' ', ']']).find(|word| word.starts_with(start));
-        if let (Some(flag), Some((_, variable))) = (word("--"), option.split_once("[env: "))
+        if let Some(flag) = word("--")
             && option.contains("[restriction]")
         {
-            let variable = variable.split(']').next().expect("a name");
-            let takes_json = option.contains("<JSON>");
-            let restriction =
-                Restriction { command: command.into(), flag: flag.into(), takes_json };
-            found.entry(variable.into()).or_insert(restriction);
+            let read = option.split_once("[env: ").and_then(|(_, rest)| rest.split(']').next());
+            let unread = format!("MOSAIK{command} {}", &flag[2..]).replace([' ', '-'], "_");
+            let restriction = Restriction {
+                command: command.into(),
+                flag: flag.into(),
+                takes_json: option.contains("<JSON>"),
+                reads_variable: read.is_some(),
+            };
+            found
+                .entry(read.map_or_else(|| unread.to_uppercase(), Into::into))
+                .or_insert(restriction);
         }
     }
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
@@ -54,7 +62,7 @@ fn is_refused(ran: &CommandOutput, flag: &str, variable: &str) -> bool {
     ran.code == 2 && (error.contains(flag) || error.contains(variable))
 }
 
-/// CLI-02, CLI-03
+/// CLI-02, CLI-03, CLI-11
 #[test]
 fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
     let host = Host::new();
@@ -64,7 +72,7 @@ fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
     for known in known.split(' ') {
         assert!(restrictions.contains_key(&format!("MOSAIK_{known}")), "{known}");
     }
-    for (variable, Restriction { command, flag, takes_json }) in &restrictions {
+    for (variable, Restriction { command, flag, takes_json, reads_variable }) in &restrictions {
         // The variable of `--strict` has no effect beside the option.
         let strict = if flag == "--strict" { "MOSAIK_STRICT=on" } else { "--strict" };
         for value in VOID.into_iter().filter(|value| !(*takes_json && *value == "\"\"")) {
@@ -82,7 +90,7 @@ fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
         let ran =
             CommandOutput::of(host.command(&format!("{command} --unknown")).env(variable, ""));
         if ran.err.contains(&format!("warning: {variable} is empty")) {
-            assert!(!AUDIENCES.contains(&flag.as_str()), "{variable}");
+            assert!(*reads_variable && !AUDIENCES.contains(&flag.as_str()), "{variable}");
         } else {
             let ran = CommandOutput::of(host.command(command).env(variable, ""));
             assert!(is_refused(&ran, flag, variable), "{variable}: {ran:?}");

@@ -119,8 +119,7 @@ fn conflicting_options_and_a_used_port_are_explained() {
     let server = Server::start(&host);
     let run = |words: &str| CommandOutput::of(&mut host.command(words));
     run("top --web --once").fails(2, &["cannot be combined with --once or --json"]);
-    run("top --web MOSAIK_TOP_JSON=1").fails(2, &["cannot be combined with --once or --json"]);
-    run("top --once MOSAIK_TOP_PORT=0 --timeout 1ms").fails(3, &["No node"]);
+    run("top --web --json").fails(2, &["cannot be combined with --once or --json"]);
     run("top --port 0").fails(2, &["--web"]);
     run(&format!("top --web --port {}", server.address.port())).fails(2, &["another --port"]);
 }

@@ -11,8 +11,8 @@ source "$SCRIPTS/lib/prometheus.sh"
 GUIDE=guides/cluster-without-rust.md
 PAGE=operations/deploying-a-service.md
 OPERATOR_HOME=/srv/ada
-# The default timeouts are too short for a busy machine, and no one is here to confirm a plan.
-UNATTENDED=(MOSAIK_TIMEOUT=60s MOSAIK_GROUPS_TIMEOUT=60s MOSAIK_RESTORE_YES=on MOSAIK_REMOVE_MEMBER_YES=on MOSAIK_RETIRE_YES=on)
+# The default timeout is too short for a busy machine.
+UNATTENDED=(MOSAIK_TIMEOUT=60s)
 
 replica_of() {
   in_host "$1" sh -c 'mosaik get load --stale --node "$(mosaik key id /var/lib/mosaik)" \

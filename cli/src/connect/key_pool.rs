@@ -15,6 +15,8 @@ use std::{
 
 use mosaik::SecretKey;
 
+use crate::input;
+
 /// The number of keys that commands wait for.
 const SHARED_KEYS: usize = 8;
 /// The number of key files. Those beyond [`SHARED_KEYS`] are used only if waiting is in vain.
@@ -55,7 +57,8 @@ pub(super) fn directories() -> Vec<PathBuf> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim().replace('/', "_");
     // A user that can write to the runtime directory could replace the pool after it was checked.
-    let runtime = path("MOSAIK_RUNTIME_DIR").filter(|dir| !sys::may_be_shared(dir));
+    let runtime = input::variable("MOSAIK_RUNTIME_DIR").filter(|dir| !dir.is_empty());
+    let runtime = runtime.map(PathBuf::from).filter(|dir| !sys::may_be_shared(dir));
     let runtime = runtime.map(|dir| dir.join("guest-keys"));
     let state = state.map(|dir| dir.join("mosaik/guest-keys").join(host));
     let temporary = env::temp_dir().join(format!("mosaik-guest-keys-{}", sys::user().unwrap_or(0)));

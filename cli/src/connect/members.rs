@@ -21,13 +21,12 @@ use crate::{
 pub(crate) struct Members {
     /// Use only these nodes, as in `mosaik serve --members`: peer ids, claim:NAME=VALUE or anybody
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", value_parser = input::members)]
-    #[arg(restriction = Empty::Refused)]
     members: Option<AudienceArg>,
     /// The key or JWKS that verifies the tickets of --members claim:NAME=VALUE
-    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE", restriction = Empty::Warned)]
+    #[arg(long, env = "MOSAIK_REQUIRE_TICKET", value_name = "FILE")]
     require_ticket: Option<PathBuf>,
     /// An audience (`aud`) that the tickets of those members may have, as in `mosaik serve`; may be repeated
-    #[arg(long, env = "MOSAIK_AUDIENCE", value_name = "NAME", restriction = Empty::Warned)]
+    #[arg(long, env = "MOSAIK_AUDIENCE", value_name = "NAME")]
     audience: Vec<String>,
     /// The claim of their tickets that holds a member's id, as in `mosaik serve` [default: sub]
     #[arg(long, env = "MOSAIK_MEMBER_PEER_CLAIM", value_name = "NAME", value_parser = input::name)]

@@ -38,7 +38,7 @@ const DHT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The network that `--dht` implies. `MOSAIK_DHT` may be set for the nodes of this host, so it turns
 /// a command neither away from them, nor to an open network of strangers while they are down.
 static DHT_NETWORK: LazyLock<Option<&str>> = LazyLock::new(|| {
-    let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
+    let is_set = |name: &str| input::variable(name).is_some_and(|value| !value.is_empty());
     let is_passed = |flag: &str| {
         let mut words = env::args_os().take_while(|word| word != "--");
         words.any(|word| word.to_string_lossy().split('=').next() == Some(flag))

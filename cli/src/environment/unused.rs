@@ -1,14 +1,14 @@
 //! Warns of the `MOSAIK_*` variables that have no effect. A misspelled restriction would otherwise
 //! leave a member open without a trace.
 
+use std::ffi::OsStr;
+
 use clap::{ArgMatches, parser::ValueSource};
+use mosaik::__private::driver::values::{is_blank, repaired, trimmed};
 use strsim::jaro_winkler;
 
-use super::{ROOT, Selected, Variable, Variables, text_variables};
-use crate::input::is_blank;
+use super::{ROOT, SECRET, SERVERS, Selected, Variable, Variables, set_variables};
 
-/// The commands that run as services, and that have many options in common.
-pub(super) const SERVERS: [&str; 3] = ["MOSAIK_SERVE", "MOSAIK_NODE", "MOSAIK_HTTP"];
 /// The variables that `mosaik lock` gives to its command, and those of tests and benchmarks.
 const FOR_OTHER_PROGRAMS: [&str; 9] = [
     "MOSAIK_LOCK_NAME",
@@ -26,13 +26,17 @@ const OWN_BONUS: f64 = 0.03;
 
 impl Variables {
     pub(crate) fn warn_of_unused(&self, selected: &Selected<'_>) {
-        let Selected { prefix, command, matches } = selected;
-        let has_options = prefix != ROOT && self.0.iter().any(|it| it.command == *prefix);
+        let Selected { prefix, command, matches, .. } = selected;
+        let has_options = command.get_arguments().any(|option| option.get_long().is_some());
         // Hidden commands are started by another one, which has warned.
         if command.is_hide_set() || !has_options {
             return;
         }
-        for (name, value) in text_variables().filter(|(_, value)| !value.is_empty()) {
+        for (name, value) in set_variables().filter(|(_, value)| !trimmed(value).is_empty()) {
+            // `refuse_unread` reports these.
+            if selected.has_prefix_of(&name) && self.find(&name).is_none() {
+                continue;
+            }
             if let Some(problem) = self.problem(&name, &value, prefix, matches) {
                 errln!("warning: {} {problem}", name.escape_debug());
             }
@@ -42,7 +46,7 @@ impl Variables {
     fn problem(
         &self,
         given: &str,
-        value: &str,
+        value: &OsStr,
         command: &str,
         matches: &ArgMatches,
     ) -> Option<String> {
@@ -68,7 +72,9 @@ impl Variables {
         if let Some(own) = self.unset_guest_variable(name, command, matches) {
             return Some(format!("is for `node` and `serve`, and is ignored; clients read {own}"));
         }
-        variable.cleaned(value).map(|cleaned| {
+        let cleaned = trimmed(value);
+        let is_kept = value.to_str()? != cleaned && repaired(value, false).is_none();
+        (is_kept && name != SECRET).then(|| {
             format!(
                 "has stray characters, which are kept because the path {value:?} exists; rename \
                  that to {cleaned:?} while nothing uses it"
@@ -113,7 +119,7 @@ impl Variables {
     }
 
     /// Returns the most similar name. Users omit or add the command, so that part may differ.
-    fn nearest(&self, name: &str, command: &str) -> Option<&str> {
+    pub(super) fn nearest(&self, name: &str, command: &str) -> Option<&str> {
         let similarity = |variable: &Variable| {
             let whole = jaro_winkler(after(ROOT, name), after(ROOT, &variable.name));
             let commands = [command, &variable.command];
@@ -133,10 +139,10 @@ fn after<'a>(prefix: &str, name: &'a str) -> &'a str {
     strip(prefix).or_else(|| strip(ROOT)).unwrap_or(name)
 }
 
-fn is_for_other_program(name: &str, value: &str) -> bool {
+pub(super) fn is_for_other_program(name: &str, value: &OsStr) -> bool {
     FOR_OTHER_PROGRAMS.contains(&name)
         || name.starts_with("MOSAIK_TEST_")
-        || is_service_link(name, value)
+        || is_service_link(name, &value.to_string_lossy())
 }
 
 /// Returns true for what Kubernetes sets for each Service whose name starts with `mosaik`, such as

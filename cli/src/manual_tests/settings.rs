@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use clap::{Arg, ArgAction, Command, CommandFactory as _};
+use clap::{Arg, ArgAction, Command};
 use mosaik::{
     Network, NetworkBuilder,
     groups::ConsensusConfig,
@@ -10,7 +10,6 @@ use mosaik::{
 };
 
 use super::{check_generated, path, read, table};
-use crate::{environment, restriction};
 
 const PAGE: &str = "docs/reference/settings.md";
 /// The methods of the builder that a variable of `mosaik serve` stands for.
@@ -56,7 +55,7 @@ const LIBRARIES: [&str; 5] = ["driver", "host", "json", "smol-pool", "storage"];
 
 #[test]
 fn the_manual_lists_every_setting() {
-    let root = environment::bind(restriction::complete(crate::Arguments::command()));
+    let root = crate::definition();
     let [serve, node, http] =
         ["serve", "node", "http"].map(|name| root.find_subcommand(name).expect(name));
     let of_serve = options(serve);

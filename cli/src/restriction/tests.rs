@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use clap::CommandFactory as _;
-
 use super::*;
-use crate::environment;
 
 /// The options that permit nothing more when they are unset. One whose name is that of a restriction
-/// elsewhere is listed by its variable.
+/// elsewhere is listed by its variable, or without one as `MOSAIK_<COMMAND>_<OPTION>`.
 const HARMLESS: [&str; 10] = [
     // Grants and relaxations.
     "admins inspection allow-non-expiring never-expires leeway root insecure stale allow-stale yes \
@@ -50,19 +47,21 @@ impl Declared {
     }
 }
 
-fn options_of(command: &Command) -> Vec<Declared> {
+fn options_of(command: &Command, prefix: &str) -> Vec<Declared> {
+    let prefix = format!("{prefix}{}_", command.get_name());
     let own = command.get_arguments().filter_map(|option| {
-        Some(Declared {
-            long: option.get_long()?.into(),
-            variable: option.get_env()?.to_str()?.into(),
-            mark: Empty::of(option),
-        })
+        let long = option.get_long()?;
+        let variable = match option.get_env() {
+            Some(name) => name.to_str()?.into(),
+            None => format!("{prefix}{long}").to_uppercase().replace('-', "_"),
+        };
+        Some(Declared { long: long.into(), variable, mark: of(option) })
     });
-    own.chain(command.get_subcommands().flat_map(options_of)).collect()
+    own.chain(command.get_subcommands().flat_map(|inner| options_of(inner, &prefix))).collect()
 }
 
 fn options() -> Vec<Declared> {
-    options_of(&environment::bind(complete(crate::Arguments::command())))
+    options_of(&crate::definition(), "")
 }
 
 #[test]

@@ -15,10 +15,7 @@ use mosaik::{
     tickets::Jwt,
 };
 
-use crate::{
-    input::{self, AudienceArg, audience},
-    restriction::{Empty, Restriction as _},
-};
+use crate::input::{self, AudienceArg, audience};
 
 /// The members without `--rights` that the log names.
 const NAMED_MEMBERS: usize = 64;
@@ -29,23 +26,21 @@ pub(super) struct Audiences {
     /// Who may be a member, and so has all data and a vote: peer ids, or claim:NAME=VALUE. Required
     /// if --readers, --writers or --creators is narrowed. Clients pass the same value
     #[arg(long, env = "MOSAIK_MEMBERS", value_name = "WHO", default_value = "anybody")]
-    #[arg(value_parser = input::members, restriction = Empty::Refused)]
+    #[arg(value_parser = input::members)]
     members: AudienceArg,
     /// Who may read: anybody (that the member admits), nobody, a comma-separated list of peer ids, or
     /// claim:NAME=VALUE for the holders of a ticket with that claim
     #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
-    #[arg(restriction = Empty::Refused)]
     readers: AudienceArg,
     /// Who may write
     #[arg(long, value_name = "WHO", default_value = "anybody", value_parser = audience)]
-    #[arg(restriction = Empty::Refused)]
     writers: AudienceArg,
     /// Who may create and drop names [default: the writers]
-    #[arg(long, value_name = "WHO", value_parser = audience, restriction = Empty::Refused)]
+    #[arg(long, value_name = "WHO", value_parser = audience)]
     creators: Option<AudienceArg>,
     /// Limit each client to the names in the claims `read` and `write` of its ticket. Needs
     /// --require-ticket and --members; set it on all members
-    #[arg(long, env = "MOSAIK_RIGHTS", restriction = Empty::Refused)]
+    #[arg(long, env = "MOSAIK_RIGHTS")]
     rights: bool,
     /// Who may run groups, members, backup and remove-member with --remote: peer ids or
     /// claim:NAME=VALUE. A backup has all data [default: nobody]

@@ -19,8 +19,6 @@ fn warnings(command: &str, variables: &[(&str, &str)]) -> Vec<String> {
 fn an_unused_variable_gets_a_warning_with_the_nearest_name() {
     for (command, unused, nearest) in [
         ("serve", "MOSAIK_WRITERS", "MOSAIK_SERVE_WRITERS"),
-        ("serve", "MOSAIK_SERVE_MEMBERS", "MOSAIK_MEMBERS"),
-        ("serve", "MOSAIK_SERVE_ADMINISTRATORS", "MOSAIK_SERVE_ADMINS"),
         ("serve", "mosaik_serve_readers", "MOSAIK_SERVE_READERS"),
         ("serve", "MOSAIK_CLAIM", "MOSAIK_SERVE_CLAIM"),
         ("serve", "MOSAIK_NODE_CLAIM", "MOSAIK_SERVE_CLAIM"),
@@ -28,12 +26,44 @@ fn an_unused_variable_gets_a_warning_with_the_nearest_name() {
         ("node", "MOSAIK_SECERT", "MOSAIK_SECRET"),
         ("http", "MOSAIK_TOKEN_FILE", "MOSAIK_HTTP_TOKEN_FILE"),
         ("put", "MOSAIK_NETWROK", "MOSAIK_NETWORK"),
-        ("ticket verify", "MOSAIK_MAX_AGE", "MOSAIK_TICKET_VERIFY_MAX_AGE"),
+        ("ticket verify", "MOSAIK_STRCT", "MOSAIK_STRICT"),
     ] {
         let warnings = warnings(command, &[(unused, "confidential")]);
         let [warning] = &warnings[..] else { panic!("{unused}: {warnings:?}") };
         assert!(warning.contains(unused) && warning.ends_with(nearest), "{warning}");
         assert!(!warning.contains("confidential"), "{warning}");
+    }
+}
+
+#[test]
+fn cli_11_a_variable_with_the_prefix_of_a_command_stops_it() {
+    let host = Host::new();
+    for (command, variable, advice) in [
+        ("restore file data --yes", "MOSAIK_RESTORE_CHECK", "pass --check"),
+        ("restore file", "MOSAIK_RESTORE_CHECK", "pass --check"),
+        ("delete data --group a --yes", "MOSAIK_DELETE_COLLECTION", "pass --collection"),
+        ("delete data --group a", "MOSAIK_DELETE_YES", "pass --yes"),
+        ("del m", "MOSAIK_DEL_PREFIX", "pass --prefix"),
+        ("ls", "MOSAIK_LS_NETWORK", "pass --network or set MOSAIK_NETWORK"),
+        ("ticket keygen issuer.pem", "MOSAIK_TICKET_KEYGEN_ALG", "pass --alg"),
+        ("key generate key", "MOSAIK_KEY_GENERATE_FILE", "see --help"),
+        ("serve data", "MOSAIK_SERVE_MEMBERS", "set MOSAIK_MEMBERS"),
+        ("serve data", "MOSAIK_SERVE_ADMINISTRATORS", "the nearest is MOSAIK_SERVE_ADMINS"),
+    ] {
+        let ran = CommandOutput::of(host.cli(command).env(variable, "confidential"));
+        assert!(!ran.err.contains("confidential") && !ran.err.contains("warning"), "{ran:?}");
+        ran.fails(2, &[&format!("{variable} is set, but"), advice]);
+        CommandOutput::of(host.cli(&format!("{command} --help")).env(variable, "1")).success();
+    }
+    let mut delete = host.cli("delete data --group a --yes");
+    CommandOutput::of(delete.env("MOSAIK_DELETE_COLLECTION", "")).fails(2, &["pass --collection"]);
+    assert_eq!(fs::read_dir(host.0.path()).unwrap().count(), 0, "a command has run");
+
+    let others = ["MOSAIK_KEY", "MOSAIK_SECRET_FILE", "MOSAIK_TICKET", "MOSAIK_DELETE_YES"];
+    for command in ["key generate key", "secret generate secret", "ticket keygen issuer.pem"] {
+        let mut command = host.cli(command);
+        command.envs(others.map(|name| (name, "1"))).env("MOSAIK_TICKET_KEYGEN_ALG", "");
+        CommandOutput::of(&mut command).success();
     }
 }
 
@@ -96,18 +126,19 @@ fn stray_characters_in_variables_are_ignored() {
         ("MOSAIK_SECRET_FILE", "secret\r"),
         ("MOSAIK_AUTOPILOT", "on\r"),
         ("MOSAIK_KEY", "\r"),
+        ("MOSAIK_TAG", "a , b\r"),
     ]);
     let member = Process::start("member", &mut serve);
     member.wait_for_line("Listening on");
     assert!(host.0.join("http.token").is_file() && host.0.join("data/key").is_file());
 
-    // Spaces are part of a key.
-    for line in ["create map m", "put m a 1", "put m 'a b' 2"] {
-        host.ok(&format!("{line} --secret-file secret"));
-    }
+    let mut create = host.cli("create map m");
+    let runtime = format!("{}\r", host.0.join("book").display());
+    create.envs([("MOSAIK_SECRET_FILE", "secret\r"), ("MOSAIK_RUNTIME_DIR", &runtime)]);
+    CommandOutput::of(&mut create).success();
+    // The command line replaces such a variable too.
     let mut list = host.cli("get m --secret-file secret");
-    let listed = CommandOutput::of(list.env("MOSAIK_GET_FROM", "a \r")).success();
-    assert_eq!(listed, r#"{"key":"a b","value":2}"#);
+    CommandOutput::of(list.env("MOSAIK_SECRET_FILE", "missing\r")).success();
     stop(member);
 }
 

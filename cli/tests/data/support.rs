@@ -7,13 +7,13 @@ use std::{
 
 use mosaik_testkit::{CommandOutput, Process, timeout};
 
-use crate::host::{Host, duration_arg};
+use crate::host::{Host, duration_arg, with_operation_timeout};
 
 impl Host {
     /// Builds a command from words that may be in single quotes. Its timeout only detects a hang.
     pub(crate) fn cli(&self, line: &str) -> Command {
         let mut command = self.command(&format!("MOSAIK_TIMEOUT={}", duration_arg(timeout())));
-        for (index, part) in line.split('\'').enumerate() {
+        for (index, part) in with_operation_timeout(line).split('\'').enumerate() {
             match index % 2 {
                 0 => command.args(part.split_whitespace()),
                 _ => command.arg(part),

@@ -13,7 +13,7 @@ use std::{
 use mosaik_sim::netns::Hosts;
 use mosaik_testkit::{CommandOutput, Process, TempDir, example, scaled, timeout};
 
-use crate::host::{duration_arg, has_programs, operation_timeouts};
+use crate::host::{duration_arg, has_programs, with_operation_timeouts};
 
 const LOCALHOST: &str = "127.0.0.1 localhost\n::1 localhost\n";
 /// The directories that each host has for itself. `tmp` is last, because it contains the others.
@@ -91,7 +91,8 @@ impl Host {
     pub(crate) fn command(&self, script: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.pid, "--mount", "--net", "--pid", "--uts"]);
-        command.args(self.spec.prefix()).args(timeout_variables()).args(["sh", "-c", script]);
+        command.args(self.spec.prefix()).arg(timeout_variable());
+        command.args(["sh", "-c", &with_operation_timeouts(script)]);
         command
     }
 
@@ -136,11 +137,10 @@ impl Spec {
     }
 }
 
-/// Returns the arguments of `env` that replace the CLI's timeouts, which are too short for a busy
+/// Returns the argument of `env` that replaces the timeout of clients, which is too short for a busy
 /// machine.
-pub(crate) fn timeout_variables() -> Vec<String> {
-    let all = operation_timeouts().chain([("MOSAIK_TIMEOUT".into(), duration_arg(timeout()))]);
-    all.map(|(name, value)| format!("{name}={value}")).collect()
+pub(crate) fn timeout_variable() -> String {
+    format!("MOSAIK_TIMEOUT={}", duration_arg(timeout()))
 }
 
 /// Creates a LAN. Skips the test and returns `None` if that is not possible.

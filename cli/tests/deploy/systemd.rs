@@ -126,12 +126,12 @@ fn hosts_boot_before_their_names_resolve_and_restart_in_turn() {
     for (index, host) in (0..).zip(&hosts) {
         host.set_names(&names(&lan, index));
     }
-    let timeouts = host::timeout_variables().join(" ");
+    let timeout = host::timeout_variable();
     // An operator's shell does not have the service's variables.
     let check = |host: &Host| {
         for step in steps(DEPLOYING, "Check the hosts") {
             let command = step.command.strip_prefix("sudo ").expect("root runs the commands");
-            let output = host.run(&format!("env -i PATH=$PATH {timeouts} {command}"));
+            let output = host.run(&format!("env -i PATH=$PATH {timeout} {command}"));
             assert!(step.output.is_empty() || output == step.output.join("\n"));
         }
     };

@@ -15,8 +15,8 @@ use crate::{
 };
 
 const RUNBOOK: &str = include_str!("../../../docs/operations/runbook.md");
-const CONFIRMED: &str = "MOSAIK_REMOVE_MEMBER_YES=1 MOSAIK_RETIRE_YES=1 MOSAIK_RESTORE_YES=1 \
-                         MOSAIK_RECOVER_YES=1 MOSAIK_YIELD_YES=1 MOSAIK_DELETE_YES=1";
+/// The commands that ask for confirmation.
+const CONFIRMED: [&str; 6] = ["remove-member", "retire", "restore", "recover", "yield", "delete"];
 /// The bytes of a log file that precede its first entry.
 const LOG_HEADER: usize = 3 * 4096;
 
@@ -200,7 +200,8 @@ async fn run(cluster: &mut Cluster, section: &str) {
                 cluster.host.0.write(file, ran.out);
             }
             ["mosaik", ref words @ ..] => {
-                let ran = cluster.host.run(&format!("{} {CONFIRMED}", words.join(" "))).await;
+                let yes = if CONFIRMED.contains(&words[0]) { "--yes" } else { "" };
+                let ran = cluster.host.run(&format!("{} {yes}", words.join(" "))).await;
                 print!("{}{}", ran.err, ran.out);
                 assert_eq!(ran.code, 0);
             }

@@ -172,20 +172,12 @@ async fn variables_list_issuers_audiences_and_claims() {
     let issue = format!("ticket issue --key key --peer {} {claims}", peer_key.public());
     let jwt = host.run(&format!("{issue} --issuer i,j --audience b")).await.out;
     host.0.write("jwt", &jwt);
-    for (setting, code) in [
-        ("MOSAIK_TICKET_VERIFY_AUDIENCE=a,b", 0),
-        ("MOSAIK_TICKET_VERIFY_AUDIENCE=a,c", 1),
-        ("MOSAIK_TICKET_VERIFY_AUDIENCE=a,b --audience c", 1),
-        ("--audience a,b", 1),
-        ("--audience b MOSAIK_TICKET_VERIFY_ISSUER=i,j", 0),
-        (r#"--audience b MOSAIK_TICKET_VERIFY_CLAIM=y=["a","b=c"],z=a,b,x=1,"#, 0),
-        ("--audience b MOSAIK_TICKET_VERIFY_CLAIM=dn=CN=a,O=b", 0),
-        ("--audience b MOSAIK_TICKET_VERIFY_CLAIM=x=1,z=c", 1),
-    ] {
-        let ran = host.run(&format!("ticket verify jwt --key key {setting}")).await;
-        assert_eq!(ran.code, code, "{setting}: {ran:?}");
+    for (options, code) in [("--audience a --audience b", 0), ("--audience a,b", 1)] {
+        let ran = host.run(&format!("ticket verify jwt --key key {options}")).await;
+        assert_eq!(ran.code, code, "{options}: {ran:?}");
     }
-    let lists = "MOSAIK_AUDIENCE=a,b MOSAIK_NODE_CLAIM=x=1,z=a,b";
+    let claims = r#"y=["a","b=c"],z=a,b,x=1,dn=CN=a,O=b"#;
+    let lists = format!("MOSAIK_ISSUER=i,j MOSAIK_AUDIENCE=a,b MOSAIK_NODE_CLAIM={claims}");
     let node = host.start(&format!("{NODE} --require-ticket key {lists}"));
     let started = next_json(&node, |_| true);
     let peer = host.builder("peer").with_secret_key(peer_key);

@@ -7,18 +7,11 @@ mod restrictions;
 mod tests;
 pub(crate) mod values;
 
-use std::{
-    collections::BTreeMap,
-    env,
-    ffi::{OsStr, OsString},
-    io,
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, env, ffi::OsString, io, path::PathBuf};
 
-use mosaik_host::internal::fs;
 use mosaik_proto::raft::Founders;
 
-use self::values::is_blank;
+use self::values::{is_blank, trimmed};
 use super::{config::Config, error::Error, failure_domain, inspect::Inspection};
 use crate::bootstrap::seed::{DEFAULT_PORT, Seeds as _};
 
@@ -106,7 +99,7 @@ impl Environment {
     /// Returns the number of seeds.
     fn apply_seeds(&mut self, config: &mut Config) -> usize {
         const NAME: &str = "MOSAIK_BOOTSTRAP";
-        if self.variables.get(NAME).is_some_and(|value| cleaned(value).is_empty()) {
+        if self.variables.get(NAME).is_some_and(|value| trimmed(value).is_empty()) {
             tracing::warn!("{NAME} is empty, so it adds no seed; set a value, or remove it");
         }
         let seeds = values::seeds(&self.list(NAME, values::seed));
@@ -187,7 +180,7 @@ impl Environment {
             }
             _ => READ_ELSEWHERE.iter().any(|start| name.starts_with(start)),
         };
-        let remaining = self.variables.iter().map(|(name, value)| (name.as_str(), cleaned(value)));
+        let remaining = self.variables.iter().map(|(name, value)| (name.as_str(), trimmed(value)));
         remaining
             .filter(move |(name, value)| !value.is_empty() && !has_effect(name, value))
             .map(|(name, _)| name)
@@ -196,16 +189,14 @@ impl Environment {
     /// Removes a variable, and returns its value unless it is blank. Templates of services and
     /// containers often define unused variables as empty.
     fn take(&mut self, name: &'static str) -> Option<OsString> {
-        let value = self.variables.remove(name).filter(|value| !cleaned(value).is_empty())?;
+        let value = self.variables.remove(name).filter(|value| !trimmed(value).is_empty())?;
         self.applied.push(name);
         Some(value)
     }
 
     fn path(&mut self, name: &'static str) -> Option<PathBuf> {
         let value = self.take(name)?;
-        // A path that exists with its stray characters may hold data.
-        let is_literal = value.to_str().is_none() || fs::is_present(&value);
-        Some(if is_literal { value.into() } else { cleaned(&value).into() })
+        Some(values::repaired(&value, false).map_or_else(|| value.into(), PathBuf::from))
     }
 
     fn value<T>(&mut self, name: &'static str, parse: Parser<T>) -> Option<T> {
@@ -220,7 +211,7 @@ impl Environment {
 
     fn text(&mut self, name: &'static str) -> Option<String> {
         let text = self.take(name)?.into_string();
-        text.map_err(|text| self.invalid(name, &cleaned(&text), "expected UTF-8")).ok()
+        text.map_err(|text| self.invalid(name, &trimmed(&text), "expected UTF-8")).ok()
     }
 
     fn parse<T>(&mut self, name: &str, text: &str, parse: Parser<T>) -> Option<T> {
@@ -242,8 +233,3 @@ pub(super) fn advise(error: Error) -> Error {
 }
 
 type Parser<T> = fn(&str) -> Result<T, &'static str>;
-
-/// Returns a value without what a file of variables can add to it.
-fn cleaned(value: &OsStr) -> String {
-    value.to_string_lossy().trim_matches(is_blank).into()
-}

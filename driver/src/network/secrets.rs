@@ -13,7 +13,7 @@ use mosaik_host::internal::fs;
 use mosaik_proto::links::{SecretError, Secrets};
 
 use super::{LocalNode, error::Error};
-use crate::shared::Shared;
+use crate::shared::{Shared, env_flags::variable};
 
 /// The environment variable that holds the secrets.
 const VARIABLE: &str = "MOSAIK_SECRET";
@@ -36,9 +36,9 @@ impl SecretSources {
     /// Returns the node's initial secrets. The environment is used only if the program set none.
     pub(crate) fn load(&mut self, strict: bool) -> Result<Option<Secrets>, Error> {
         if self.given.is_empty() && self.file.is_none() {
-            let var = |name| env::var_os(name).filter(|_| !self.ignore_env);
+            let file = variable(FILE_VARIABLE).filter(|_| !self.ignore_env);
             // An empty variable is an error, so that a failed substitution never opens a network.
-            match (var(FILE_VARIABLE), var(VARIABLE)) {
+            match (file, env::var_os(VARIABLE).filter(|_| !self.ignore_env)) {
                 (Some(file), _) if !file.is_empty() => self.file = Some(file.into()),
                 (_, Some(text)) => {
                     let secrets = text.to_string_lossy().parse();

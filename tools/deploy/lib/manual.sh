@@ -4,6 +4,8 @@
 # The shells that get a command whose prompt names no host.
 EVERY_HOST=()
 declare -A keyboards statuses
+# Adds options to the commands: a busy machine needs a longer timeout, and no one is here to confirm a plan.
+UNATTENDED_OPTIONS='/--timeout/! s/mosaik groups /&--timeout 60s /; /--yes/! s/mosaik (restore|remove-member|retire) [^|<>#]*/& --yes /'
 
 # open_shell NAME [COMMAND...]: starts a shell that keeps its variables and jobs. COMMAND enters a host.
 open_shell() {
@@ -52,7 +54,7 @@ code_of() {
 # follow PAGE HEADING [SED_SCRIPT]: runs the commands of a section, after replacing its placeholders.
 follow() {
   local lines at=0 prompt command expected hosts host
-  mapfile -t lines < <(code_of "$1" "$2" console | sed -E "${3:-}")
+  mapfile -t lines < <(code_of "$1" "$2" console | sed -E "${3:-}" | sed -E "$UNATTENDED_OPTIONS")
   ((${#lines[@]} > 0)) || fail "$1 has no commands under \"$2\""
   while ((at < ${#lines[@]})); do
     prompt=${lines[at]%%\$ *}

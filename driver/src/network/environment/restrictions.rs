@@ -1,28 +1,33 @@
 //! Fails the start if a variable limits access in `mosaik serve`, and would not do so here.
 
-use super::{Environment, cleaned, values};
+use super::{Environment, values};
 use crate::network::{access, config::Config};
 
 /// A restriction of `mosaik serve` that needs code in a program. Those of the HTTP gateway are not
 /// listed, because the node has no gateway that they could protect.
-struct Restriction {
-    variable: &'static str,
+#[derive(Debug)]
+pub struct Restriction {
+    /// The name of its variable.
+    pub variable: &'static str,
     /// The method with which a program applies it.
     method: &'static str,
-    empty: Empty,
+    /// What an empty value leads to.
+    pub empty: Empty,
 }
 
-/// What an empty value leads to, as in the CLI (CLI-02, CLI-03).
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Empty {
+/// What an empty value of a restriction leads to (CLI-02, CLI-03).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Empty {
+    /// An error. This is the choice for every new restriction.
     Refused,
     /// A warning, and an error on a strict node.
     Warned,
-    /// A warning, also on a strict node.
+    /// A warning, also on a strict node. For a list of exclusions, which may well be empty.
     Allowed,
 }
 
-const RESTRICTIONS: [Restriction; 12] = [
+/// The restrictions of a member. The CLI marks the options that have these variables.
+pub const RESTRICTIONS: [Restriction; 12] = [
     Restriction::new("MOSAIK_DENY", "Admission::deny", Empty::Allowed),
     Restriction::new("MOSAIK_REQUIRE_TICKET", "NetworkBuilder::require_ticket", Empty::Warned),
     Restriction::new("MOSAIK_ISSUER", "Jwt::allow_issuer", Empty::Warned),
@@ -39,6 +44,13 @@ const RESTRICTIONS: [Restriction; 12] = [
 
 /// The restrictions that every node applies, if their names are exact.
 const OF_EVERY_NODE: [&str; 3] = ["MOSAIK_SECRET", "MOSAIK_SECRET_FILE", "MOSAIK_STRICT"];
+
+impl Empty {
+    /// Returns true if an empty value is an error.
+    pub fn is_refused(self, is_strict: bool) -> bool {
+        self == Self::Refused || self == Self::Warned && is_strict
+    }
+}
 
 impl Restriction {
     const fn new(variable: &'static str, method: &'static str, empty: Empty) -> Self {
@@ -91,7 +103,7 @@ impl Environment {
             let Some(restriction) = RESTRICTIONS.iter().find(|it| it.variable == name) else {
                 return true;
             };
-            let value = cleaned(value);
+            let value = values::trimmed(value);
             if !values::is_void(&value) {
                 if !restriction.is_default(&value) {
                     self.problems.push(format!(
@@ -100,9 +112,7 @@ impl Environment {
                         restriction.method
                     ));
                 }
-            } else if restriction.empty == Empty::Refused
-                || restriction.empty == Empty::Warned && access::is_strict(config)
-            {
+            } else if restriction.empty.is_refused(access::is_strict(config)) {
                 self.problems.push(format!("{name} is empty. Remove it"));
             } else {
                 tracing::warn!("{name} is empty, and restricts nothing; remove it");

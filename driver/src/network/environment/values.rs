@@ -7,15 +7,12 @@ use std::{
 
 use mosaik_proto::PeerId;
 
+pub use super::restrictions::{Empty, RESTRICTIONS, Restriction};
 use crate::bootstrap::seed::DEFAULT_PORT;
+pub use crate::shared::env_flags::{is_blank, repaired, trimmed, variable};
 
 /// The port for metrics if only an IP address is given.
 const METRICS_PORT: u16 = 9400;
-
-/// Returns true for white space and the byte-order mark.
-pub fn is_blank(character: char) -> bool {
-    character.is_whitespace() || character == '\u{feff}'
-}
 
 /// Parses a non-empty name, without surrounding whitespace or a byte-order mark.
 pub fn name(text: &str) -> Result<String, &'static str> {
@@ -43,8 +40,8 @@ pub(super) fn canonical(name: &str) -> String {
     name.trim_matches(is_blank).to_ascii_uppercase()
 }
 
-/// Parses `on` or `off`, with the synonyms that the CLI's parser accepts.
-pub(super) fn switch(text: &str) -> Result<bool, &'static str> {
+/// Parses `on` or `off`, or a synonym.
+pub fn switch(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "on" | "true" | "t" | "yes" | "y" | "1" => Ok(true),
         "off" | "false" | "f" | "no" | "n" | "0" => Ok(false),

@@ -8,7 +8,6 @@ mod unix;
 mod windows;
 
 use std::{
-    env,
     ffi::OsString,
     fs, io,
     path::{Path, PathBuf},
@@ -20,6 +19,7 @@ pub(super) use self::sys::{create_private, hides_files, same_file};
 use self::unix as sys;
 #[cfg(windows)]
 use self::windows as sys;
+use crate::shared::env_flags::variable;
 
 const OWNED_BY_ANOTHER: &str = "the directory is owned by another user";
 const WRITABLE_BY_OTHERS: &str = "the directory is writable by other users";
@@ -53,7 +53,7 @@ enum Dir {
 impl Directories {
     /// Returns the current user's default runtime directories.
     pub(super) fn standard() -> Self {
-        Self::new(choose(env::var_os("MOSAIK_RUNTIME_DIR")))
+        Self::new(choose(variable("MOSAIK_RUNTIME_DIR")))
     }
 
     pub(super) fn at(path: PathBuf) -> Self {
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_temporary_directory_is_used_after_logout() {
-        let dir = mosaik_testkit::TempDir::absent_in(env::temp_dir());
+        let dir = mosaik_testkit::TempDir::absent_in(std::env::temp_dir());
         let (session, temporary) = (dir.join("session"), dir.join("temporary"));
         sys::create_dir(&session).unwrap();
         let directories = Directories::new(vec![
