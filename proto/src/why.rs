@@ -12,6 +12,7 @@ use crate::{
     limits,
     streams::type_mismatch::Difference,
     support::{paths::DialError, refusals::Refusal},
+    wire::CloseCode,
 };
 
 /// A diagnostic query about the streams, functions and groups with a given name.
@@ -175,6 +176,9 @@ impl fmt::Display for Reason {
             ),
             Self::NotAllowed => {
                 f.write_str("does not pass this node's `require`, or has no valid ticket")
+            }
+            Self::Refused(refusal) if refusal.code == CloseCode::VERSION_MISMATCH => {
+                write!(f, "{}", refusal.advise())
             }
             Self::Refused(refusal) => write!(f, "{refusal}"),
             Self::Unreachable(error @ DialError::Timeout) => write!(

@@ -5,6 +5,8 @@ use serde::Serialize;
 
 const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in a program, \
                              --secret-file for this tool, or MOSAIK_SECRET for either.";
+const VERSION_ADVICE: &str = "Upgrade the older node. One before 0.1.7 must be upgraded to 0.1.7 first, unless you stop \
+    all nodes and upgrade them together.";
 const QUORUM_ADVICE: &str = "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
     member. If they had no data directory and are known to have ended, the group resumes by itself after \
     `dead_voter_timeout` (60 s by default). See docs/operations/runbook.md.";
@@ -102,7 +104,7 @@ const fn title_and_advice(cause: Cause) -> (&'static str, &'static str) {
             "Use the same network name on both nodes; names are sensitive to case and spaces.",
         ),
         Cause::Secret => ("secret mismatch", SECRET_ADVICE),
-        Cause::Version => ("version mismatch", "Update the older of the two programs."),
+        Cause::Version => ("version mismatch", VERSION_ADVICE),
         Cause::Denied => (
             "denied key",
             "Check `admission().deny` and `with_admission` on the node that refuses the connection.",

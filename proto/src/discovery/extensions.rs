@@ -53,9 +53,6 @@ macro_rules! abilities {
         impl Abilities {
             $($(#[$doc])* $visibility const $name: Self = Self(1 << $bit);)*
 
-            /// The protocol features that this version supports with any driver.
-            pub const OURS: Self = Self($((1 << $bit))|*);
-
             const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("FIRST_VOTERS", Self::FIRST_VOTERS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS), ("REFUSED_LOG", Self::REFUSED_LOG)];
         }
     };
@@ -155,6 +152,13 @@ abilities! {
 pub struct Abilities(u128);
 
 impl Abilities {
+    /// The 37 features of release 0.1.7, which every connected peer has (LINK-49). They are still
+    /// advertised one by one, because a node of that release tests each before it uses it.
+    pub const BASELINE: Self = Self(0x003b_16b4_2500_a296_feff);
+
+    /// The protocol features that this version supports with any driver.
+    pub const OURS: Self = Self::BASELINE;
+
     /// Accepts tracing spans with items, calls and commands (TRC-01). Not part of
     /// [`OURS`](Self::OURS): only a driver with tracing enabled advertises it.
     pub const SPANS: Self = Self(1 << 32);

@@ -6,7 +6,7 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::{net::SocketAddr, time::Duration};
 
 use super::{
-    Candidate, CandidateSource, Catalog, Config, Output, Probe, SearchObstacles,
+    Abilities, Candidate, CandidateSource, Catalog, Config, Output, Probe, SearchObstacles,
     context::Cx,
     liveness::Liveness,
     obstacles::Obstacles,
@@ -365,7 +365,12 @@ impl Search {
         let seeds_until =
             dialling.then(|| self.started + limits::EVENTUAL_ABSENT).max(self.records_until);
         let seeds = self.seeds.review(cx.me, connected, contact).filter(|_| !self.solo);
-        let obstacles = self.obstacles.review(|peer| connected && !is_unknown(peer), now);
+        // The record of an outdated peer does not last, because every dial to it fails.
+        let is_outdated = |peer: &PeerId| {
+            catalog.get(peer).is_some_and(|entry| !entry.abilities().has(Abilities::BASELINE))
+        };
+        let sees = |peer: &PeerId| connected && !is_unknown(peer) && !is_outdated(peer);
+        let obstacles = self.obstacles.review(sees, now);
         let obstacles = if self.solo { SearchObstacles::NONE } else { obstacles };
         let mut until = None;
         let looking = match self.sources {

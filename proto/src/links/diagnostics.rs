@@ -190,7 +190,8 @@ impl Diagnostics {
                 tracing::warn!(%peer, "network secret mismatch: {}", refusal.advise());
             }
         } else if self.refusals.note(peer, by, code, now).is_some() {
-            if blocks {
+            // An outdated peer is part of this network even if only it dials, and may hold data.
+            if blocks || code == CloseCode::VERSION_MISMATCH {
                 tracing::warn!(%peer, "cannot connect to this peer: {}", refusal.advise());
             } else {
                 tracing::info!(%peer, "cannot connect to this peer: {refusal}");
@@ -219,13 +220,22 @@ fn record_failure(link: &Link, reason: DownReason, cx: &mut Cx<'_>) {
         Phase::AwaitReady(_) | Phase::Admitted(_) => true,
     };
     let is_ticket = |code| tickets::Refusal::of(code).is_some();
+    let fails_own_check = || {
+        cx.shared.own.record().is_some_and(|own| {
+            let validators = cx.shared.policy.validators();
+            tickets::validate_all(validators, own.as_authorized(), cx.env.now.wall).is_err()
+        })
+    };
     let failure = match (refusal(link, reason), reason) {
         (Some(code), _) if is_ticket(code) && has_our_hello => {
-            let fails_own_check = cx.shared.own.record().is_some_and(|own| {
-                let validators = cx.shared.policy.validators();
-                tickets::validate_all(validators, own.as_authorized(), cx.env.now.wall).is_err()
-            });
-            HandshakeFailure::Ticket { code, fails_own_check }
+            HandshakeFailure::Ticket { code, fails_own_check: fails_own_check() }
+        }
+        (Some(CloseCode::VERSION_MISMATCH), _) if has_our_hello => {
+            HandshakeFailure::Version { by_us: false, fails_own_check: fails_own_check() }
+        }
+        // This node reads a hello only from a peer that has proved the secret.
+        (_, DownReason::Local(CloseCode::VERSION_MISMATCH)) => {
+            HandshakeFailure::Version { by_us: true, fails_own_check: fails_own_check() }
         }
         _ if !is_our_dial => return,
         (Some(code), _) if code.is_about_secret() => HandshakeFailure::Foreign,
@@ -239,7 +249,7 @@ fn record_failure(link: &Link, reason: DownReason, cx: &mut Cx<'_>) {
 /// Returns the code of the peer, if it has closed the connection.
 const fn refusal(link: &Link, reason: DownReason) -> Option<CloseCode> {
     let DownReason::Closed(code) = reason else { return None };
-    // Versions without secrets take a proof for a protocol violation (LINK-22).
+    // A node that is too old to know secrets closes before its hello can be refused (LINK-22).
     Some(match (code, link.phase()) {
         (CloseCode::PROTOCOL_VIOLATION, Phase::AwaitProof) => CloseCode::SECRET_UNEXPECTED,
         _ => code,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::secrets::MAC_BYTES;
 use crate::{
-    discovery::{SignedPeerEntry, UnverifiedEntry},
+    discovery::{Abilities, SignedPeerEntry, UnverifiedEntry},
     ids::{NetworkId, PeerId},
     limits,
     wire::{self, CloseCode, PROTOCOL_VERSION},
@@ -62,7 +62,8 @@ impl Hello {
     }
 
     /// LINK-01: checks the protocol version, then the network id, then that the record belongs to
-    /// this peer, is within the limits and is validly signed.
+    /// this peer, is within the limits and is validly signed. LINK-49: last, that the peer is not
+    /// older than release 0.1.7.
     pub(super) fn check(
         payload: &[u8],
         network: &NetworkId,
@@ -84,6 +85,9 @@ impl Hello {
             && claimed.check_limits().is_ok();
         let entry = Some(entry).filter(|_| fits).and_then(UnverifiedEntry::verify);
         let entry = entry.ok_or(Refusal(CloseCode::PROTOCOL_VIOLATION))?;
+        if !entry.abilities().has(Abilities::BASELINE) {
+            return Err(Refusal(CloseCode::VERSION_MISMATCH));
+        }
         let version = HelloVersion { incarnation: entry.update_version().incarnation, serial };
         Ok(Self { version, entry })
     }

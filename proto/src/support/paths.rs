@@ -97,6 +97,8 @@ pub(crate) enum HandshakeFailure {
     Foreign,
     /// The peer has proved the secret, and refuses this node's ticket.
     Ticket { code: CloseCode, fails_own_check: bool },
+    /// The peer has proved the secret, and one of the two nodes refuses the other's version.
+    Version { by_us: bool, fails_own_check: bool },
     /// The peer's deny list or predicate refuses this node.
     Denied,
     /// The peer accepts this node, which refuses the peer's ticket.

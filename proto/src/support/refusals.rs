@@ -44,6 +44,9 @@ impl Refusal {
             return Some(ticket.text());
         }
         Some(match self.code {
+            CloseCode::VERSION_MISMATCH if matches!(self.by, By::Us) => {
+                "the peer runs a release of mosaik before 0.1.7, or another protocol version"
+            }
             CloseCode::VERSION_MISMATCH => "the nodes use different protocol versions",
             CloseCode::DIFFERENT_NETWORK => "the nodes are in different networks",
             // A QUIC endpoint that is closing refuses connections in the same way.
@@ -138,7 +141,10 @@ impl Refusal {
                 "use the same type on both nodes, or give the changed version another name"
             }
             (_, CloseCode::DIFFERENT_NETWORK) => "check the network's name and the seeds",
-            (_, CloseCode::VERSION_MISMATCH) => "upgrade the older node",
+            (By::Us, CloseCode::VERSION_MISMATCH) => {
+                "upgrade that node to 0.1.7 first, or stop all nodes and upgrade them together"
+            }
+            (By::Them, CloseCode::VERSION_MISMATCH) => "upgrade the older node",
             (By::Them, CloseCode::NOT_ADMITTED | CloseCode::GROUP_NOT_ALLOWED) => {
                 "check the peer's admission rules, and this node's tags and tickets"
             }

@@ -29,7 +29,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The two sides use different protocol versions.
+    /// The two sides use different protocol versions, or one runs a release before 0.1.7.
     VERSION_MISMATCH = 100;
     /// The two ends belong to different networks.
     DIFFERENT_NETWORK = 101;

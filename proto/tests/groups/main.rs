@@ -21,6 +21,7 @@ mod kept_replicas;
 mod lifecycle;
 #[cfg(mosaik_mutants)]
 mod mutants;
+mod outdated_peers;
 mod random_faults;
 mod readiness;
 mod rejections;

@@ -13,7 +13,6 @@ use crate::{
         precedence,
     },
     raft::{self, Lineage, Snapshot},
-    support::refusals::{By, Refusal},
 };
 
 impl LocalMember {
@@ -39,8 +38,8 @@ impl LocalMember {
             return None;
         }
         let timeout = self.config.timing.dead_voter_timeout;
-        if let Some((peer, code)) = obstacles.refusal(timeout, cx.now()) {
-            return Some(Blocked::Refused { peer, refusal: Refusal { by: By::Them, code } });
+        if let Some((peer, refusal)) = obstacles.refusal(timeout, cx.now()) {
+            return Some(Blocked::Refused { peer, refusal });
         }
         obstacles.awaits_dht(timeout, cx.now()).then_some(Blocked::AwaitingDht { timeout })
     }
