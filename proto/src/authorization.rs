@@ -113,12 +113,11 @@ pub(crate) struct Decision {
 }
 
 impl Decision {
-    /// Returns the outcome with the close code for `peer`, which is `general` if none is more
-    /// precise (TKT-04).
-    pub(crate) fn for_peer(self, peer: &PeerEntry, general: CloseCode) -> Result<(), CloseCode> {
+    /// Returns the outcome with a close code, which is `general` if none is more precise (TKT-04).
+    pub(crate) fn with_code(self, general: CloseCode) -> Result<(), CloseCode> {
         self.outcome.map_err(|denial| match denial {
             Denial::Predicate => general,
-            Denial::Ticket(refusal) => refusal.code_for(peer, general),
+            Denial::Ticket(refusal) => refusal.code(),
         })
     }
 }

@@ -54,7 +54,7 @@ pub use self::{
 
 pub(crate) use self::preference::*;
 
-// All others are public only for the other crates of mosaik, and for released programs.
+// All others are public only for the other crates of mosaik.
 #[doc(hidden)]
 pub use self::{
     collections::*, discovery::*, eventual::*, functions::*, gossip::*, groups::*, links::*,

@@ -370,7 +370,7 @@ impl Parts {
         cx.start_timer(Timer::Handshake(link), cx.shared.limits.handshake_timeout);
         if side == Side::Dialer {
             if let Some(Steer::Upgrade { replaces, trial, .. }) = instruction
-                && self.links.get(&replaces).is_some_and(Link::supports_trials)
+                && self.links.get(&replaces).is_some_and(Link::is_admitted)
             {
                 new.plan_upgrade(trial, cx);
             }
@@ -394,12 +394,8 @@ impl Parts {
             Some(Steer::Invite { link: invited, replaces }) if invited == link => {
                 chosen.is_some() && chosen != replaces
             }
-            Some(Steer::Upgrade { link: invited, replaces, trial }) if invited == link => {
-                // An earlier release would run its calls again, which an untested path is not worth.
-                let is_risky = trial
-                    && !self.links.get(&replaces).is_some_and(Link::supports_trials)
-                    && self.channels.has_calls(replaces);
-                chosen.is_some_and(|chosen| chosen != replaces || is_risky)
+            Some(Steer::Upgrade { link: invited, replaces, .. }) if invited == link => {
+                chosen.is_some_and(|chosen| chosen != replaces)
             }
             _ => !asked || chosen.is_some(),
         }

@@ -28,7 +28,7 @@
 //! | `relay`, `signalling` | the introducer, and the channels that it connects |
 //! | `migration`, `flow` | address changes and system sleep |
 //!
-//! A driver opts in by setting [`Abilities::REACH`](crate::discovery::Abilities::REACH) in its
+//! A driver opts in by adding [`Abilities::REACH`](crate::discovery::Abilities::REACH) to its
 //! entry, sending [`Request`]s and executing [`Report`]s. Otherwise dials go straight to the
 //! transport.
 //!

@@ -24,7 +24,7 @@ pub struct Access {
     /// Peers that forward connection requests to this peer.
     pub via: Vec<PeerId>,
     /// The addresses at which the peer accepts TCP connections.
-    // Encoded separately, because released nodes do not send it.
+    // Encoded separately, after the other fields, and only if there are any (TCP-02).
     #[serde(skip)]
     pub tcp: Vec<SocketAddr>,
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::{fmt, time::Duration};
 
-use super::{Abilities, Output, SignedPeerEntry, context::Cx, timer::Timer};
+use super::{Output, context::Cx, timer::Timer};
 use crate::{
     ids::LinkId,
     limits,
@@ -16,8 +16,6 @@ const SETTLE_DELAY: Duration = Duration::from_millis(200);
 /// The minimum interval between corrections, so that remote clocks cannot force constant
 /// re-signing.
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(5);
-/// The age of a connection after which its handshake timestamp is used as the peer's clock.
-const ESTIMATE_DELAY: Duration = Duration::from_secs(3);
 /// The interval at which a skewed clock is compared again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The smallest change in milliseconds that counts as a clock step and justifies re-signing.
@@ -36,8 +34,6 @@ pub(super) struct Clocks {
     own: Option<i64>,
     /// The clock readings that peers sent, at most [`limits::CLOCKS`].
     reported: SortedMap<LinkId, i64>,
-    /// Estimated clocks of peers whose version does not send its time.
-    estimates: SortedMap<LinkId, Estimate>,
     /// Connections that delivered records dated too far in the future.
     late: SortedSet<LinkId>,
     /// The offset from the local wall clock to the common time.
@@ -50,16 +46,6 @@ pub(super) struct Clocks {
     next: Instant,
     /// The skew reported in the last warning.
     warned: i64,
-}
-
-/// An estimate of the clock of a peer that does not send its time, based on the record in its
-/// handshake.
-#[derive(Debug)]
-struct Estimate {
-    since: Instant,
-    clock: i64,
-    /// True if the peer rejected our record as dated in the future.
-    refuses_us: bool,
 }
 
 impl Clocks {
@@ -101,8 +87,7 @@ impl Clocks {
     /// Records that all wall clocks have run for `time` while the monotonic clock stood still.
     pub(super) fn on_suspended(&mut self, time: Duration) {
         let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
-        let estimates = self.estimates.values_mut().map(|estimate| &mut estimate.clock);
-        for clock in self.own.iter_mut().chain(self.reported.values_mut()).chain(estimates) {
+        for clock in self.own.iter_mut().chain(self.reported.values_mut()) {
             *clock = clock.saturating_add(millis);
         }
     }
@@ -115,7 +100,6 @@ impl Clocks {
 
     pub(super) fn forget(&mut self, link: LinkId) {
         self.reported.remove(&link);
-        self.estimates.remove(&link);
         self.late.remove(&link);
     }
 
@@ -125,21 +109,6 @@ impl Clocks {
             return false;
         }
         self.reported.insert(link, clock).is_none_or(|before| before.abs_diff(clock) >= STEP_MS)
-    }
-
-    /// Adopts estimated clocks: those ahead of ours once their connections are old enough, and
-    /// those of peers that reject our record.
-    fn adopt_estimates(&mut self, now: Instant) {
-        let own = self.own.unwrap_or_default();
-        let estimates = self.estimates.iter().filter(|(_, estimate)| {
-            let ahead = estimate.clock > own && now.since(estimate.since) >= ESTIMATE_DELAY;
-            ahead || estimate.refuses_us
-        });
-        for (link, clock) in
-            estimates.map(|(link, estimate)| (*link, estimate.clock)).collect::<Vec<_>>()
-        {
-            self.record(link, clock);
-        }
     }
 
     /// Recomputes the common time and the local correction. Returns true if later timestamps are
@@ -152,12 +121,8 @@ impl Clocks {
         let middle = clocks[(clocks.len() - 1) / 2];
         self.common = middle - own;
         self.latest = clocks[clocks.len() - 1] - middle;
-        // An older peer does not use the common time, so our timestamps must not be ahead of its
-        // clock.
-        let refusing = self.estimates.values().filter(|estimate| estimate.refuses_us);
-        let date = refusing.map(|estimate| estimate.clock).chain([middle]).min().unwrap_or(middle);
-        if (date - own).abs_diff(self.signed) >= STEP_MS {
-            self.signed = date - own;
+        if self.common.abs_diff(self.signed) >= STEP_MS {
+            self.signed = self.common;
         }
         self.common.saturating_add(self.latest) > before
     }
@@ -165,25 +130,10 @@ impl Clocks {
     /// Sends peers the new time after the local wall clock jumped, and allows a correction at once.
     pub(super) fn on_clock_set(&mut self, cx: &mut Cx<'_>) {
         cx.connections.update_all(|_, queue| {
-            queue.clock = queue.accepts_clock;
+            queue.clock = true;
             true
         });
         self.next = cx.now.mono;
-    }
-
-    /// Starts the exchange of wall clock times on a new connection (DISC-45).
-    pub(super) fn on_connected(&mut self, link: LinkId, entry: &SignedPeerEntry, cx: &mut Cx<'_>) {
-        let Some(queue) = cx.connections.queue_mut(link) else { return };
-        queue.accepts_clock = entry.abilities().has(Abilities::CLOCKS);
-        queue.clock = queue.accepts_clock;
-        if !queue.accepts_clock && self.estimates.len() < limits::CLOCKS {
-            let clock = distance(entry.wall(), cx.now.mono);
-            let estimate = Estimate { since: cx.now.mono, clock, refuses_us: false };
-            self.estimates.insert(link, estimate);
-            if self.own.is_some_and(|own| clock > own) {
-                self.schedule_clock_check(ESTIMATE_DELAY, cx);
-            }
-        }
     }
 
     /// Returns how many milliseconds the peer's clock on `link` is ahead of ours, if known.
@@ -194,16 +144,6 @@ impl Clocks {
     /// Records the wall clock time that a peer sent.
     pub(super) fn on_clock(&mut self, link: LinkId, wall: UnixMillis, cx: &mut Cx<'_>) {
         if self.record(link, distance(wall, cx.now.mono)) {
-            self.schedule_clock_check(SETTLE_DELAY, cx);
-        }
-    }
-
-    /// Records that a peer rejected our record: it received the record in the handshake but does
-    /// not list it.
-    pub(super) fn refuses_us(&mut self, link: LinkId, cx: &mut Cx<'_>) {
-        if let Some(estimate) = self.estimates.get_mut(&link)
-            && !core::mem::replace(&mut estimate.refuses_us, true)
-        {
             self.schedule_clock_check(SETTLE_DELAY, cx);
         }
     }
@@ -219,7 +159,6 @@ impl Clocks {
     /// connections to sync again, because the records that they delivered may now be accepted.
     pub(super) fn review(&mut self, cx: &mut Cx<'_>) -> SortedSet<LinkId> {
         let signed = self.signed;
-        self.adopt_estimates(cx.now.mono);
         let late = if self.settle() { core::mem::take(&mut self.late) } else { SortedSet::new() };
         if self.signed != signed
             && let Some(entry) = cx.catalog.local()
@@ -306,10 +245,10 @@ mod tests {
         assert_eq!(clocks(9, &[2, 0]).ahead_of_most(), 7);
         assert_eq!(clocks(0, &[-9, 9]).ahead_of_most(), 0);
         assert_eq!(clocks(0, &[-9, 0, 0]).ahead_of_most(), 0);
-        let set_abilities = |seconds: i64| Skew(seconds * 1_000 + 20).to_string();
-        assert_eq!(set_abilities(-7_200), "2 h behind");
-        assert_eq!(set_abilities(90), "90 s ahead of");
-        assert_eq!(set_abilities(-3_600), "60 min behind");
-        assert_eq!(set_abilities(63_115_200), "2 years ahead of");
+        let shown = |seconds: i64| Skew(seconds * 1_000 + 20).to_string();
+        assert_eq!(shown(-7_200), "2 h behind");
+        assert_eq!(shown(90), "90 s ahead of");
+        assert_eq!(shown(-3_600), "60 min behind");
+        assert_eq!(shown(63_115_200), "2 years ahead of");
     }
 }

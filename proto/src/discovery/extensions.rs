@@ -1,7 +1,7 @@
 //! Extension fields of a peer record, called *notes*.
 //!
 //! The fields of a record are fixed by the wire version. Notes are therefore encoded as fake
-//! function ids, which older versions ignore, and are separated from the real ones on decoding
+//! function ids, and are separated from the real ones on decoding
 //! (DISC-09).
 //!
 //! ```text
@@ -145,8 +145,8 @@ abilities! {
 /// The optional protocol features (capability flags) that a peer supports.
 ///
 /// Every node advertises its features in its signed record
-/// ([`PeerEntry::abilities`](super::PeerEntry::abilities)). Peers running the first release
-/// advertise none.
+/// ([`PeerEntry::abilities`](super::PeerEntry::abilities)). A new frame, field or command is
+/// sent only to peers that advertise its feature. Bits are never reused.
 #[doc(alias("capabilities", "features"))]
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Abilities(u128);
@@ -175,7 +175,7 @@ impl Abilities {
     /// driver of a node with autopilot advertises it.
     pub(crate) const FIRST_VOTERS: Self = Self(1 << 63);
 
-    /// No optional features, as in the first release.
+    /// No features.
     pub const NONE: Self = Self(0);
 
     /// Supports hole punching and relays (REACH-07). This depends on the transport, so the driver
@@ -490,8 +490,7 @@ impl From<BTreeSet<Digest>> for Functions {
     }
 }
 
-/// Serializes functions and extensions as one sorted set, the format that all versions use for
-/// functions.
+/// Serializes functions and extensions as one sorted set.
 impl Serialize for Functions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let first = note(0, [0; CONTENT]);
@@ -526,9 +525,9 @@ mod tests {
         wire,
     };
 
-    /// A peer record as the first release decodes it.
+    /// The fields of a peer record on the wire.
     #[derive(Serialize, Deserialize)]
-    struct Released {
+    struct Fields {
         protocol: u16,
         network: NetworkId,
         version: PeerEntryVersion,
@@ -542,44 +541,41 @@ mod tests {
         tickets: BTreeMap<Digest, Ticket>,
     }
 
-    /// The first release accepts a record with extensions, and re-encodes and hashes it to the same
-    /// bytes.
+    /// Every peer must re-encode and hash a record to the same bytes, whichever notes it knows.
     #[test]
-    fn disc_09_the_first_release_reads_entries_with_notes() {
+    fn disc_09_notes_are_encoded_as_functions() {
         let key = SecretKey::from_bytes(&[7; 32]);
         let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
         let signed = local.signed().clone();
         assert!(signed.functions().is_empty() && signed.abilities() == Abilities::OURS);
         let (payload, _): (Vec<u8>, Signature) = wire::decode(&wire::encode(&signed)).unwrap();
-        let released: Released = wire::decode(&payload).unwrap();
-        assert_eq!(released.functions.len(), 1);
-        assert_eq!(wire::encode(&released), payload);
+        let fields: Fields = wire::decode(&payload).unwrap();
+        assert_eq!(fields.functions.len(), 1);
+        assert_eq!(wire::encode(&fields), payload);
         assert_eq!(signed.digest(), Digest::hash(&payload));
         assert!(signed.to_unverified().verify().is_some());
 
-        // The first release counts functions and extensions against one limit, so this version must
-        // too.
+        // Functions and notes count against one limit.
         let functions = |n| (0..n).map(Digest::from_usize);
         let room = limits::ENTRY_LIST - 1;
         let mut serve = |n| local.edit(UnixMillis(6), |e| e.functions().extend(functions(n)));
         assert!(serve(room).is_ok() && serve(room + 1).is_err());
 
-        // A record in the format of the first release has no optional features.
         let changed = local.edit(UnixMillis(7), |entry| entry.set_abilities(Abilities::NONE));
         assert_eq!(changed, Ok(true));
         assert_eq!(local.signed().abilities(), Abilities::NONE);
     }
 
     #[test]
-    fn disc_09_the_first_release_reads_an_entry_with_a_location() {
+    fn disc_09_a_location_is_encoded_as_a_function() {
         let key = SecretKey::from_bytes(&[7; 32]);
         let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
         let location = Location::new(-33.87, 151.21).ok();
         local.edit(UnixMillis(6), |entry| entry.set_location(location)).unwrap();
         let sent = wire::encode(local.signed());
         let (payload, _): (Vec<u8>, Signature) = wire::decode(&sent).unwrap();
-        let released: Released = wire::decode(&payload).unwrap();
-        assert_eq!(wire::encode(&released), payload);
+        let fields: Fields = wire::decode(&payload).unwrap();
+        assert_eq!(wire::encode(&fields), payload);
         let read: crate::discovery::SignedPeerEntry = wire::decode(&sent).unwrap();
         assert_eq!(read.location(), location);
         assert!(read.functions().is_empty());
@@ -594,11 +590,7 @@ mod tests {
         let mut both = Functions::ours();
         both.served.extend(functions);
         let plain: BTreeSet<Digest> = wire::decode(&wire::encode(&both)).unwrap();
-        assert_eq!(
-            plain.len(),
-            functions.len() + 1,
-            "an older peer reads a note as one more function"
-        );
+        assert_eq!(plain.len(), functions.len() + 1, "a note is one more function on the wire");
         assert_eq!(wire::encode(&plain), wire::encode(&both));
         let read: Functions = wire::decode(&wire::encode(&both)).unwrap();
         assert_eq!(read, both);
@@ -638,11 +630,7 @@ mod tests {
             }
         };
         let signed = edit(&add(0..all)).unwrap();
-        assert_eq!(
-            signed.streams().len(),
-            limits::ENTRY_LIST,
-            "as many as the first release takes"
-        );
+        assert_eq!(signed.streams().len(), limits::ENTRY_LIST, "the list is full");
         let read: crate::discovery::SignedPeerEntry = wire::decode(&wire::encode(&signed)).unwrap();
         assert_eq!(read.entry(), signed.entry());
         assert!(
@@ -665,7 +653,7 @@ mod tests {
         local.edit(UnixMillis(6), |draft| groups().for_each(|it| draft.add_group(it))).unwrap();
         let read: crate::discovery::SignedPeerEntry =
             wire::decode(&wire::encode(local.signed())).unwrap();
-        assert_eq!(read.groups().len(), limits::ENTRY_LIST, "as many as released versions take");
+        assert_eq!(read.groups().len(), limits::ENTRY_LIST, "the list is full");
         assert!(groups().all(|group| read.is_in(&group)));
         assert!(!read.is_in(&GroupId::from_usize(limits::GROUPS)));
         local.edit(UnixMillis(7), |draft| groups().for_each(|it| draft.remove_group(&it))).unwrap();

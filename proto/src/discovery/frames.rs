@@ -32,13 +32,12 @@ pub const SUSPECT: u8 = 21;
 pub const PROBE: u8 = 22;
 /// Frame kind: the catalog fingerprints differ, so the responder requests the list of versions.
 pub const LIST: u8 = 23;
-/// Frame kind: the sender's wall clock time. Sent only to peers that support it.
+/// Frame kind: the sender's wall clock time.
 pub const CLOCK: u8 = 24;
-/// Frame kind: replaces what the sender advertises within zones shared with the receiver. Sent only
-/// to peers that support it.
+/// Frame kind: replaces what the sender advertises within zones shared with the receiver.
 pub const HIDDEN: u8 = 25;
-/// Frame kind: the hashes of items that the sender has. This kind and all later ones are sent only
-/// between peers with [`Abilities::GOSSIP`](super::Abilities::GOSSIP).
+/// Frame kind: the hashes of items that the sender has. This kind and all later ones are not sent
+/// to or by monitoring clients.
 pub const ANNOUNCE: u8 = 26;
 /// Frame kind: the hashes of announced items that the sender requests.
 pub const PULL: u8 = 27;

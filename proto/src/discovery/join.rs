@@ -147,5 +147,5 @@ fn contact<'a>(
 ) -> Option<&'a EndpointAddr> {
     let entry = catalog.signed(peer).filter(|_| !liveness.is_silent(peer))?;
     let dialable = !entry.address().addrs.is_empty() && !entry.access().closed;
-    (dialable && entry.pulls()).then(|| entry.address())
+    (dialable && !entry.is_guest()).then(|| entry.address())
 }

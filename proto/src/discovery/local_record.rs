@@ -102,8 +102,8 @@ impl Draft<'_> {
         &mut self.0.functions.served
     }
 
-    /// Overrides the advertised protocol features, which default to [`Abilities::OURS`]. With
-    /// [`Abilities::NONE`] the record is encoded as in the first release.
+    /// Overrides the advertised protocol features, which default to [`Abilities::OURS`]. Add
+    /// to those with [`and`](Abilities::and): peers refuse a node without [`Abilities::BASELINE`].
     pub fn set_abilities(&mut self, abilities: Abilities) {
         self.0.functions.set_abilities(abilities);
     }

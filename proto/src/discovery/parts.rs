@@ -343,7 +343,7 @@ impl Parts {
         match message {
             Message::Have { range, versions } => self.on_have(link, range, &versions, cx),
             Message::Need { nonce, last, peers } if self.rounds.is_running(link, nonce) => {
-                sync::answer_need(link, nonce, last, peers, &mut self.clocks, cx);
+                sync::answer_need(link, nonce, last, peers, cx);
             }
             Message::Diff { nonce, differs } if self.rounds.is_running(link, nonce) => {
                 repair::answer_diff(link, nonce, &differs, self.clocks.dated(cx.now), cx);
@@ -439,13 +439,14 @@ impl Parts {
         debug_assert_eq!(entry.id(), peer);
         let old = cx.connections.bind(peer, link).and_then(|old| self.remove_queue(old, cx));
         let mut queue = old.map_or_else(|| SendQueue::new(peer, cx.now.mono), SendQueue::renewed);
-        let pulls = entry.pulls() && cx.catalog.local().is_some_and(|ours| ours.pulls());
+        // Monitoring clients only receive items, and announce none.
+        let pulls = !entry.is_guest() && cx.catalog.local().is_some_and(|ours| !ours.is_guest());
         queue.gossip = if pulls { Gossip::Idle } else { Gossip::Flood };
+        queue.clock = true;
         cx.connections.insert_queue(link, queue);
         cx.connections.wake(link);
         // Before the record is merged, which releases the reasons for which the peer was dialled.
         let needs_sync = !pulls || self.topology.needs_gossip(&peer, cx);
-        self.clocks.on_connected(link, &entry, cx);
         let rank = (entry.update_version(), false);
         let merged = self.merge_entry(Candidate::Signed(entry), Source::Hello(link), cx);
         let revived = self.revive(peer, cx);

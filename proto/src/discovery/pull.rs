@@ -5,8 +5,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 use super::{
-    Abilities, PeerEntry, context::Cx, frames::ItemHash, redials::Redials, repair,
-    send_queue::SyncFrame, timer::Timer,
+    context::Cx, frames::ItemHash, redials::Redials, repair, send_queue::SyncFrame, timer::Timer,
 };
 use crate::{ids::LinkId, limits, support::sorted::SortedMap, wire::CloseCode};
 
@@ -33,13 +32,6 @@ struct Source {
     asked: Option<Vec<ItemHash>>,
     /// True if a sync round has ended, and is complete once its items have arrived.
     ends_round: bool,
-}
-
-impl PeerEntry {
-    /// Returns true if the node announces and pulls items. Monitoring clients only receive them.
-    pub(super) fn pulls(&self) -> bool {
-        self.abilities().has(Abilities::GOSSIP) && !self.is_guest()
-    }
 }
 
 impl Pulls {

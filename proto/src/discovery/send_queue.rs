@@ -39,8 +39,6 @@ pub(super) struct SendQueue {
     pub(super) comparing: bool,
     /// True once the peer has ended a sync round that this node started.
     pub(super) served: bool,
-    /// True if the peer accepts frames with our wall clock time.
-    pub(super) accepts_clock: bool,
     /// True if our wall clock time is due to be sent.
     pub(super) clock: bool,
     /// The zone-only advertisement that is due to be sent.
@@ -119,7 +117,6 @@ impl SendQueue {
             revived: false,
             comparing: false,
             served: false,
-            accepts_clock: false,
             clock: false,
             hidden: None,
             promised: BTreeSet::new(),

@@ -150,7 +150,7 @@ pub(super) fn answer_have(
     link: LinkId,
     range: Range,
     versions: &[ListedVersion],
-    clocks: &mut Clocks,
+    clocks: &Clocks,
     redials: &mut Redials,
     cx: &mut Cx<'_>,
 ) {
@@ -160,14 +160,12 @@ pub(super) fn answer_have(
     let mut alive = Vec::new();
     let mut theirs = versions.iter().peekable();
     let mut walked = versions.len() as u64;
-    let mut unknown_to_them = false;
     for peer in cx.catalog.range(range.after, range.upto) {
         walked += 1;
         while let Some(unknown) = theirs.next_if(|(other, ..)| *other < peer) {
             need.extend(wanted(unknown));
         }
         let listed = theirs.next_if(|(other, ..)| *other == peer);
-        unknown_to_them |= peer == cx.me && listed.is_none();
         let listed = listed.map(|(_, version, listed)| (*version, *listed));
         match compare(&peer, listed, cx.catalog, dated) {
             Verdict::Same => {}
@@ -177,9 +175,6 @@ pub(super) fn answer_have(
         }
     }
     need.extend(theirs.filter_map(wanted));
-    if unknown_to_them {
-        clocks.refuses_us(link, cx);
-    }
     let Some(queue) = cx.connections.queue_mut(link) else { return };
     if !queue.charge(cx.now.mono, walked) {
         return cx.close(link, CloseCode::BUSY);
@@ -231,12 +226,8 @@ pub(super) fn answer_need(
     nonce: u64,
     last: bool,
     peers: Vec<PeerId>,
-    clocks: &mut Clocks,
     cx: &mut Cx<'_>,
 ) {
-    if peers.contains(&cx.me) {
-        clocks.refuses_us(link, cx);
-    }
     let Some(queue) = cx.connections.queue_mut(link) else { return };
     if !queue.charge(cx.now.mono, peers.len() as u64) {
         return cx.close(link, CloseCode::BUSY);

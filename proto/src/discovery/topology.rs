@@ -67,7 +67,7 @@ impl Topology {
     /// Returns true if this node monitors all its connections alike, and raises no alarms.
     pub(super) fn is_small(&self, cx: &Cx<'_>) -> bool {
         !self.is_large() && self.overlay.peer_count() <= limits::SMALL_NETWORK_PEERS
-            || !cx.catalog.local().is_some_and(|entry| entry.pulls())
+            || cx.catalog.local().is_none_or(|entry| entry.is_guest())
     }
 
     /// Returns true if a connection to this peer has to carry gossip (DISC-25).

@@ -3,8 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Abilities, Catalog, Output, connect_reasons::ConnectReason, context::Cx, timer::Timer,
-    zone_only::Hidden,
+    Catalog, Output, connect_reasons::ConnectReason, context::Cx, timer::Timer, zone_only::Hidden,
 };
 use crate::{
     ids::{FunctionId, GroupId, LinkId, PeerId, StreamId},
@@ -110,9 +109,6 @@ impl Zones {
                     Err(refusal) if refusal.may_pass() => again = Some(limits::TICKET_LOOK),
                     Err(_) => {}
                 }
-            }
-            if !entry.abilities().has(Abilities::TICKETS) {
-                hidden = Hidden::default();
             }
         }
         cx.timers.set(Timer::Member(peer), again.map(|wait| cx.now.mono + wait));

@@ -123,6 +123,6 @@ impl Cx<'_> {
         let subject = Subject::new(entry, stage, paths);
         let decision = required.check(subject, &mut self.shared.resources, now);
         // A refused member is checked again at the next attempt to connect.
-        decision.for_peer(entry, CloseCode::GROUP_NOT_ALLOWED).map(|()| decision.recheck)
+        decision.with_code(CloseCode::GROUP_NOT_ALLOWED).map(|()| decision.recheck)
     }
 }

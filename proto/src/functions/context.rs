@@ -307,7 +307,7 @@ impl<'a> Cx<'a> {
         {
             self.shared.timers.set(timer, Some(at));
         }
-        decision.for_peer(entry, CloseCode::FUNCTION_NOT_ALLOWED)
+        decision.with_code(CloseCode::FUNCTION_NOT_ALLOWED)
     }
 
     /// Returns the numbers of the calls on a channel that have not been sent at all.

@@ -407,9 +407,7 @@ impl Bonds {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
         let entry = cx.env.catalog.get(&peer).ok_or(CloseCode::UNKNOWN_PEER)?;
-        self.admission
-            .check(entry, Stage::New, cx)
-            .for_peer(entry, CloseCode::GROUP_NOT_ALLOWED)?;
+        self.admission.check(entry, Stage::New, cx).with_code(CloseCode::GROUP_NOT_ALLOWED)?;
         self.refuse_deleted(&peer, &theirs, cx)?;
         let before = self.peers.get(&peer).and_then(|kept| kept.bond.as_ref());
         if before.is_some_and(|before| before.serial >= open.serial) {

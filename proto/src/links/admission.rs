@@ -292,7 +292,7 @@ fn check_policy(link: LinkId, entry: &PeerEntry, cx: &mut Cx<'_>) -> Verdict {
     let decision =
         policy.requirements().check(Subject::of_record(authorized), resources, cx.env.now);
     // A refused peer needs no timer, because it is checked again when it reconnects.
-    decision.for_peer(entry, CloseCode::NOT_ADMITTED).map_err(|code| Close::Refusal(link, code))?;
+    decision.with_code(CloseCode::NOT_ADMITTED).map_err(|code| Close::Refusal(link, code))?;
     timers.set(Timer::Recheck(entry.id()), decision.recheck);
     Ok(())
 }

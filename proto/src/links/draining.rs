@@ -49,7 +49,7 @@ impl Parts {
         let Some(state) = self.links.get(&link) else { return false };
         let peer = state.peer;
         let has_room = self.draining.by_peer.of(&peer).count() < limits::DRAINING_LINKS;
-        if !has_room || !state.supports_trials() || !self.channels.has_calls(link) {
+        if !has_room || !state.is_admitted() || !self.channels.has_calls(link) {
             return false;
         }
         let code = CloseCode::MOVED;

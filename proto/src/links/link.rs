@@ -13,7 +13,7 @@ use super::{
     usage::Usage,
 };
 use crate::{
-    discovery::{self, Abilities, PeerEntry, SignedPeerEntry},
+    discovery::{self, PeerEntry, SignedPeerEntry},
     ids::{ChannelId, LinkId, PeerId, Side},
     limits,
     support::sorted::SortedMap,
@@ -103,11 +103,6 @@ impl Link {
     /// Returns true if the dialler has announced this as the replacement of a working connection.
     pub(super) const fn is_upgrade(&self) -> bool {
         self.trial_bytes.is_some()
-    }
-
-    /// Returns true if the connection is admitted, and its peer takes part in trials.
-    pub(super) fn supports_trials(&self) -> bool {
-        matches!(&self.phase, Phase::Admitted(entry) if entry.abilities().has(Abilities::TRIALS))
     }
 
     /// Returns true if the peer has refused this node without having seen all its tickets.

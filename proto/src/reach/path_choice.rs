@@ -13,7 +13,6 @@ use super::{
     transports::Transports,
 };
 use crate::{
-    discovery::Abilities,
     ids::{LinkId, PeerId, Side},
     limits,
     support::{address::Address, sorted::SortedMap},
@@ -202,8 +201,7 @@ impl ReachCore {
     pub(super) fn leave_udp(&mut self, peer: PeerId, measured: bool, cx: &mut Cx<'_>) {
         let Some(entry) = cx.env.catalog.get(&peer) else { return };
         let Some(linked) = self.neighbours.get_mut(&peer) else { return };
-        let is_supported = linked.supported && entry.abilities().has(Abilities::TRIALS);
-        if !is_supported || !linked.way.is_udp() || cx.now < linked.loss.next {
+        if !linked.supported || !linked.way.is_udp() || cx.now < linked.loss.next {
             return;
         }
         let pause = limits::UDP_RETRY.delay(linked.redials.saturating_add(1));

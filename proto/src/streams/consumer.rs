@@ -269,7 +269,7 @@ impl Consumer {
         if let Err(Denial::Ticket(refusal)) = decision.outcome {
             cx.refused((Direction::In, config.stream, peer), By::Us, refusal.code());
         }
-        if let Err(code) = decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED) {
+        if let Err(code) = decision.with_code(CloseCode::STREAM_NOT_ALLOWED) {
             self.exclude(entry, cx);
             self.remove_candidate(&peer, cx);
             self.leave_with(&peer, EndReason::NotAllowed, code, cx);

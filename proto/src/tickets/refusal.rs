@@ -3,10 +3,7 @@
 use core::fmt;
 
 use super::InvalidTicket;
-use crate::{
-    discovery::{Abilities, PeerEntry},
-    wire::CloseCode,
-};
+use crate::wire::CloseCode;
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $label:literal, $text:literal;)*) => {
@@ -117,12 +114,6 @@ impl Refusal {
     pub const fn may_pass(self) -> bool {
         matches!(self, Self::TooMany | Self::Unsupported | Self::Collateral)
             || matches!(self, Self::Early | Self::Expired | Self::TooOld | Self::TooLong)
-    }
-
-    /// Returns the close code to send to `peer`: this reason's code, or `general` if its version
-    /// does not know ticket codes.
-    pub(crate) fn code_for(self, peer: &PeerEntry, general: CloseCode) -> CloseCode {
-        if peer.abilities().has(Abilities::TICKETS) { self.code() } else { general }
     }
 }
 

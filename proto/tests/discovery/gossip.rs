@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Abilities, Command, CommandError, Config, EndpointAddr, Input, News, frames},
+    discovery::{Command, CommandError, Config, EndpointAddr, Input, News, frames},
+    inspect::GUEST,
     limits,
 };
 use mosaik_testkit::size;
@@ -306,9 +307,9 @@ fn disc_60_a_run_is_a_function_of_its_seed() {
 #[test]
 fn disc_16_equal_catalogs_are_known_by_their_fingerprint() {
     let mut world = World::new(2);
-    // Two current nodes would compare digests instead.
-    let (wall, old) = (world.clock().wall, Abilities::OURS.without(Abilities::GOSSIP));
-    world.nodes[1].local.edit(wall, |draft| draft.set_abilities(old)).unwrap();
+    // Without a monitoring client, the two would compare digests instead.
+    let wall = world.clock().wall;
+    world.nodes[1].local.edit(wall, |draft| _ = draft.tags().insert(GUEST)).unwrap();
     world.step(1, Input::Local(world.nodes[1].local.signed().clone()));
     let feed = |world: &mut World, n: usize| {
         let wall = world.clock().wall;

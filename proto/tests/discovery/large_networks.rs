@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::{Abilities, Command, Config, Input, LocalEntry, frames},
+    discovery::{Command, Config, Input, LocalEntry, frames},
+    inspect::GUEST,
     limits,
     wire::{self, CloseCode},
 };
@@ -186,10 +187,10 @@ fn disc_22_malformed_and_unagreed_frames_close_the_connection() {
         assert_eq!(world.nodes[0].closes, [CloseCode::PROTOCOL_VIOLATION], "{kind}");
     }
     let (mut world, link) = (World::new(1), mosaik_proto::ids::LinkId(1));
-    let mut old = LocalEntry::new(network(), key(60), world.clock().wall);
-    old.edit(world.clock().wall, |draft| draft.set_abilities(Abilities::NONE)).unwrap();
-    let (peer, side) = (old.id(), mosaik_proto::ids::Side::Listener);
-    world.step(0, Input::Connected { peer, link, side, entry: old.signed().clone() });
+    let mut guest = LocalEntry::new(network(), key(60), world.clock().wall);
+    guest.edit(world.clock().wall, |draft| _ = draft.tags().insert(GUEST)).unwrap();
+    let (peer, side) = (guest.id(), mosaik_proto::ids::Side::Listener);
+    world.step(0, Input::Connected { peer, link, side, entry: guest.signed().clone() });
     world.step(0, Input::Frame { peer, link, kind: frames::PULLED, payload: Bytes::new() });
     assert_eq!(world.nodes[0].closes, [CloseCode::PROTOCOL_VIOLATION]);
 }

@@ -119,7 +119,7 @@ impl Parts {
             return self.search.stop_waiting(&joiner);
         }
         self.start_gossip(link, cx);
-        sync::answer_have(link, range, versions, &mut self.clocks, &mut self.redials, cx);
+        sync::answer_have(link, range, versions, &self.clocks, &mut self.redials, cx);
     }
 
     pub(super) fn on_digest(&mut self, link: LinkId, nonce: u64, sums: &[u64], cx: &mut Cx<'_>) {

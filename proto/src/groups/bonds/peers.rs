@@ -85,7 +85,7 @@ impl Bonds {
             kept.bond.is_some()
         });
         let decision = self.admission.check(entry, Stage::open_if(bonded), cx);
-        let admitted = decision.for_peer(entry, CloseCode::GROUP_NOT_ALLOWED);
+        let admitted = decision.with_code(CloseCode::GROUP_NOT_ALLOWED);
         if !bonded {
             self.admission.note_refusal(peer, admitted, cx);
         }

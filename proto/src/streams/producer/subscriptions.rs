@@ -52,7 +52,7 @@ impl Producer {
             let access = Access::granted_if(decision.outcome.is_ok());
             self.audience.set_access(entry, access, &self.log, cx);
         }
-        decision.for_peer(entry, CloseCode::STREAM_NOT_ALLOWED)?;
+        decision.with_code(CloseCode::STREAM_NOT_ALLOWED)?;
         if self.consumers.len() >= self.config.max_consumers && !migrates {
             return Err(CloseCode::STREAM_NO_CAPACITY);
         }
@@ -313,7 +313,7 @@ impl Producer {
         let decision = cx.authorize(requirements(&self.config), &entry, Stage::Open);
         let access = Access::granted_if(decision.outcome.is_ok());
         self.audience.set_access(&entry, access, &self.log, cx);
-        match decision.for_peer(&entry, CloseCode::STREAM_NOT_ALLOWED) {
+        match decision.with_code(CloseCode::STREAM_NOT_ALLOWED) {
             Ok(()) => cx.set_timer(Timer::RecheckConsumer(self.id, subscription), decision.recheck),
             Err(code) => self.end(subscription, End::Close(code), cx),
         }
