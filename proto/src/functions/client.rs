@@ -28,7 +28,7 @@ use super::{
     rtt_probes::RttProbes,
 };
 use crate::{
-    discovery::{Abilities, PeerEntry},
+    discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, LinkId, PeerId},
     limits,
     support::{
@@ -127,22 +127,13 @@ impl Call {
         self.terms.timeout.saturating_sub(now.since(self.begun))
     }
 
-    /// Returns the idempotency key and options to send to a handler. If options are not
-    /// `supported`, the handler gets only 16 bytes of the key.
-    fn options(
-        &self,
-        bound: Option<Binding>,
-        supported: bool,
-    ) -> (Option<[u8; 16]>, frames::Options) {
-        let Some(key) = self.key.map(|key| Key { head: self.head, ..key }) else {
-            return Default::default();
+    /// Returns the idempotency key and the options to send to a handler.
+    fn options(&self, queue: bool) -> (Option<[u8; 16]>, frames::Options) {
+        let Some(key) = self.key else {
+            return (None, frames::Options { queue, ..frames::Options::default() });
         };
-        if supported {
-            let timeout = millis(self.terms.timeout);
-            return (Some(key.head), frames::Options { tail: key.tail, timeout, queue: false });
-        }
-        let shares_head = bound.is_some_and(|bound| bound.shares_head);
-        (Some(if shares_head { key.folded() } else { key.head }), frames::Options::default())
+        let timeout = millis(self.terms.timeout);
+        (Some(self.head), frames::Options { tail: key.tail, timeout, queue })
     }
 }
 
@@ -307,12 +298,6 @@ impl Client {
     fn attempt(&mut self, id: CallId, peer: PeerId, queued: bool, cx: &mut Cx<'_>) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let (form, now) = (call.terms.form, cx.now());
-        if form != Form::PLAIN && !cx.has_ability(&peer, Abilities::CALL_STREAMS) {
-            // FUN-08: the handler's version does not support streaming calls.
-            call.refusal = Some(CloseCode::FUNCTION_OTHER_FORM);
-            call.tried.insert(peer);
-            return self.dispatch(id, cx);
-        }
         let Some(channel) = cx.channel_to(peer) else { return };
         let Some(caller) = self.callers.get_mut(&call.caller) else { return };
         let (function, layouts) = (caller.function, caller.layouts.clone());
@@ -323,11 +308,10 @@ impl Client {
         if let Some(health) = self.health.get_mut(&function) {
             health.on_call(peer, process_start, now);
         }
-        let bound = call.key.map(|key| self.keys.begin(key, peer, process_start));
-        let abilities = handler.entry.abilities();
-        let supported = abilities.has(Abilities::CALL_OPTIONS);
-        let layouts = layouts.filter(|_| abilities.has(Abilities::LAYOUTS));
-        let (key, options) = call.options(bound, supported);
+        if let Some(key) = call.key {
+            self.keys.begin(key, peer, process_start);
+        }
+        let (key, options) = call.options(queued);
         self.last += 1;
         let number = self.last;
         let prefix = frames::Call {
@@ -337,7 +321,7 @@ impl Client {
             key,
             size: call.argument.len() as u32,
             span: call.terms.span.filter(|_| wants_spans(Some(&handler.entry))),
-            options: frames::Options { queue: queued && supported, ..options },
+            options,
         };
         if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
             if form == Form::PLAIN {

@@ -9,7 +9,7 @@ use super::{Demands, Env, Output, Report, frames, rpc_channel::RpcChannel};
 use crate::{
     authorization::{Stage, Subject},
     core::Outbox,
-    discovery::{Abilities, PeerEntry},
+    discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, FunctionId, InvocationId, LinkId, PeerId},
     schema::layouts::Layouts,
     support::{
@@ -118,11 +118,6 @@ impl<'a> Cx<'a> {
 
     pub(super) fn link(&self, peer: &PeerId) -> Option<LinkId> {
         self.env.paths.get(peer).map(|path| path.link)
-    }
-
-    /// Returns `true` if a peer advertises this protocol feature.
-    pub(super) fn has_ability(&self, peer: &PeerId, ability: Abilities) -> bool {
-        self.entry(peer).is_some_and(|entry| entry.abilities().has(ability))
     }
 
     pub(super) const fn now(&self) -> Instant {
@@ -253,10 +248,6 @@ impl<'a> Cx<'a> {
     /// FUN-21: ends a call because its other end has lost access. Returns `true` if the call had not
     /// been sent yet.
     pub(super) fn deny(&mut self, (channel, number): (ChannelId, u64), code: CloseCode) -> bool {
-        let Some(peer) = self.shared.channels.get(&channel).map(|rpc| rpc.peer) else {
-            return false;
-        };
-        let code = self.has_ability(&peer, Abilities::CALL_DENIALS).then_some(code);
         let mut was_unsent = false;
         self.with_channel(Some((channel, number)), |rpc, _| was_unsent = rpc.deny(number, code));
         was_unsent

@@ -1,8 +1,8 @@
-//! Idempotency keys, in a form that nodes of every version can compare (FUN-09).
+//! Idempotency keys, in the two parts that a call carries (FUN-09).
 
 use crate::ids::Digest;
 
-/// An idempotency key. Older nodes send and compare only its first 16 bytes, the `head`.
+/// An idempotency key. Its `head` is sent in the call, and its `tail` in the options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) head: [u8; 16],
@@ -23,16 +23,6 @@ impl Key {
     /// entries small.
     pub(super) fn scoped(self, scope: &[u8]) -> Self {
         Self { head: halves(&Digest::from_parts(&[scope, &self.head])).0, ..self }
-    }
-
-    /// Returns a 16-byte hash of the whole key.
-    pub(super) fn folded(self) -> [u8; 16] {
-        self.tail.map_or(self.head, |tail| halves(&Digest::from_parts(&[self.head, tail])).0)
-    }
-
-    /// Returns the range of all keys with the same first 16 bytes.
-    pub(super) const fn siblings(self) -> core::ops::RangeInclusive<Self> {
-        Self { tail: None, ..self }..=Self { tail: Some([u8::MAX; 16]), ..self }
     }
 }
 

@@ -40,9 +40,6 @@ pub(super) struct Binding {
     in_flight: u32,
     /// True if the function may have run there.
     pub(super) may_have_run: bool,
-    /// True if an earlier key has the same first 16 bytes. A handler that compares only those is
-    /// then sent a hash of the whole key.
-    pub(super) shares_head: bool,
 }
 
 impl KeyBindings {
@@ -55,12 +52,9 @@ impl KeyBindings {
     }
 
     /// Records that a keyed call is sent to a handler, and binds the key to it.
-    pub(super) fn begin(&mut self, key: Key, peer: PeerId, process_start: i64) -> Binding {
-        let shares_head = self.bound.range(key.siblings()).next().is_some();
-        let fresh = Binding { peer, process_start, in_flight: 0, may_have_run: false, shares_head };
-        let bound = self.bound.entry(key).or_insert(fresh);
-        bound.in_flight += 1;
-        *bound
+    pub(super) fn begin(&mut self, key: Key, peer: PeerId, process_start: i64) {
+        let fresh = Binding { peer, process_start, in_flight: 0, may_have_run: false };
+        self.bound.entry(key).or_insert(fresh).in_flight += 1;
     }
 
     /// Records that a keyed call has finished. The binding is removed if the function never ran and

@@ -35,9 +35,6 @@ pub(super) enum KeyState {
 #[derive(Debug, Default)]
 pub(super) struct ResponseCache {
     calls: BTreeMap<Key, KeyState>,
-    /// For a key that was stored with only its first 16 bytes, the second half of the first full
-    /// key that matched it.
-    claimed: BTreeMap<Key, [u8; 16]>,
     /// Keys with a cached response and its size, oldest first.
     cached: VecDeque<(Key, usize)>,
     bytes: usize,
@@ -46,17 +43,8 @@ pub(super) struct ResponseCache {
 }
 
 impl ResponseCache {
-    /// Looks up an idempotency key. A 16-byte key from an older caller matches by prefix.
-    pub(super) fn find(&mut self, key: Key) -> Option<KeyState> {
-        let Some(tail) = key.tail else {
-            return self.calls.range(key.siblings()).next().map(|(_, known)| known.clone());
-        };
-        if let Some(known) = self.calls.get(&key) {
-            return Some(known.clone());
-        }
-        let short = Key { tail: None, ..key };
-        let known = self.calls.get(&short)?;
-        (*self.claimed.entry(short).or_insert(tail) == tail).then(|| known.clone())
+    pub(super) fn find(&self, key: Key) -> Option<KeyState> {
+        self.calls.get(&key).cloned()
     }
 
     pub(super) fn start(&mut self, key: Key, invocation: InvocationId) {
@@ -76,7 +64,8 @@ impl ResponseCache {
             Ok(Returned::Ok(bytes) | Returned::Err(bytes)) => bytes.len(),
             // The function never started, so a retry may run it.
             Err(CloseCode::FUNCTION_NOT_FOUND | CloseCode::FUNCTION_BAD_ARGUMENT) => {
-                return self.forget(&key);
+                self.calls.remove(&key);
+                return;
             }
             Err(_) => 0,
         };
@@ -94,13 +83,8 @@ impl ResponseCache {
         while self.cached.len() + self.executed.len() > limits::KEYS_KEPT
             && let Some(oldest) = self.executed.pop_front()
         {
-            self.forget(&oldest);
+            self.calls.remove(&oldest);
         }
-    }
-
-    fn forget(&mut self, key: &Key) {
-        self.calls.remove(key);
-        self.claimed.remove(key);
     }
 }
 
@@ -121,9 +105,6 @@ impl Invariants for ResponseCache {
         let bytes: usize = self.cached.iter().map(|(_, size)| size).sum();
         assert_eq!(self.bytes, bytes, "the bytes of cached responses");
         assert!(bytes <= limits::ANSWERS_KEPT_BYTES, "{bytes} bytes of responses are cached");
-        for key in check.each(self.claimed.keys()) {
-            assert!(self.calls.contains_key(key), "the forgotten {key:?} is claimed");
-        }
     }
 }
 
@@ -154,13 +135,13 @@ mod tests {
     }
 
     #[test]
-    fn fun_09_a_short_key_matches_one_whole_key() {
+    fn fun_09_keys_match_only_with_the_same_tail() {
         let mut responses = ResponseCache::default();
         responses.finish(key(1, None), FAILED, false, None);
         responses.finish(key(2, Some(7)), FAILED, false, None);
-        let lookups = [(1, Some(7)), (1, Some(8)), (1, Some(7)), (2, None), (2, Some(8))];
+        let lookups = [(1, None), (1, Some(7)), (2, Some(7)), (2, None), (2, Some(8))];
         let found = lookups.map(|(n, tail)| responses.find(key(n, tail)).is_some());
-        assert_eq!(found, [true, false, true, true, false]);
+        assert_eq!(found, [true, false, true, false, false]);
     }
 
     #[test]

@@ -238,21 +238,13 @@ impl RpcChannel {
         was_unsent
     }
 
-    /// FUN-21: ends a call at once, and tells the peer why. `code` is `None` for a peer that cannot
-    /// read `DENIED`. Returns `true` if the call had not been sent yet.
-    pub(super) fn deny(&mut self, number: u64, code: Option<CloseCode>) -> bool {
+    /// FUN-21: ends a call at once, and tells the peer why. Returns `true` if the call had not been
+    /// sent yet.
+    pub(super) fn deny(&mut self, number: u64, code: CloseCode) -> bool {
         self.forget(number);
-        if code.is_none() && self.ours {
-            return self.cancel(number);
-        }
         let was_unsent = self.discard(number);
-        match code {
-            _ if was_unsent => {}
-            Some(code) => {
-                self.put(number, DENIED, wire::encode(&(number, code)).into(), Bytes::new());
-            }
-            // The caller would take the real code for a refusal of a call that did not run.
-            None => self.refuse(number, CloseCode::FUNCTION_STOPPED),
+        if !was_unsent {
+            self.put(number, DENIED, wire::encode(&(number, code)).into(), Bytes::new());
         }
         was_unsent
     }

@@ -9,7 +9,6 @@ use super::{
     probes::write_probe,
 };
 use crate::{
-    discovery::Abilities,
     ids::{ChannelId, LinkId, PeerId},
     limits,
     support::sorted::SortedMap,
@@ -39,9 +38,7 @@ impl RttProbes {
 
     /// Probes a connected peer, unless a probe is on its way.
     pub(super) fn measure(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        // A version without calls takes a probe for a protocol violation.
-        let answers = cx.has_ability(&peer, Abilities::CALL_STREAMS);
-        let Some(link) = cx.link(&peer).filter(|_| answers) else { return };
+        let Some(link) = cx.link(&peer) else { return };
         let probes = self.by_peer.entry(peer).or_insert_with(|| {
             let channel = cx.open(link);
             self.by_channel.insert(channel, peer);

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     authorization::Stage,
-    discovery::{Abilities, PeerEntry, Presence},
+    discovery::{PeerEntry, Presence},
     ids::{ChannelId, FunctionId, InvocationId, PeerId},
     limits,
     schema::layouts::Layouts,
@@ -418,15 +418,8 @@ impl Server {
             self.responses.finish(key, outcome.clone(), restricted, running.layouts);
             cx.shared.timers.cancel(&Timer::Keyed(id));
         }
-        let broken_upload = matches!(outcome, Err(CloseCode::FUNCTION_BAD_ARGUMENT))
-            && self.served.get(&running.function).is_some_and(|served| served.form.fed);
-        for (channel, number) in running.waiting {
-            if broken_upload && is_legacy_caller(channel, cx) {
-                // An older caller would conclude that the function did not run.
-                reply((channel, number), running.function, Err(CloseCode::FUNCTION_FAILED), cx);
-            } else {
-                reply((channel, number), running.function, outcome.clone(), cx);
-            }
+        for call in running.waiting {
+            reply(call, running.function, outcome.clone(), cx);
         }
         self.start_queued(running.function, cx);
     }
@@ -506,15 +499,6 @@ fn reply(
     outcome: Result<Returned, CloseCode>,
     cx: &mut Cx<'_>,
 ) {
-    let outcome = match outcome {
-        // An older caller would take these codes for a refusal, and run the call elsewhere.
-        Err(CloseCode::FUNCTION_ALREADY_EXECUTED | CloseCode::FUNCTION_TIMED_OUT)
-            if is_legacy_caller(call.0, cx) =>
-        {
-            Err(CloseCode::FUNCTION_STOPPED)
-        }
-        outcome => outcome,
-    };
     cx.with_channel(Some(call), |rpc, number| rpc.respond(number, function, outcome));
 }
 
@@ -523,10 +507,4 @@ fn refuse(channel: ChannelId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
         rpc.refuse(number, code);
     }
     cx.flush(channel);
-}
-
-/// Returns `true` if the caller on this channel lacks the ability `CALL_OPTIONS`.
-fn is_legacy_caller(channel: ChannelId, cx: &Cx<'_>) -> bool {
-    let rpc = cx.shared.channels.get(&channel);
-    rpc.is_some_and(|rpc| !cx.has_ability(&rpc.peer, Abilities::CALL_OPTIONS))
 }

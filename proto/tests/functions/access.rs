@@ -7,7 +7,6 @@ use std::sync::{
 };
 
 use mosaik_proto::{
-    discovery::Abilities,
     functions::{Demands, Failure, Ranking, Request},
     ids::CallerId,
     refusals::{By, Refusal},
@@ -60,17 +59,6 @@ fn fun_21_a_denied_call_moves_to_another_handler() {
     gate.set_closed(true);
     world.run(BOUND);
     assert_eq!((result(&world, 1), &world.abandoned[..]), (ok("a"), &[1][..]));
-}
-
-#[test]
-fn fun_21_an_older_caller_is_told_that_the_function_may_have_run() {
-    let (mut world, gate) = guarded(&[Conduct::Silent]);
-    world.edit(0, |entry| entry.set_abilities(Abilities::OURS.without(Abilities::CALL_DENIALS)));
-    world.call_once(1, "a", "key".into(), 30_000);
-    world.run(LONG);
-    gate.set_closed(true);
-    world.run(BOUND);
-    assert_eq!(result(&world, 1), Err(Failure::Lost));
 }
 
 #[test]

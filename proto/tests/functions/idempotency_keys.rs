@@ -1,10 +1,9 @@
-//! Tests idempotency keys, including calls between different versions.
+//! Tests idempotency keys.
 
 use core::time::Duration;
 
 use mosaik_proto::{
     Digest,
-    discovery::Abilities,
     functions::{Demands, Failure, Request, Returned, Terms},
     limits,
     wire::CloseCode,
@@ -17,26 +16,11 @@ use crate::{
 };
 
 const SECOND: Duration = Duration::from_secs(1);
-const OLD: Abilities = Abilities::OURS.without(Abilities::CALL_OPTIONS);
-
-fn set_abilities(world: &mut World, node: usize, abilities: Abilities) {
-    world.edit(node, |entry| entry.set_abilities(abilities));
-    world.run(SECOND);
-}
-
-/// Returns call options with the key truncated to 16 bytes, as released versions send it.
-fn released(key: Digest) -> Terms {
-    Terms { key: key.as_bytes().first_chunk().copied(), ..terms(1_000) }
-}
 
 #[test]
 fn fun_09_every_byte_of_a_key_counts() {
-    for (handler, base) in [Abilities::OURS, OLD]
-        .into_iter()
-        .flat_map(|handler| [Digest::zero(), Digest::from("order")].map(|base| (handler, base)))
-    {
+    for base in [Digest::zero(), Digest::from("order")] {
         let mut world = World::new(&[QUICK]);
-        set_abilities(&mut world, 1, handler);
         for call in 0..66 {
             let (mut key, byte) = (*base.as_bytes(), call % 33);
             key.get_mut(byte).into_iter().for_each(|byte| *byte ^= 1);
@@ -49,30 +33,10 @@ fn fun_09_every_byte_of_a_key_counts() {
 }
 
 #[test]
-fn fun_09_old_and_new_callers_share_a_key() {
-    for handler in [Abilities::OURS, OLD] {
-        let mut world = World::new(&[QUICK]);
-        set_abilities(&mut world, 1, handler);
-        let [a, b] = ["a", "b"].map(Digest::from);
-        world.call(1, "a", released(a));
-        world.call_once(2, "b", b, 1_000);
-        world.run(SECOND);
-        world.restart_caller();
-        world.call_once(3, "again", a, 1_000);
-        world.call(4, "again", released(b));
-        world.run(SECOND);
-        assert_eq!([3, 4].map(|call| result(&world, call)), [ok("a"), ok("b")]);
-        assert_eq!(world.ran.len(), 2);
-    }
-}
-
-/// Released versions truncate all numeric keys to the same value. Its cached response must not be
-/// returned to an upgraded caller.
-#[test]
 fn fun_09_keys_stay_distinct_across_a_restart_of_the_caller() {
     let mut world = World::new(&[QUICK]);
     let mut key = [7; 32];
-    world.call(1, "one", released(Digest::from_u64(1)));
+    world.call_once(1, "one", Digest::from_u64(1), 1_000);
     world.call_once(2, "seven", Digest::from_bytes(key), 1_000);
     world.run(SECOND);
     world.restart_caller();
@@ -86,18 +50,15 @@ fn fun_09_keys_stay_distinct_across_a_restart_of_the_caller() {
 #[test]
 fn fun_09_a_key_outlives_its_response() {
     let executed = Failure::Aborted(CloseCode::FUNCTION_ALREADY_EXECUTED);
-    for (caller, expected) in [(Abilities::OURS, executed), (OLD, Failure::Lost)] {
-        let mut world = World::new(&[QUICK]);
-        set_abilities(&mut world, 0, caller);
-        world.call_once(0, "charge", "order".into(), 1_000);
-        for call in 1..=3 {
-            world.call_once(call, vec![0; limits::CALL_BYTES], Digest::from_u64(call), 30_000);
-        }
-        world.run(10 * SECOND);
-        world.call_once(4, "charge", "order".into(), 1_000);
-        world.run(SECOND);
-        assert_eq!((result(&world, 4), world.ran.len()), (Err(expected), 4));
+    let mut world = World::new(&[QUICK]);
+    world.call_once(0, "charge", "order".into(), 1_000);
+    for call in 1..=3 {
+        world.call_once(call, vec![0; limits::CALL_BYTES], Digest::from_u64(call), 30_000);
     }
+    world.run(10 * SECOND);
+    world.call_once(4, "charge", "order".into(), 1_000);
+    world.run(SECOND);
+    assert_eq!((result(&world, 4), world.ran.len()), (Err(executed), 4));
 }
 
 #[test]

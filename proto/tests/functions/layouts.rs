@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::Abilities,
     functions::{Demands, Failure, Request},
     groups::{Schema, Shape},
     ids::{CallId, CallerId, ConsumerId, ProducerId},
@@ -83,36 +82,20 @@ fn fun_25_interleaved_calls_of_two_callers_keep_their_types() {
 }
 
 #[test]
-fn fun_25_a_released_handler_is_sent_no_layouts() {
-    let mut world = mismatched();
-    world.edit(1, |entry| entry.set_abilities(Abilities::NONE));
-    world.run(2 * SECOND);
-    world.call(1, "a", terms(1_000));
-    world.run(SECOND);
-    assert_eq!(result(&world, 1), ok("a"));
-}
-
-#[test]
-fn str_63_layouts_are_compared_unless_one_end_is_released() {
-    for (released, expected) in [(None, vec![2]), (Some(0), vec![1, 2]), (Some(1), vec![1, 2])] {
-        let (stream, producer, consumer) = ("items".into(), ProducerId(1), ConsumerId(1));
-        let typed =
-            |owner, number| Event::Streams(streams::Request::Layouts(owner, layouts(number)));
-        let mut world = World::new(&[QUICK, QUICK]);
-        if let Some(node) = released {
-            world.edit(node, |entry| entry.set_abilities(Abilities::NONE));
-        }
-        world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });
-        world.step(0, typed(Owner::Producer(producer), "u64"));
-        world.edit(0, |entry| entry.streams().extend([stream]));
-        for (node, number) in [(1, "i64"), (2, "u32")] {
-            world.step(node, typed(Owner::Consumer(consumer), number));
-            world.step(node, Event::OpenConsumer { consumer, config: ConsumerConfig::new(stream) });
-            world.run(2 * SECOND);
-        }
-        let data = Bytes::from_static(&[0, 1, 7]);
-        world.step(0, Event::Offer { producer, items: 1, payload: 1, data });
-        world.run(SECOND);
-        assert_eq!(world.delivered, expected, "{released:?}");
+fn str_63_only_a_consumer_that_would_misread_the_items_is_refused() {
+    let (stream, producer, consumer) = ("items".into(), ProducerId(1), ConsumerId(1));
+    let typed = |owner, number| Event::Streams(streams::Request::Layouts(owner, layouts(number)));
+    let mut world = World::new(&[QUICK, QUICK]);
+    world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });
+    world.step(0, typed(Owner::Producer(producer), "u64"));
+    world.edit(0, |entry| entry.streams().extend([stream]));
+    for (node, number) in [(1, "i64"), (2, "u32")] {
+        world.step(node, typed(Owner::Consumer(consumer), number));
+        world.step(node, Event::OpenConsumer { consumer, config: ConsumerConfig::new(stream) });
+        world.run(2 * SECOND);
     }
+    let data = Bytes::from_static(&[0, 1, 7]);
+    world.step(0, Event::Offer { producer, items: 1, payload: 1, data });
+    world.run(SECOND);
+    assert_eq!(world.delivered, [2]);
 }

@@ -4,7 +4,6 @@ use core::{ops::Range, time::Duration};
 
 use mosaik_proto::{
     Digest,
-    discovery::Abilities,
     functions::{Demands, Failure, Form, Request, Returned, Target, Terms},
     ids::CallerId,
     limits,
@@ -34,13 +33,9 @@ fn runs_at(world: &World, node: usize) -> usize {
 /// 400 calls of 50 ms on four slots are 5 s of work.
 #[test]
 fn fun_11_a_burst_finishes_at_the_capacity_of_the_handlers() {
-    let old = Abilities::OURS.without(Abilities::CALL_OPTIONS);
-    for (abilities, handlers, callers) in
-        [(Abilities::OURS, 1, 1), (Abilities::OURS, 1, 3), (Abilities::OURS, 2, 2), (old, 1, 3)]
-    {
+    for (handlers, callers) in [(1, 1), (1, 3), (2, 2)] {
         let mut world = World::new(&[Conduct::Echo(ms(50)); 3]);
         for node in 1..=handlers {
-            world.edit(node, |entry| entry.set_abilities(abilities));
             world.serve(node, Demands::default(), 4 / handlers);
         }
         (handlers + 1..=3).for_each(|node| world.make_caller(node));
@@ -49,7 +44,7 @@ fn fun_11_a_burst_finishes_at_the_capacity_of_the_handlers() {
             let node = [0, 3, 2][call as usize % callers];
             world.call_from(node, call, "x", Terms { key, ..terms(30_000) });
         }
-        world.run(if abilities == old { ms(5_700) } else { ms(5_200) });
+        world.run(ms(5_200));
         assert_eq!(world.answers.len(), 400, "{handlers} handlers, {callers} callers");
         assert_eq!((failures(&world, 0..400), world.ran.len()), (0, 400));
     }
