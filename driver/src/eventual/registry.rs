@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
-    discovery::{Abilities, EntryError},
+    discovery::EntryError,
     eventual::{Config, Neighbour, collection_id},
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
@@ -312,20 +312,12 @@ impl Eventual for Registry {
 
     fn replicated(&self, id: &GroupId) -> GroupFuture<()> {
         let member = self.first(id);
-        let catalog = self.shared.catalog();
-        // An older version does not say whether it has storage.
-        let is_older = move |peer: &Neighbour| {
-            let entry = catalog.get(&peer.peer);
-            entry.is_some_and(|entry| !entry.abilities().has(Abilities::EVENTUAL_RESUME))
-        };
         Box::pin(async move {
             let Some(member) = member else { return std::future::pending().await };
             let seen =
                 member.until(|view| view.is_online().then(|| view.content.seen().clone())).await;
             member.track_persisted(1);
-            let stores_all = |peer: &Neighbour| {
-                peer.persisted.covers(&seen) || peer.has.covers(&seen) && is_older(peer)
-            };
+            let stores_all = |peer: &Neighbour| peer.persisted.covers(&seen);
             let has_all = |view: &View| view.status.neighbours.iter().any(stores_all);
             member.until(|view| (seen.is_empty() || has_all(view)).then_some(())).await;
         })

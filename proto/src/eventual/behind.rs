@@ -83,11 +83,6 @@ impl Behind {
         !self.refusals.is_empty()
     }
 
-    /// Returns true if the replica has been behind for more than a moment.
-    pub(super) const fn has_lasted(&self) -> bool {
-        self.is_behind() && self.warn_at.is_none()
-    }
-
     pub(super) fn has_refused(&self, peer: &PeerId) -> bool {
         self.refusals.contains_key(peer)
     }
@@ -143,16 +138,13 @@ impl Behind {
     /// Returns the next pull from a refused neighbour, unless its writes are known to exceed `room`.
     pub(super) fn retry(&self, channel: &Channel, room: u64) -> Option<Retry> {
         let refusal = self.refusals.get(&channel.peer)?;
-        if !channel.reports_backlog {
-            return Some(refusal.retry(Method::CatchUp, room, None, &channel.has));
-        }
         let estimate = channel.estimate?;
         let methods = [Method::CatchUp, Method::Replay].into_iter();
         methods
             // The tail would take a dropped replica through states that it has left.
             .filter(|method| *method == Method::CatchUp || self.reloads_from.is_none())
             .filter(|method| estimate.may_fit(*method, room))
-            .map(|method| refusal.retry(method, room, Some(estimate), &channel.has))
+            .map(|method| refusal.retry(method, room, estimate, &channel.has))
             .min_by_key(|retry| retry.at)
     }
 
@@ -176,15 +168,15 @@ impl Behind {
 }
 
 impl Refusal {
-    fn retry(&self, method: Method, room: u64, estimate: Option<Estimate>, has: &Vector) -> Retry {
-        let theirs = estimate.map_or(0, |it| it.peak.saturating_add(it.backlog.content.memory()));
+    fn retry(&self, method: Method, room: u64, estimate: Estimate, has: &Vector) -> Retry {
+        let theirs = estimate.peak.saturating_add(estimate.backlog.content.memory());
         let slack = i128::from(room) - i128::from(theirs);
-        let step = i128::from(estimate.map_or(room, |it| it.peak) / 8);
+        let step = i128::from(estimate.peak / 8);
         let has_improved = self.failed_slack[method as usize].is_none_or(|it| slack > it + step);
         // A large transfer is not repeated for writes that are known to change little.
         let has_changed = has.fingerprint() != self.goal.fingerprint()
-            && estimate.is_none_or(|it| it.peak <= limits::EVENTUAL_RECEIVE_LEAST);
-        let only_removes = estimate.is_some_and(|it| it.backlog.missing.entries == 0);
+            && estimate.peak <= limits::EVENTUAL_RECEIVE_LEAST;
+        let only_removes = estimate.backlog.missing.entries == 0;
         let probe_at = self.at + RETRY_CHANGED.delay(self.failed_retries);
         let period = Duration::from_secs(RETRY_UNCHANGED.pow(self.failed_full_retries).into());
         let (at, reason) = if has_improved || only_removes {

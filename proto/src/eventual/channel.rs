@@ -25,7 +25,6 @@ use super::{
 };
 use crate::{
     admission::MemberRoom,
-    discovery::Abilities,
     ids::{ChannelId, PeerId},
     limits,
     support::sorted::SortedMap,
@@ -50,12 +49,11 @@ pub(super) struct Channel {
     pub(super) has: Vector,
     /// What the peer has synced to disk (EVT-24).
     pub(super) persisted: Vector,
-    /// The peer's flags, unless it runs an older version.
-    pub(super) flags: Option<Flags>,
+    /// The peer's flags, which precede its first announcement.
+    pub(super) flags: Flags,
     /// The memory that the peer has left, if it has a limit (MEM-04).
     pub(super) memory: Option<MemberRoom>,
-    /// True if the peer sends `BACKLOG` on request, and what follows from the latest since the last pull.
-    pub(super) reports_backlog: bool,
+    /// What follows from the peer's latest `BACKLOG` since the last pull.
     pub(super) estimate: Option<Estimate>,
     /// The memory that the catch-up may take, if the last pull was a probe (MEM-16).
     pub(super) probe_room: Option<u64>,
@@ -150,14 +148,12 @@ impl Channel {
             ours,
             since: cx.now(),
             recheck,
-            sender: Sender::new(id, cx.both_have(&peer, Abilities::EVENTUAL_RESUME)),
-            reports_backlog: cx
-                .both_have(&peer, Abilities::EVENTUAL_RESUME.and(Abilities::EVENTUAL_BACKLOG)),
+            sender: Sender::new(id),
             estimate: None,
             probe_room: None,
             has: Vector::default(),
             persisted: Vector::default(),
-            flags: None,
+            flags: Flags::NONE,
             memory: None,
             transfer: None,
             pull: None,
@@ -200,8 +196,8 @@ impl Channel {
         matches!(self.phase, Phase::Ready)
     }
 
-    pub(super) fn says(&self, flag: Flags) -> bool {
-        self.flags.is_some_and(|flags| flags.has(flag))
+    pub(super) const fn says(&self, flag: Flags) -> bool {
+        self.flags.has(flag)
     }
 
     pub(super) fn was_told(&self, flag: Flags) -> bool {
@@ -209,19 +205,14 @@ impl Channel {
     }
 
     /// EVT-22: returns true if the peer is not closing, and will not rely on this replica when it does.
-    pub(super) fn stays(&self) -> bool {
-        self.flags.is_none() || self.says(Flags::SAW_LEAVING) && !self.says(Flags::LEAVING)
+    pub(super) const fn stays(&self) -> bool {
+        self.says(Flags::SAW_LEAVING) && !self.says(Flags::LEAVING)
     }
 
     /// Sends this replica's flags if they have changed. They precede its first announcement.
-    pub(super) fn send_flags(&mut self, flags: Flags, needs_substitute: bool, cx: &mut Cx<'_>) {
+    pub(super) fn send_flags(&mut self, flags: Flags, cx: &mut Cx<'_>) {
         let flags = flags.with(Flags::SAW_LEAVING, self.says(Flags::LEAVING));
-        let flags = if self.reports_backlog {
-            flags
-        } else {
-            flags.for_older_version(needs_substitute || self.was_told(Flags::LEAVING))
-        };
-        let can_send = self.sender.upgraded && self.is_open() && self.sender.has_room();
+        let can_send = self.is_open() && self.sender.has_room();
         if can_send && self.sent_flags.replace(flags) != Some(flags) {
             self.sender.send(frames::FLAGS, wire::encode(&flags), cx);
         }
@@ -229,9 +220,7 @@ impl Channel {
 
     /// MEM-04: sends the memory that this replica has left, if that has changed.
     pub(super) fn send_memory(&mut self, room: Option<MemberRoom>, cx: &mut Cx<'_>) {
-        let is_due = self.sent_memory != room && self.is_open() && self.sender.has_room();
-        let peer = || cx.env.catalog.get(&self.peer);
-        if is_due && peer().is_some_and(|entry| entry.abilities().has(Abilities::MEMORY_ROOM)) {
+        if self.sent_memory != room && self.is_open() && self.sender.has_room() {
             self.sent_memory = room;
             self.sender.send(frames::MEMORY, wire::encode(&room), cx);
         }
@@ -253,8 +242,8 @@ impl Channel {
         }
     }
 
-    /// Asks for a current announcement. For an older version, the latest one has to do.
-    pub(super) fn request_refresh(&mut self) {
+    /// Asks for a current announcement. Before the flags arrive, the first one is still to come.
+    pub(super) const fn request_refresh(&mut self) {
         self.refresh.is_due = self.says(Flags::REFRESHES);
     }
 
@@ -326,7 +315,7 @@ impl Channel {
                 }
                 (Phase::Vector | Phase::Ready, frames::FLAGS) => {
                     let flags = wire::decode(payload).map_err(violation)?;
-                    self.flags = Some(flags);
+                    self.flags = flags;
                     self.sender.on_flags(flags);
                 }
                 (Phase::Vector | Phase::Ready, frames::MEMORY) => {

@@ -318,14 +318,12 @@ impl Collection {
             .with(Flags::LIMITED, self.memory.is_some())
             .with(Flags::BEHIND, self.behind.is_behind())
             .with(Flags::LEAVING, self.close_by.is_some());
-        let needs_substitute =
-            self.behind.has_lasted() && self.members.len() >= limits::EVENTUAL_MESH;
         let memory = self.announced_memory();
         let Replica { state, tail, store, .. } = &mut self.replica;
         for channel in self.channels.values_mut() {
             channel.forget_seen(state.content().seen());
             let flags = flags.with(Flags::NEEDED, !channel.ours && self.join.needs(&channel.peer));
-            channel.send_flags(flags, needs_substitute, cx);
+            channel.send_flags(flags, cx);
             channel.send_memory(memory, cx);
             channel.sync(store.as_ref(), self.durable_wanted > 0, cx);
             channel.refresh(state.content(), cx);

@@ -4,7 +4,6 @@ use super::events::{Action, Config, Env, Report};
 use crate::{
     authorization::{Requirements, Stage, Subject},
     core::Outbox,
-    discovery::Abilities,
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     rng::Rng,
@@ -88,14 +87,6 @@ impl Cx<'_> {
         } else if !wanted && self.shared.wants.remove(&peer, &self.id) {
             self.out.push(Action::Unwant(peer));
         }
-    }
-
-    /// Returns true if both this node and the peer advertise the ability.
-    pub(super) fn both_have(&self, peer: &PeerId, ability: Abilities) -> bool {
-        let catalog = self.env.catalog;
-        let reads = |abilities: Abilities| abilities.has(ability);
-        catalog.get(peer).is_some_and(|entry| reads(entry.abilities()))
-            && catalog.local().is_none_or(|ours| reads(ours.abilities()))
     }
 
     pub(super) fn open(&mut self, peer: PeerId, link: LinkId) -> ChannelId {

@@ -220,7 +220,7 @@ pub struct Neighbour {
     pub peer: PeerId,
     /// The writes that it is known to have merged.
     pub has: Vector,
-    /// True if it has storage, and runs a version that says so.
+    /// True if it has storage.
     pub durable: bool,
     /// The writes that it is known to have synced to disk. They are tracked only on request.
     pub persisted: Vector,

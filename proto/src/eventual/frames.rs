@@ -123,13 +123,6 @@ impl Flags {
         self.0 & flag.0 != 0
     }
 
-    /// MEM-17: returns the flags for a peer without the ability `EVENTUAL_BACKLOG`, which finds a
-    /// substitute only for a neighbour that is closing.
-    pub(super) const fn for_older_version(self, needs_substitute: bool) -> Self {
-        Self(self.0 & !(Self::LIMITED.0 | Self::BEHIND.0 | Self::REFRESHES.0 | Self::NEEDED.0))
-            .with(Self::LEAVING, needs_substitute && self.has(Self::BEHIND))
-    }
-
     pub(super) const fn with(self, flag: Self, on: bool) -> Self {
         if on { Self(self.0 | flag.0) } else { self }
     }

@@ -5,7 +5,6 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use super::context::Cx;
 use crate::{
     collections::checksum::hash,
-    discovery::Abilities,
     ids::PeerId,
     limits,
     support::{
@@ -100,7 +99,7 @@ impl Members {
         let entry = cx.env.catalog.get(&peer).filter(|_| peer != cx.shared.me);
         let place = (hash([cx.shared.me.as_bytes(), cx.id.as_bytes(), peer.as_bytes()]), peer);
         let wanted = self.lost.remove(&peer).is_some() || self.is_chosen(&peer);
-        if entry.is_some_and(|it| it.is_in(&cx.id) && it.abilities().has(Abilities::EVENTUAL)) {
+        if entry.is_some_and(|it| it.is_in(&cx.id)) {
             // The record may have a new ticket.
             let member = self.all.entry(peer).or_default();
             member.retry_at = Instant::ZERO;

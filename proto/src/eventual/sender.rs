@@ -50,8 +50,6 @@ pub(super) struct Sender {
     catch_up: Option<(Parts, u64)>,
     /// The turnover of the tail at that start.
     turnover: u64,
-    /// True if the peer reads `FLAGS`, and resumes catch-ups.
-    pub(super) upgraded: bool,
     /// True if the peer has announced its room.
     pub(super) is_limited: bool,
     /// The peer's flags.
@@ -75,7 +73,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(channel: ChannelId, upgraded: bool) -> Self {
+    pub(super) fn new(channel: ChannelId) -> Self {
         Self {
             channel,
             debt: 0,
@@ -87,7 +85,6 @@ impl Sender {
             answering: None,
             catch_up: None,
             turnover: 0,
-            upgraded,
             is_limited: false,
             flags: Flags::NONE,
             reported: None,
@@ -115,7 +112,6 @@ impl Sender {
     }
 
     pub(super) const fn on_flags(&mut self, flags: Flags) {
-        self.upgraded = true;
         self.flags = flags;
     }
 
@@ -235,7 +231,7 @@ impl Sender {
         let is_new = self.theirs.is_empty() && history > state.content().encoded_bytes();
         // Only a catch-up can be resumed, and a long batch may have outlasted the previous channel.
         let is_first = !core::mem::replace(&mut self.has_answered, true);
-        let is_long = || is_first && self.upgraded && tail.has_long_batch(&self.theirs);
+        let is_long = || is_first && tail.has_long_batch(&self.theirs);
         // MEM-16: a peer that is behind asks for a catch-up if it has the room for one.
         if is_new || self.staged.is_some() || !self.flags.has(Flags::BEHIND) && is_long() {
             self.start_catch_up(state, tail);
@@ -347,7 +343,7 @@ impl Sender {
             };
             self.catch_up = Some((parts, tail.end()));
             self.turnover = tail.turnover;
-            self.introduction = self.upgraded.then_some(staged.is_some());
+            self.introduction = Some(staged.is_some());
         }
     }
 }

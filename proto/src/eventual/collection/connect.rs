@@ -89,7 +89,7 @@ impl Collection {
 
     /// Handles a new neighbour, or new flags of one.
     pub(super) fn on_ready(&mut self, peer: PeerId, cx: &Cx<'_>) {
-        let flags = self.channels.get(&peer).and_then(|channel| channel.flags);
+        let flags = self.channels.get(&peer).map(|channel| channel.flags);
         tracing::debug!(%peer, collection = %Title(cx.id), ?flags, "connected to a member of an eventual collection");
         if let Some(member) = self.members.get_mut(&peer) {
             member.refusal = None;

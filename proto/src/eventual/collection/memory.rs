@@ -96,8 +96,7 @@ impl Collection {
             // Without a share of the margin, overwrites on a full replica would let no catch-up end.
             let allowed = growth.max(room / 2).max(limits::EVENTUAL_RECEIVE_LEAST);
             let pins = |channel: &Channel| {
-                let pinned = channel.sender.pinned(&self.replica.state, &self.replica.tail);
-                channel.sender.upgraded && pinned > allowed
+                channel.sender.pinned(&self.replica.state, &self.replica.tail) > allowed
             };
             let peers = self.neighbours().filter(|it| pins(it)).map(|it| it.peer).collect();
             self.cancel(peers, cx);
@@ -122,9 +121,6 @@ impl Collection {
         self.drop_obsolete_replica(cx);
         self.behind.update(self.replica.state.content().seen(), &self.channels, cx);
         if !self.is_behind() && self.close_by.is_none() {
-            // MEM-17: confirmations are not numbered, so a handover could rely on an outdated one.
-            let told = self.channels.values().filter(|channel| channel.was_told(Flags::LEAVING));
-            self.cancel(told.map(|channel| channel.peer).collect(), cx);
             self.review_soon(cx);
         }
     }

@@ -52,7 +52,6 @@ impl Collection {
             self.behind.on_retry(&peer, retry);
             // MEM-16: resuming an empty catch-up keeps the peer from sending its tail.
             resumes = retry.method == Method::CatchUp
-                && channel.flags.is_some()
                 && (resumes || self.replica.restage(cx.now()).is_some());
         }
         let content = self.replica.state.content();
@@ -110,7 +109,7 @@ impl Collection {
     }
 
     fn can_resume(&self, channel: &Channel) -> bool {
-        let staged = self.replica.staged.as_ref().filter(|_| channel.flags.is_some());
+        let staged = self.replica.staged.as_ref();
         staged.is_some_and(|staged| staged.can_resume(&channel.has, self.content().seen()))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mosaik_proto::{
     Digest,
-    discovery::{Abilities, PeerEntry},
+    discovery::PeerEntry,
     eventual::{Config, WriteError},
     groups::{GroupKey, Schema, Shape},
     ids::{TicketClass, UniqueId},
@@ -59,15 +59,6 @@ fn evt_30_a_peer_without_the_key_learns_nothing() {
     assert!(!exchange(&mut cluster));
     let closed = &cluster.hosts[0].closed;
     assert!(!closed.is_empty() && closed.iter().all(|code| *code == CloseCode::GROUP_NOT_FOUND));
-}
-
-#[test]
-fn evt_30_a_peer_without_the_ability_gets_no_frame() {
-    let mut cluster = Cluster::new(0, vec![config(false); 2]);
-    let released = Abilities::OURS.without(Abilities::EVENTUAL);
-    (0..2).for_each(|at| cluster.edit(at, |draft| draft.set_abilities(released)));
-    cluster.link(0, 1);
-    assert!(!exchange(&mut cluster) && cluster.sent == 0);
 }
 
 #[test]

@@ -3,12 +3,8 @@
 use std::{ops::Range, time::Duration};
 
 use mosaik_proto::{
-    discovery::Abilities,
     eventual::{Input, Write},
-    internal::{
-        abilities,
-        admission::{MemberRoom, MemoryRoom},
-    },
+    internal::admission::{MemberRoom, MemoryRoom},
     wire::CloseCode,
 };
 use mosaik_testkit::net::pairs;
@@ -64,11 +60,6 @@ fn is_behind(cluster: &Cluster, at: usize) -> bool {
     cluster.status(at).behind_for_memory.contains(&cluster.peer(at))
 }
 
-fn downgrade(cluster: &mut Cluster, at: usize) {
-    let released = Abilities::OURS.without(abilities::EVENTUAL_BACKLOG);
-    cluster.edit(at, |draft| draft.set_abilities(released));
-}
-
 /// Returns a writer without a tail, and a reader that has this room beside the first half of the keys.
 fn behind_with_30_of_60(is_durable: bool, room: u64) -> Cluster {
     let mut cluster = Cluster::connected([config(true), config(is_durable)]);
@@ -87,9 +78,6 @@ fn behind_with_30_of_60(is_durable: bool, room: u64) -> Cluster {
 fn unequal_limits(seed: u64) {
     let count = 2 + seed as usize % 3;
     let mut cluster = Cluster::new(seed, (0..count).map(|at| config(at != 2)));
-    if seed % 4 == 3 {
-        downgrade(&mut cluster, 0);
-    }
     let limits = Vec::from_iter((0..count).map(|_| (3 + cluster.rng.below(25)) * VALUE));
     let mut oracle = Oracle::default();
     let mut checked = vec![None; count];
@@ -236,10 +224,9 @@ fn mem_15_what_does_not_fit_is_not_sent_again_until_it_does() {
 }
 
 #[test]
-fn mem_16_an_older_neighbour_is_retried_rarely_unless_something_changes() {
+fn mem_16_a_neighbour_is_retried_rarely_unless_something_changes() {
     for clears in [true, false] {
         let mut cluster = Cluster::new(0, vec![config(true); 2]);
-        downgrade(&mut cluster, 0);
         fill(&mut cluster, 0, 0..5);
         set_room(&mut cluster, 1, 2 * VALUE);
         cluster.link(0, 1);
@@ -375,24 +362,6 @@ fn mem_14_a_reader_leaves_its_node_room_for_rewrites() {
         cluster.run(SECOND);
     }
     assert_eq!(cluster.content(1).len(), 17);
-}
-
-#[test]
-fn mem_16_a_busy_older_neighbour_is_probed_with_a_part_of_the_room() {
-    let mut cluster = Cluster::new(0, vec![config(true); 2]);
-    downgrade(&mut cluster, 0);
-    fill(&mut cluster, 0, 0..40);
-    restart(&mut cluster, 0);
-    set_room(&mut cluster, 1, 30 * VALUE);
-    cluster.link(0, 1);
-    cluster.run(120 * SECOND);
-    let before = cluster.status(1).counters.bytes_received;
-    remove(&mut cluster, 0, 0..15);
-    cluster.run(60 * SECOND);
-    let received = cluster.status(1).counters.bytes_received - before;
-    assert!((15 * VALUE..20 * VALUE).contains(&received), "{received} bytes");
-    cluster.run(512 * SECOND);
-    assert_eq!(cluster.content(1), cluster.content(0));
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::Abilities,
     eventual::{Input, Write},
     limits,
 };
@@ -110,20 +109,16 @@ fn evt_19_a_member_that_lacks_the_causes_of_staged_parts_starts_again() {
 
 #[test]
 fn evt_18_a_replica_gets_a_content_far_above_its_limit() {
-    for abilities in [Abilities::OURS, Abilities::OURS.without(Abilities::EVENTUAL_RESUME)] {
-        let mut small = config(true);
-        small.max_bytes = MIB;
-        let mut cluster = Cluster::new(0, [config(false), small, config(false)]);
-        cluster.edit(1, |draft| draft.set_abilities(abilities));
-        cluster.edit(0, |draft| draft.set_abilities(abilities));
-        (0..20).for_each(|key| _ = cluster.write(0, large(key, MIB as usize)));
-        cluster.write(2, insert("other", ""));
-        cluster.link(1, 2);
-        cluster.link(0, 1);
-        cluster.settle();
-        assert!(cluster.status(1).counters.bytes_received < 21 * MIB);
-        cluster.sync(1);
-        cluster.restart(1, cluster.hosts[1].disk.clone());
-        assert_eq!(cluster.content(1).len(), 21);
-    }
+    let mut small = config(true);
+    small.max_bytes = MIB;
+    let mut cluster = Cluster::new(0, [config(false), small, config(false)]);
+    (0..20).for_each(|key| _ = cluster.write(0, large(key, MIB as usize)));
+    cluster.write(2, insert("other", ""));
+    cluster.link(1, 2);
+    cluster.link(0, 1);
+    cluster.settle();
+    assert!(cluster.status(1).counters.bytes_received < 21 * MIB);
+    cluster.sync(1);
+    cluster.restart(1, cluster.hosts[1].disk.clone());
+    assert_eq!(cluster.content(1).len(), 21);
 }

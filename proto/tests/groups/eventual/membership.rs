@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::Abilities,
     eventual::{Dot, Event, Input, State},
     limits,
 };
@@ -56,10 +55,8 @@ fn evt_23_a_member_that_is_loading_is_awaited_for_as_long_as_that_takes() {
 }
 
 #[test]
-fn evt_23_empty_members_of_any_version_have_joined_when_the_search_ends() {
+fn evt_23_empty_members_have_joined_when_the_search_ends() {
     let mut cluster = apart(2);
-    let old = Abilities::OURS.without(Abilities::EVENTUAL_RESUME);
-    (0..2).for_each(|at| cluster.edit(at, |draft| draft.set_abilities(old)));
     cluster.feed(0, Event::Search { looking: true, seeds_until: None });
     cluster.feed(1, Event::Search { looking: false, seeds_until: Some(cluster.now + 3 * SECOND) });
     cluster.run(SECOND);
@@ -136,26 +133,20 @@ fn evt_23_a_member_that_returns_empty_has_left_its_writes_with_a_neighbour() {
 
 #[test]
 fn evt_23_a_member_may_hand_over_and_return_unnoticed() {
-    for is_old in [false, true] {
-        let mut cluster = apart(3);
-        if is_old {
-            let old = Abilities::OURS.without(Abilities::EVENTUAL_RESUME);
-            cluster.edit(2, |draft| draft.set_abilities(old));
-        }
-        let dot = cluster.write(0, insert("a", "1"));
-        cluster.link(1, 2);
-        cluster.run(SECOND / 10);
-        cluster.link(0, 2);
-        cluster.run_only(SECOND, |to| to != 1);
-        cluster.run_only(SECOND / 10, |to| to == 1);
-        assert!(cluster.status(1).neighbours[0].has.contains(dot));
-        cluster.restart(0, Disk::default());
-        cluster.link(0, 1);
-        cluster.run_only(SECOND, |to| to != 2);
-        assert!(!joined(&cluster, 1), "is old: {is_old}");
-        cluster.run(SECOND / 10);
-        assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
-    }
+    let mut cluster = apart(3);
+    let dot = cluster.write(0, insert("a", "1"));
+    cluster.link(1, 2);
+    cluster.run(SECOND / 10);
+    cluster.link(0, 2);
+    cluster.run_only(SECOND, |to| to != 1);
+    cluster.run_only(SECOND / 10, |to| to == 1);
+    assert!(cluster.status(1).neighbours[0].has.contains(dot));
+    cluster.restart(0, Disk::default());
+    cluster.link(0, 1);
+    cluster.run_only(SECOND, |to| to != 2);
+    assert!(!joined(&cluster, 1));
+    cluster.run(SECOND / 10);
+    assert_eq!((joined(&cluster, 1), cluster.content(1).len()), (true, 1));
 }
 
 #[test]
