@@ -156,16 +156,13 @@ fn win_03_the_window_covers_retransmissions() {
 }
 
 #[test]
-fn win_03_windows_keep_their_size_on_short_paths_by_request_and_with_released_peers() {
-    for case in ["short path", "fixed", "explicit", "released"] {
+fn win_03_windows_keep_their_size_on_short_paths_and_by_request() {
+    for case in ["short path", "fixed", "explicit"] {
         let mut net = Net::new(2, path(10_000, if case == "short path" { 2 } else { 80 }), BUDGET);
         let mut config = ConsumerConfig::new(stream(0));
         match case {
             "fixed" => net.step(1, Event::Streams(Request::FixWindow(ConsumerId(0)))),
             "explicit" => config.window_items -= 1,
-            "released" => {
-                net.edit(0, |it| it.set_abilities(Abilities::OURS.without(Abilities::WINDOWS)))
-            }
             _ => {}
         }
         net.consume(65_536, config);

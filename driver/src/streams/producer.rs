@@ -229,9 +229,7 @@ impl<D: Datum> Producer<D> {
     ///
     /// Only current consumers count, and not for items that they [missed](Self::missed). One that
     /// leaves or is disconnected as too slow is no longer waited for. One that loses its
-    /// connection has ten seconds to reconnect. Nodes of release 0.1.0 do not acknowledge
-    /// items, so for them this only waits until everything is sent;
-    /// [`Network::shutdown`](crate::Network::shutdown) confirms delivery to them too.
+    /// connection has ten seconds to reconnect.
     ///
     /// This method shadows `flush` of [`SinkExt`](futures_util::SinkExt), which resolves
     /// immediately.

@@ -145,7 +145,7 @@ impl Cause {
             | CloseCode::GROUP_NOT_FOUND
             | CloseCode::FUNCTION_NOT_FOUND
             | CloseCode::FUNCTION_STOPPED => return None,
-            CloseCode::VERSION_MISMATCH | CloseCode::STREAM_NOT_SHARED => Self::Version,
+            CloseCode::VERSION_MISMATCH => Self::Version,
             CloseCode::DIFFERENT_NETWORK => Self::WrongNetwork,
             CloseCode::NOT_ADMITTED => Self::Denied,
             _ if code.is_about_secret() => Self::Secret,

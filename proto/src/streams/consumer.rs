@@ -193,7 +193,6 @@ impl Consumer {
             && !incoming.may_miss_items()
             && !incoming.can_take()
             && incoming.channel().is_none()
-            && cx.supports_starts()
         {
             // STR-57: this may be the next producer, which can end before the window has room.
             incoming.interest.unanswered_since.get_or_insert_with(|| cx.now());
@@ -286,9 +285,6 @@ impl Consumer {
         if incoming.channel().is_some() {
             return;
         }
-        if self.group.is_some() && !frames::supports_groups(&incoming.entry) {
-            return self.refuse_unshared(peer, cx);
-        }
         self.prepare_window(peer, cx);
         let Some(incoming) = self.producers.get_mut(peer) else { return };
         let timer = Timer::Attempt(self.id, *peer);
@@ -305,11 +301,8 @@ impl Consumer {
             cx.mark_jobs(channel);
         }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
-        let ours = cx.entry(&cx.env.catalog.local_id());
-        let compares =
-            frames::supports_layouts(&incoming.entry) && ours.is_some_and(frames::supports_layouts);
         if let Some(request) = self.request(peer, cx) {
-            let layouts = self.layouts.as_ref().filter(|_| compares);
+            let layouts = self.layouts.as_ref();
             let (head, body) = request.typed_frame(layouts.map_or(&[], |it| &it.encoded[..]));
             cx.write(channel, head, body);
         }
@@ -339,9 +332,6 @@ impl Consumer {
             && !reason.is_move()
         {
             self.on_refused(peer, code, cx);
-        }
-        if reason == DownReason::Finished {
-            self.on_finished(peer, cx);
         }
         self.exclude_if_denied(peer, reason, cx);
         self.interrupted(peer, reason.into(), cx);

@@ -6,7 +6,7 @@ use alloc::{string::String, sync::Arc};
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, frames, loopback::LoopbackChannels, records::Records, reports::Reports,
+    Change, Env, Output, loopback::LoopbackChannels, records::Records, reports::Reports,
     type_matching::Types, visitors::Succession,
 };
 use crate::{
@@ -237,11 +237,6 @@ impl<'a> Cx<'a> {
             Some(ours) if ours.id() == *peer => Some(ours.entry()),
             _ => self.env.catalog.get(peer),
         }
-    }
-
-    /// Returns `true` if this node advertises `STREAM_STARTS`. Otherwise it acts as earlier releases.
-    pub(super) fn supports_starts(&self) -> bool {
-        self.env.catalog.local().is_some_and(|ours| frames::supports_starts(ours.entry()))
     }
 
     /// Returns `true` once the host has set the deadline of the node's shutdown.

@@ -26,8 +26,6 @@
 //! | 22 `OTHER_TYPE` | producer, in place of `ACCEPT` | the layout of its item type, which the consumer's would misread |
 //! | 23 `SUCCEEDED` | producer | nothing: a later producer has items for the consumer |
 //! | 24 `BYPASSED` | producer | nothing: an earlier producer has ended before the consumer reached it |
-//!
-//! Those from `ASK` on go only to peers whose entry says that they read them.
 
 use alloc::{string::String, vec::Vec};
 
@@ -36,7 +34,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Criteria, StreamKind, item};
 use crate::{
-    discovery::{Abilities, PeerEntry, PeerEntryVersion},
+    discovery::PeerEntryVersion,
     ids::StreamId,
     limits, trace,
     wire::{self, DecodeError, Head, header},
@@ -341,51 +339,6 @@ pub(super) struct Accept {
     /// The position of the first item that the consumer will receive.
     pub(super) start: Position,
     pub(super) kind: StreamKind,
-}
-
-/// Returns `true` if the peer supports `ASK` and the other control frames.
-pub(super) fn supports_control_frames(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::STREAM_WORDS)
-}
-
-/// Returns `true` if the peer supports consumer groups.
-pub(super) fn supports_groups(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::SHARED_STREAMS)
-}
-
-/// Returns `true` if the peer supports `RESIZE` frames.
-pub(super) fn supports_resize(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::WINDOWS)
-}
-
-/// Returns `true` if the peer supports job tracking (`SHARE_TRACKED`).
-pub(super) fn supports_tracking(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::JOB_TRACKING)
-}
-
-/// Returns `true` if the peer sends and reads `END` and `SKIPPED` frames.
-pub(super) fn supports_ends(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::STREAM_ENDS)
-}
-
-/// Returns `true` if the peer withholds items, and reads `REJOIN` and a consumer's `SKIPPED`.
-pub(super) fn supports_exclusion(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::STREAM_EXCLUSION)
-}
-
-/// Returns `true` if the peer sends and reads `WAITED`.
-pub(super) fn supports_starts(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::STREAM_STARTS)
-}
-
-/// Returns `true` if the peer sends and reads `TYPED` and `OTHER_TYPE`.
-pub(super) fn supports_layouts(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::LAYOUTS)
-}
-
-/// Returns `true` if the peer reads `SUCCEEDED` and `BYPASSED`.
-pub(super) fn supports_succession(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::STREAM_SUCCESSION)
 }
 
 /// The items that a consumer could not decode since its last report.

@@ -5,9 +5,7 @@ use bytes::Bytes;
 use super::{
     ConsumerConfig, Terms,
     autotune::AutoWindow,
-    frames::{
-        self, Accept, Credit, Position, Subscribe, Undecodable, Violation, supports_control_frames,
-    },
+    frames::{self, Accept, Credit, Position, Subscribe, Undecodable, Violation},
     interest::Interest,
     remainder::Remainder,
     unacked_jobs::UnackedJobs,
@@ -140,7 +138,7 @@ impl Incoming {
         }
         // STR-40: the producer learns that a job is undecodable before the job comes back.
         let undecodable = core::mem::take(&mut self.undecodable);
-        if undecodable.items > 0 && supports_control_frames(&self.entry) {
+        if undecodable.items > 0 {
             return Some((channel, frames::message(frames::UNDECODABLE, &undecodable)));
         }
         self.unacked

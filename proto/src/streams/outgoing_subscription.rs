@@ -65,8 +65,6 @@ pub(super) struct Outgoing {
     undrained: u64,
     /// Since when sending has been blocked by missing credit or a full channel.
     pub(super) stalled_since: Option<Instant>,
-    /// True if the consumer supports `ASK`. Otherwise sent items count as received (STR-24).
-    pub(super) reads_asks: bool,
     /// The number of the first item that the consumer is not known to have.
     pub(super) first_unconfirmed: u64,
     /// The sequence number at which an `ASK` frame was sent, and `sent` then, until the consumer responds.
@@ -120,7 +118,6 @@ impl Outgoing {
             is_on_old_link: false,
             undrained: 0,
             stalled_since: None,
-            reads_asks: false,
             first_unconfirmed: cursor.seq,
             asked: None,
             acknowledged: None,
@@ -249,7 +246,7 @@ impl Outgoing {
     /// STR-48: announces and returns withheld items at the end of the log, where no later item
     /// shows the gap.
     pub(super) fn announce_gap(&mut self, cx: &mut Cx<'_>) -> Option<(u64, u64)> {
-        if self.expected == self.cursor.seq || !frames::supports_exclusion(&self.entry) {
+        if self.expected == self.cursor.seq {
             return None;
         }
         let gap = (self.expected, self.cursor.seq - 1);
@@ -264,13 +261,11 @@ impl Outgoing {
         self.undrained += bytes as u64;
     }
 
-    /// Sends an `END` or `SKIPPED` frame, if the consumer reads them.
+    /// Sends an `END` or `SKIPPED` frame.
     pub(super) fn notify(&mut self, kind: u8, message: &impl Serialize, cx: &mut Cx<'_>) {
-        if frames::supports_ends(&self.entry) {
-            let (head, body) = frames::message(kind, message);
-            self.add_undrained(head.len() + body.len());
-            cx.write(self.channel, head, body);
-        }
+        let (head, body) = frames::message(kind, message);
+        self.add_undrained(head.len() + body.len());
+        cx.write(self.channel, head, body);
     }
 
     /// Returns the subscription's counts. No item counts as both transferred and undelivered.
@@ -287,15 +282,20 @@ impl Outgoing {
         }
     }
 
+    /// A worker confirms each job instead of answering `ASK`, and its group keeps track of that.
+    const fn is_worker(&self) -> bool {
+        self.group.is_some()
+    }
+
     /// True if the consumer is known to have all items before `upto`.
     pub(super) const fn has_all(&self, upto: u64) -> bool {
-        if self.reads_asks { self.first_unconfirmed >= upto } else { self.cursor.seq >= upto }
+        if self.is_worker() { self.cursor.seq >= upto } else { self.first_unconfirmed >= upto }
     }
 
     /// Returns the first sequence number that the consumer is not known to have received, inferred
     /// from its grants.
     pub(super) fn known(&self) -> u64 {
-        if !self.reads_asks {
+        if self.is_worker() {
             return self.cursor.seq;
         }
         let arrived = self.granted.items.saturating_sub(self.window.items);
@@ -304,7 +304,7 @@ impl Outgoing {
 
     /// Sends `ASK` if all items before `upto` are sent, and no earlier one is unanswered.
     pub(super) fn ask(&mut self, upto: u64, cx: &mut Cx<'_>) {
-        if self.reads_asks && self.asked.is_none() && self.cursor.seq >= upto {
+        if !self.is_worker() && self.asked.is_none() && self.cursor.seq >= upto {
             self.asked = Some((self.cursor.seq, self.sent));
             let (head, body) = frames::bare(frames::ASK);
             self.add_undrained(head.len());

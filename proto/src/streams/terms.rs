@@ -70,8 +70,6 @@ pub enum EndReason {
     UnknownPeer,
     /// The producer's node does not produce the stream.
     NotProduced,
-    /// The producer's version does not support consumer groups (STR-30).
-    NotShared,
     /// The producer's consumer limit or its node's channel limit is reached.
     NoCapacity,
     /// The producer or the consumer violated the protocol.
@@ -98,7 +96,6 @@ impl EndReason {
             Self::NotAllowed => CloseCode::STREAM_NOT_ALLOWED,
             Self::UnknownPeer => CloseCode::UNKNOWN_PEER,
             Self::NotProduced => CloseCode::STREAM_NOT_FOUND,
-            Self::NotShared => CloseCode::STREAM_NOT_SHARED,
             Self::NoCapacity => CloseCode::STREAM_NO_CAPACITY,
             Self::Violation => CloseCode::PROTOCOL_VIOLATION,
             Self::Closed => CloseCode::GRACEFUL_SHUTDOWN,
@@ -117,7 +114,6 @@ impl From<CloseCode> for EndReason {
             CloseCode::STREAM_NOT_ALLOWED | CloseCode::NOT_ADMITTED => Self::NotAllowed,
             CloseCode::UNKNOWN_PEER => Self::UnknownPeer,
             CloseCode::STREAM_NOT_FOUND => Self::NotProduced,
-            CloseCode::STREAM_NOT_SHARED => Self::NotShared,
             CloseCode::STREAM_NO_CAPACITY | CloseCode::BUSY => Self::NoCapacity,
             CloseCode::PROTOCOL_VIOLATION => Self::Violation,
             CloseCode::GRACEFUL_SHUTDOWN | CloseCode::SUCCESS => Self::Closed,
@@ -151,7 +147,6 @@ impl fmt::Display for EndReason {
             Self::NotAllowed => "the producer or the consumer does not allow the other",
             Self::UnknownPeer => "the producer or the consumer has not discovered the other yet",
             Self::NotProduced => "the peer does not produce this stream",
-            Self::NotShared => "the producer's version does not support shared streams",
             Self::NoCapacity => "the producer has reached its consumer limit",
             Self::Violation => "the producer or the consumer violated the protocol",
             Self::Closed => "the producer has closed",
@@ -192,7 +187,6 @@ mod tests {
             EndReason::NotAllowed,
             EndReason::UnknownPeer,
             EndReason::NotProduced,
-            EndReason::NotShared,
             EndReason::NoCapacity,
             EndReason::Violation,
             EndReason::Closed,

@@ -74,10 +74,6 @@ impl Refusal {
             CloseCode::STREAM_TOO_SLOW => {
                 "the consumer was stalled for longer than the lag timeout"
             }
-            CloseCode::STREAM_NOT_SHARED => {
-                "the producer's version does not support shared streams, and would send every \
-                 item to each worker"
-            }
             CloseCode::STREAM_NO_CAPACITY => {
                 "the producer has reached its maximum number of consumers, or of consumer groups"
             }

@@ -73,9 +73,6 @@ codes! {
     STREAM_OTHER_TYPE = 10415;
     /// The consumer's window stayed full for longer than the producer's `lag_timeout`.
     STREAM_TOO_SLOW = 10413;
-    /// The producer's version does not support shared streams, and would send every item to each
-    /// worker.
-    STREAM_NOT_SHARED = 10426;
     /// The producer has reached its maximum number of consumers or consumer groups.
     STREAM_NO_CAPACITY = 10509;
     /// The predicate or the tickets of a function refused the caller.

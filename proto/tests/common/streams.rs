@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     Core, Outbox, PeerId,
-    discovery::{Catalog, LocalEntry, PeerEntry},
+    discovery::{Catalog, LocalEntry, PeerEntry, PeerEntryVersion},
     ids::{
         ChannelId, ConsumerId, LinkId, ProducerId, Side, StreamId, SubscriptionId, TicketClass,
         UniqueId,
@@ -48,6 +48,7 @@ const UNDECODABLE: u8 = 7;
 const END: u8 = 17;
 const SKIPPED: u8 = 18;
 const REJOIN: u8 = 19;
+const WAITED: u8 = 20;
 
 type Pair = (u64, u64);
 
@@ -270,7 +271,7 @@ impl Bench {
         Input::OpenConsumer { consumer: ConsumerId(args.read(0)), config }
     }
 
-    /// Updates a peer's entry from `peer NAME [streams=…,…] [tag=…] [ticket=SECONDS] [old]`.
+    /// Updates a peer's entry from `peer NAME [streams=…,…] [tag=…] [ticket=SECONDS]`.
     fn peer(&mut self, args: &Args<'_>) -> Vec<Input> {
         let peer = args.word(0);
         let streams: Vec<_> =
@@ -280,7 +281,6 @@ impl Bench {
         let entry = edited(held, |draft| {
             *draft.streams() = streams.into_iter().collect();
             *draft.tags() = args.key("tag").map(Into::into).into_iter().collect();
-            draft.set_abilities(jobs::abilities(args));
             draft.remove_tickets_of(class());
             if let Some(expiry) = args.read_key::<u64>("ticket") {
                 let expiry = if expiry == 0 { 0 } else { WALL + expiry * 1_000 };
@@ -529,10 +529,10 @@ impl Bench {
     }
 
     fn show_frame(&self, mut bytes: Bytes) -> String {
-        let frame = FrameReader::new().read(&mut bytes, |_| Some(1 << 24)).unwrap().unwrap();
+        let read = FrameReader::new().read(&mut bytes, |_| Some(1 << 24)).unwrap().unwrap();
         assert!(bytes.is_empty(), "one whole frame");
-        let payload = &frame.payload;
-        match frame.kind {
+        let payload = &read.payload;
+        match read.kind {
             SUBSCRIBE | REJOIN => {
                 type Subscribe = (StreamId, Criteria, Pair, Pair, Option<Pair>, u64);
                 let (stream, _, window, grant, resume, replay): Subscribe =
@@ -546,8 +546,15 @@ impl Bench {
                     resume.map(|(incarnation, next)| format!(" resume {incarnation}/{next}"));
                 let (window, grant) = (show_pair(window), show_pair(grant));
                 let (name, resume) = (&self.names[&stream], resume.unwrap_or_default());
-                let kind = if frame.kind == REJOIN { "REJOIN" } else { "SUBSCRIBE" };
+                let kind = if read.kind == REJOIN { "REJOIN" } else { "SUBSCRIBE" };
                 format!("{kind} {name} window {window} grant {grant}{resume}{replay}")
+            }
+            // Transcripts show the request without the times of its wait, which other tests check.
+            WAITED => {
+                type Version = Option<PeerEntryVersion>;
+                type Wait = (u64, u64, bool, Version, Version, Option<u64>, Option<Pair>, bool);
+                let (_, kind, request): (Wait, u8, Bytes) = wire::decode(payload).unwrap();
+                self.show_frame(frame(kind, &request))
             }
             CREDIT => format!("CREDIT {}", show_pair(wire::decode(payload).unwrap())),
             ACCEPT => {

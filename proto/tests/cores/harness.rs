@@ -9,7 +9,7 @@ use std::{
 
 use mosaik_proto::{
     Core, Outbox, PeerId,
-    discovery::{Abilities, Catalog, Draft, SignedPeerEntry},
+    discovery::{Catalog, Draft, SignedPeerEntry},
     ids::{ChannelId, LinkId, Side},
     links::{Path, Paths},
     time::{Instant, Now},
@@ -59,12 +59,9 @@ pub(crate) fn variants(source: &str, name: &str) -> BTreeSet<String> {
     all.filter(|name| !name.is_empty()).collect()
 }
 
-/// Returns the record of a peer with every ability.
+/// Returns the record of a peer.
 pub(crate) fn record(name: &str, edit: impl FnOnce(&mut Draft<'_>)) -> SignedPeerEntry {
-    edited(&mut local(name, network(), WALL), |draft| {
-        draft.set_abilities(Abilities::OURS);
-        edit(draft);
-    })
+    edited(&mut local(name, network(), WALL), edit)
 }
 
 /// Returns the id that a channel has at its other end.

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use mosaik_proto::{
     Digest,
-    functions::{Demands, Failure, Request, Returned, Terms},
+    functions::{Demands, Failure, Request, Returned},
     limits,
     wire::CloseCode,
 };

@@ -17,7 +17,7 @@ use mosaik_proto::{
 use crate::{
     QUICK,
     harness::{World, function, terms},
-    ok, result,
+    result,
 };
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use crate::{
     discovery::{PeerEntry, PeerEntryVersion},
     ids::PeerId,
     limits,
-    streams::{context::Cx, frames, incoming_subscription::Phase},
+    streams::{context::Cx, incoming_subscription::Phase},
     support::paths::DownReason,
     time::Instant,
 };
@@ -39,20 +39,11 @@ impl Consumer {
         }
     }
 
-    /// Excludes a producer whose connection this node has refused, or one that has revoked a
-    /// subscription and is too old to withhold items itself.
+    /// Excludes a producer whose connection this node has refused.
     pub(super) fn exclude_if_denied(&mut self, peer: &PeerId, reason: DownReason, cx: &Cx<'_>) {
-        let Some(incoming) = self.producers.get(peer) else { return };
-        let is_denied = match reason {
-            DownReason::Local(code) => code.denies_access(),
-            DownReason::Closed(code) => {
-                code.denies_access()
-                    && incoming.position().is_some()
-                    && !frames::supports_exclusion(&incoming.entry)
-            }
-            DownReason::Timeout | DownReason::Lost | DownReason::Finished => false,
-        };
-        if is_denied {
+        if let Some(incoming) = self.producers.get(peer)
+            && matches!(reason, DownReason::Local(code) if code.denies_access())
+        {
             self.exclude(&incoming.entry.clone(), cx);
         }
     }

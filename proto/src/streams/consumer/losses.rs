@@ -10,7 +10,7 @@ use crate::{
     ids::PeerId,
     limits,
     streams::{
-        EndReason, Report, StreamKind,
+        EndReason, Report,
         context::{Cx, Timer},
         frames::{self, Violation},
         incoming_subscription::Incoming,
@@ -66,20 +66,6 @@ impl Consumer {
             cx.shared.reports.jobs.push(Report::UnknownGap { consumer: self.id, peer: *peer });
         }
         Ok(())
-    }
-
-    /// STR-43: infers the end of a producer that sends no `END` frame and has finished the channel.
-    ///
-    /// A lossy producer also finishes the channel of a stalled consumer. A node whose shutdown
-    /// timed out also finishes channels, but only after it has sent its leave message.
-    pub(super) fn on_finished(&mut self, peer: &PeerId, cx: &Cx<'_>) {
-        let Some(incoming) = self.producers.get_mut(peer).filter(|it| it.is_active()) else {
-            return;
-        };
-        let lossless = incoming.terms.is_some_and(|terms| terms.kind == StreamKind::Lossless);
-        if lossless && !frames::supports_ends(&incoming.entry) && cx.entry(peer).is_some() {
-            incoming.remainder.end = incoming.position().map(|at| at.next);
-        }
     }
 
     /// STR-42: reports what an interrupted subscription misses, or waits for it to resume.

@@ -7,7 +7,7 @@ use crate::{
     limits,
     streams::{
         context::Cx,
-        frames::{self, Share, SubscribeRequest, Wait},
+        frames::{Share, SubscribeRequest, Wait},
         interest::Interest,
     },
     time::Instant,
@@ -24,7 +24,7 @@ impl Consumer {
             && cx.shared.records.known_since(&peer).is_some_and(|at| at < cx.now());
         let is_new = interest.saw_start
             || self.wanted_since(self.waiting_since) + limits::STREAM_LINGER <= cx.now();
-        interest.unanswered_since = (is_new && cx.supports_starts()).then(|| cx.now());
+        interest.unanswered_since = is_new.then(|| cx.now());
         let exclusion = self.excluded.get(&peer);
         interest.allow(entry, exclusion.map(|it| it.version), cx.now());
         // A producer that has only just qualified was no standby, but takes over a role.
@@ -47,12 +47,11 @@ impl Consumer {
             if self.excluded.contains_key(peer) {
                 subscribe.replay = 0;
                 // STR-50: the position only lets the producer count the gap.
-                subscribe.resume.take_if(|_| !frames::supports_exclusion(&incoming.entry));
                 subscribe.rejoins = subscribe.resume.is_some();
             }
             return Some(SubscribeRequest::All(subscribe));
         };
-        let tracked = self.tracked && frames::supports_tracking(&incoming.entry);
+        let tracked = self.tracked;
         if let Some(unacked) = &mut incoming.unacked {
             unacked.tracked = tracked;
         }
@@ -75,8 +74,7 @@ impl Consumer {
         if interest.allowed.is_none_or(|it| it.incarnation != process) {
             interest.allow(&incoming.entry, refused, cx.now());
         }
-        if !cx.supports_starts() || !frames::supports_starts(&incoming.entry) || interest.is_standby
-        {
+        if interest.is_standby {
             return None;
         }
         let interest = *interest;

@@ -8,7 +8,7 @@ use crate::{
         Report,
         autotune::{AutoWindow, DEFAULT},
         context::{Cx, Timer},
-        frames::{self, Credit, Violation},
+        frames::{Credit, Violation},
         incoming_subscription::Incoming,
     },
 };
@@ -26,19 +26,12 @@ impl Consumer {
     pub(super) fn prepare_window(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
         let default = self.has_default_window();
         let Some(incoming) = self.producers.get_mut(peer) else { return };
-        let reservation = cx.shared.resources.budget.reserve();
-        let reservation =
-            reservation.filter(|_| default && frames::supports_resize(&incoming.entry));
+        let reservation = cx.shared.resources.budget.reserve().filter(|_| default);
         if let Some(unacked) = &mut incoming.unacked {
             return unacked.restart_prefetch(reservation.is_some());
         }
-        match reservation {
-            Some(reservation) => {
-                incoming.auto.get_or_insert_with(|| AutoWindow::new(reservation));
-            }
-            // The producer may have restarted with a version that cannot resize.
-            None if incoming.auto.take().is_some() => incoming.window = DEFAULT,
-            None => {}
+        if let Some(reservation) = reservation {
+            incoming.auto.get_or_insert_with(|| AutoWindow::new(reservation));
         }
         self.tune(peer, Credit::default(), cx);
         if let Some(incoming) = self.producers.get_mut(peer)

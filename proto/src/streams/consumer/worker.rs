@@ -7,12 +7,10 @@ use crate::{
     ids::{PeerId, SubscriptionId},
     streams::{
         Change, Claim, EndReason, JobStatus, JobUpdate, Jobs, Report,
-        context::{Cx, Direction, Timer},
+        context::{Cx, Timer},
         frames::{self, Credit, Notice, Order, Settle, Violation},
-        incoming_subscription::Phase,
         item,
     },
-    support::refusals::By,
     wire::CloseCode,
 };
 
@@ -28,20 +26,6 @@ impl Consumer {
             cx.write(channel, head, body);
         }
         self.leave_with(peer, EndReason::Cancelled, CloseCode::GRACEFUL_SHUTDOWN, cx);
-    }
-
-    /// STR-30: refuses a producer that does not support consumer groups, because it would send
-    /// every item to every worker.
-    pub(super) fn refuse_unshared(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let Some(incoming) = self.producers.get_mut(peer) else { return };
-        incoming.phase = Phase::Waiting;
-        cx.refused(
-            (Direction::In, self.config.stream, *peer),
-            By::Us,
-            CloseCode::STREAM_NOT_SHARED,
-        );
-        self.hide(peer, EndReason::NotShared, cx);
-        self.fail_over(peer, cx);
     }
 
     /// STR-29: handles a `JOBS` frame, whose items are assigned to this worker only.

@@ -3,13 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use super::{exclusion::Audience, start::Beginnings};
-use crate::{
-    discovery::PeerEntry,
-    ids::PeerId,
-    limits,
-    streams::{context::Cx, frames},
-    time::Instant,
-};
+use crate::{discovery::PeerEntry, ids::PeerId, limits, streams::context::Cx, time::Instant};
 
 /// The state of a producer's wait for further subscribers.
 #[derive(Debug, Default)]
@@ -53,8 +47,7 @@ impl Linger {
         let could_subscribe = |entry: &PeerEntry| {
             let peer = entry.id();
             let has_subscribed = self.served.contains(&peer) || is_subscribed(&peer);
-            frames::supports_starts(entry)
-                && peer != cx.env.catalog.local_id()
+            peer != cx.env.catalog.local_id()
                 && !entry.is_guest()
                 && (has_changed || !has_subscribed)
                 && audience.first_due(&peer, 0) < total
@@ -62,7 +55,6 @@ impl Linger {
         let is_searching = cx.shared.is_searching && (self.opened_alone || sealed.is_some());
         let lingers = total > 0
             && cx.now() < until
-            && cx.supports_starts()
             && (is_searching || cx.env.catalog.peers().any(could_subscribe) || expects_visitor());
         lingers.then_some(until)
     }

@@ -157,8 +157,7 @@ impl Producer {
         if let Some(at) = resume {
             self.resume(&mut consumer, migrated, at.next, cx);
         }
-        consumer.reads_asks = frames::supports_control_frames(&consumer.entry);
-        if self.unacknowledged.is_some() && consumer.reads_asks && cx.supports_starts() {
+        if self.unacknowledged.is_some() {
             consumer.acknowledged = Some(Credit::default());
         }
         let subscription = self.register(migrated, consumer, next, cx);
@@ -421,7 +420,7 @@ impl Producer {
         if self.total.is_some() {
             self.linger.on_served(consumer.peer);
         }
-        if self.closing && cx.supports_starts() {
+        if self.closing {
             cx.set_timer(Timer::Successors(self.config.stream, self.id), Some(cx.now()));
         }
         if self.consumers.len() + 1 >= self.config.max_consumers {

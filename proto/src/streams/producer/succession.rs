@@ -42,8 +42,7 @@ impl Producer {
             return;
         }
         let consumer = self.consumers.get(&id);
-        let to_notify = consumer.filter(|it| frames::supports_succession(&it.entry));
-        let to_notify = to_notify.map(|it| it.channel);
+        let to_notify = consumer.map(|it| it.channel);
         let was_bypassed = former.is_some_and(|it| it.was_bypassed)
             && !to_notify.is_some_and(|channel| notify(channel, frames::BYPASSED, cx));
         let incarnation = self.incarnation;

@@ -82,7 +82,7 @@ impl Unacknowledged {
     pub(super) fn give_up(&mut self, id: SubscriptionId, at: Instant, cx: &mut Cx<'_>) {
         self.in_flight.remove(&id);
         let timer = Timer::Undelivered(self.producer);
-        if cx.supports_starts() && cx.shared.timers.at(&timer).is_none_or(|set| at < set) {
+        if cx.shared.timers.at(&timer).is_none_or(|set| at < set) {
             cx.set_timer(timer, Some(at));
         }
     }

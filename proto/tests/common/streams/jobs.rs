@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::Abilities,
     ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
     streams::{Jobs, Request},
     wire,
@@ -14,15 +13,6 @@ pub(crate) const SHARE: u8 = 8;
 pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
 const SHARE_TRACKED: u8 = 12;
-
-/// Returns the capability flags for the command `peer NAME [old] [untracked]`.
-pub(super) fn abilities(args: &Args<'_>) -> Abilities {
-    match (args.has("old"), args.has("untracked")) {
-        (true, _) => Abilities::NONE,
-        (_, true) => Abilities::OURS.without(Abilities::JOB_TRACKING),
-        _ => Abilities::OURS,
-    }
-}
 
 /// Encodes a `SHARE` payload from `share CHANNEL STREAM CREW [window=I/B] [known=INCARNATION]`.
 pub(super) fn share(args: &Args<'_>) -> Bytes {
