@@ -32,44 +32,22 @@ pub use crate::{
     },
 };
 
-/// The abilities that only drivers and the simulator need to name.
+/// The abilities that only drivers need to name.
 pub mod abilities {
     use crate::discovery::Abilities;
 
-    /// The node refuses, as a leader, the commands that arrive after their deadline.
-    pub const COMMAND_DEADLINES: Abilities = Abilities::COMMAND_DEADLINES;
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// The node has autopilot, and counts known members by GRP-171.
     pub const FIRST_VOTERS: Abilities = Abilities::FIRST_VOTERS;
-    /// The node keeps the lease on a deleted lock.
-    pub const DELETED_LOCKS: Abilities = Abilities::DELETED_LOCKS;
-    /// The node authorizes a delegate as its principal.
-    pub const DELEGATES: Abilities = Abilities::DELEGATES;
-    /// The node tells a replica with a memory limit the size of the writes that it lacks.
-    pub const EVENTUAL_BACKLOG: Abilities = Abilities::EVENTUAL_BACKLOG;
-    /// The node limits a group's writes by its voters only.
-    pub const GROUP_INTAKE: Abilities = Abilities::GROUP_INTAKE;
-    /// The node keeps the idempotency keys of each named HTTP token apart.
-    pub const KEY_SCOPES: Abilities = Abilities::KEY_SCOPES;
     /// The node says in its record which data it has, and knows of.
     pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
-    /// The node reads the details of a member's announcement, and proofs of death.
-    pub const MEMBER_DETAILS: Abilities = Abilities::MEMBER_DETAILS;
-    /// The node reads how much memory a member has left.
-    pub const MEMORY_ROOM: Abilities = Abilities::MEMORY_ROOM;
     /// The data directory was restored from a backup.
     pub const RESTORED: Abilities = Abilities::RESTORED;
     /// The node's record accounts for every closed store.
     pub const STORE_LIST: Abilities = Abilities::STORE_LIST;
-    /// The node withholds the items of a stream that a peer was excluded from.
-    pub const STREAM_EXCLUSION: Abilities = Abilities::STREAM_EXCLUSION;
-    /// The node gives waiting consumers a producer's first items.
-    pub const STREAM_STARTS: Abilities = Abilities::STREAM_STARTS;
-    /// The node echoes the trial of a new path.
-    pub const TRIALS: Abilities = Abilities::TRIALS;
 }
 
 /// What a node says in its record about its own data, and that of its peers.

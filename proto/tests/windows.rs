@@ -12,7 +12,6 @@ use core::time::Duration;
 use apps::{Reader, Sender, group};
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::Abilities,
     functions::{self, Demands, Form, Ranking, Target, Terms},
     groups::{GroupConfig, Input},
     ids::{CallId, CallerId, ConsumerId, ProducerId, StreamId},
@@ -315,26 +314,17 @@ fn win_08_a_call_stream_fills_a_long_path() {
 
 #[test]
 fn win_09_a_snapshot_transfer_fills_a_long_path() {
-    for (released, limit_ms) in [(false, 2_200), (true, 5_000)] {
-        let mut net = Net::new(2, path(1_000, 80), BUDGET);
-        if released {
-            net.edit(0, |it| it.set_abilities(Abilities::OURS.without(Abilities::WINDOWS)));
-        }
-        net.apps[0].snapshot.0 = 200 * MIB;
-        net.join(0, MIB, |it| (it.snapshots, it.snapshot_after, it.log_tail) = (true, 1_000, 0));
-        net.run_ms(8_000);
-        let (count, data) = apps::batch(MIB);
-        net.step(
-            0,
-            Event::Group { group: group(), input: Input::Execute { first: 0, count, data } },
-        );
-        net.join(1, MIB, |it| it.snapshots = true);
-        net.run_ms(7_000);
-        let took = net.apps[1].installed.unwrap().since(net.apps[1].fetch_began.unwrap());
-        assert!(took.as_millis() < limit_ms, "{took:?}");
-        assert_eq!(released, took.as_millis() > 3_500, "a released member gets only 16 requests");
-        assert_eq!(net.nodes[1].memory_reserved(), 0);
-    }
+    let mut net = Net::new(2, path(1_000, 80), BUDGET);
+    net.apps[0].snapshot.0 = 200 * MIB;
+    net.join(0, MIB, |it| (it.snapshots, it.snapshot_after, it.log_tail) = (true, 1_000, 0));
+    net.run_ms(8_000);
+    let (count, data) = apps::batch(MIB);
+    net.step(0, Event::Group { group: group(), input: Input::Execute { first: 0, count, data } });
+    net.join(1, MIB, |it| it.snapshots = true);
+    net.run_ms(7_000);
+    let took = net.apps[1].installed.unwrap().since(net.apps[1].fetch_began.unwrap());
+    assert!(took.as_millis() < 2_200, "{took:?}");
+    assert_eq!(net.nodes[1].memory_reserved(), 0);
 }
 
 #[test]

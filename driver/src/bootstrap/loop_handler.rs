@@ -130,7 +130,7 @@ impl Handler {
             if !known.is_empty() || !lacks_udp_address {
                 return known;
             }
-            // Older versions do not publish their network. If the node belongs to a different one,
+            // A record need not name its network. If the node belongs to a different one,
             // it rejects the handshake.
             books.resolve(&peer)
         }

@@ -48,100 +48,6 @@ const STREAM_PREFIX: usize = 7;
 /// The length of a group key's fingerprint.
 const TRACE: usize = 11;
 
-macro_rules! abilities {
-    ($($(#[$doc:meta])* $visibility:vis $name:ident = $bit:literal,)*) => {
-        impl Abilities {
-            $($(#[$doc])* $visibility const $name: Self = Self(1 << $bit);)*
-
-            const NAMED: &'static [(&'static str, Self)] = &[$((stringify!($name), Self::$name),)* ("REACH", Self::REACH), ("SPANS", Self::SPANS), ("RESTORED", Self::RESTORED), ("DATA_DIR", Self::DATA_DIR), ("FIRST_VOTERS", Self::FIRST_VOTERS), ("DELETION", Self::DELETION), ("STORE_LIST", Self::STORE_LIST), ("LOG_ENDS", Self::LOG_ENDS), ("KNOWN_DATA", Self::KNOWN_DATA), ("HAS_COMMANDS", Self::HAS_COMMANDS), ("REFUSED_LOG", Self::REFUSED_LOG)];
-        }
-    };
-}
-
-// Frames, fields and log entry kinds added after the first release are sent only to peers that
-// advertise the matching feature. Bits are never reused.
-abilities! {
-    /// Supports extension fields in peer records.
-    pub NOTES = 0,
-    /// Accepts the frame with a group member's heartbeat interval (RAFT-21).
-    pub HEARTBEATS = 1,
-    /// Understands split-brain decisions, in a group's log and from other leaders.
-    pub CONFLICTS = 2,
-    /// Reports on stream channels which items it has received, and which it could not decode
-    /// (STR-24, STR-25).
-    pub STREAM_WORDS = 3,
-    /// Accepts frames with the sender's wall clock time (DISC-45).
-    pub CLOCKS = 4,
-    /// Understands the close codes for rejected tickets (TKT-04), and accepts zone-only
-    /// advertisements (TKT-10).
-    pub TICKETS = 5,
-    /// Supports consumer groups, in which each stream item goes to one worker (STR-30).
-    pub SHARED_STREAMS = 6,
-    /// Supports calls with streaming arguments and responses (FUN-08).
-    pub CALL_STREAMS = 7,
-    /// Reads `SIGNAL` frames on bonds, and ranks lineages by voters and age (GRP-14, GRP-61 to GRP-63).
-    pub LIFECYCLE = 9,
-    /// Accepts workers that report when they start and release jobs (STR-34).
-    pub JOB_TRACKING = 10,
-    /// Reads `OPTIONS` on calls, and knows the codes for evicted responses and keyed timeouts (FUN-09 to FUN-11).
-    pub CALL_OPTIONS = 11,
-    /// Reads `RESIZE` on stream channels, and accepts up to `FETCH_ASKS_MAX` snapshot requests (WIN-04, WIN-09).
-    pub WINDOWS = 12,
-    /// Accepts the channels of eventual collections (EVT-30).
-    pub EVENTUAL = 13,
-    /// Announces and pulls items, compares digests, follows redirects and forwards alarms (DISC-23).
-    pub GOSSIP = 14,
-    /// Says on bonds whether it is usable as a voter, and answers redundancy checks (GRP-72, GRP-73).
-    pub HEALTH = 15,
-    /// Sends and reads the frames that tell a consumer which items it will not get (STR-41, STR-44).
-    pub STREAM_ENDS = 17,
-    /// Reads the frames of eventual collections for flags, resumed catch-ups and syncs (EVT-19, EVT-22 to EVT-24).
-    pub EVENTUAL_RESUME = 18,
-    /// Reads `DENIED`, which ends a call that has started because one side lost access (FUN-21).
-    pub CALL_DENIALS = 20,
-    /// Appends a snapshot marker when a member of its group asks for one (GRP-110).
-    pub COMPACTION = 23,
-    /// Applies the job queues and logs of a store (QUE-20).
-    pub QUEUES = 25,
-    /// Continues offsets and job ids above those of a store's deleted collections (COL-32).
-    #[doc(hidden)]
-    pub ID_FLOOR = 29,
-    /// Reads the state of a member's sessions, honours their timeouts, and applies the gated commands
-    /// of queues (COL-18, COL-19, QUE-23).
-    pub SESSIONS = 31,
-    /// Echoes the trial of a new path, and finishes calls on the link that it replaces (LINK-40, LINK-41).
-    pub(crate) TRIALS = 40,
-    /// Reads the details of a group member's announcement, and proofs of death (GRP-138, GRP-140).
-    pub(crate) MEMBER_DETAILS = 42,
-    /// Withholds the items of a stream that a peer was excluded from (STR-48, STR-50).
-    pub(crate) STREAM_EXCLUSION = 45,
-    /// Reads how much memory a member of a group or eventual collection has left (MEM-04).
-    pub(crate) MEMORY_ROOM = 50,
-    /// Gives waiting consumers a producer's first items, and returns the items that nobody has
-    /// acknowledged (STR-54, STR-20).
-    pub(crate) STREAM_STARTS = 52,
-    /// Keeps the lease on a deleted lock until it has ended (LOCK-08, GRP-149).
-    pub(crate) DELETED_LOCKS = 53,
-    /// Refuses, as a leader, the commands that arrive after their deadline (GRP-160).
-    pub(crate) COMMAND_DEADLINES = 55,
-    /// Authorizes the connections and calls of a delegate as those of its principal (LINK-45).
-    pub(crate) DELEGATES = 57,
-    /// Tells a replica with a memory limit the size of the writes that it lacks (MEM-15).
-    pub(crate) EVENTUAL_BACKLOG = 58,
-    /// Limits a group's writes by its voters only, and reports when it stops applying the log (MEM-19 to MEM-24).
-    pub(crate) GROUP_INTAKE = 60,
-    /// Compares the layouts of a stream's or a function's types with a peer's (STR-63, FUN-25).
-    pub(crate) LAYOUTS = 64,
-    /// Reads the layouts of a group's commands on bonds (GRP-87).
-    pub(crate) COMMAND_LAYOUTS = 65,
-    /// Limits a group's writes also by the memory of its queues' workers (MEM-36).
-    pub(crate) WORKER_ROOMS = 67,
-    /// Reads which later producers of a stream have items for a consumer (STR-66).
-    pub(crate) STREAM_SUCCESSION = 68,
-    /// Keeps the idempotency keys of each named HTTP token apart (JSON-44).
-    pub(crate) KEY_SCOPES = 69,
-}
-
 /// The optional protocol features (capability flags) that a peer supports.
 ///
 /// Every node advertises its features in its signed record
@@ -204,6 +110,21 @@ impl Abilities {
     /// The node has refused to open a log whose commands it would misread (GRP-88).
     pub(crate) const REFUSED_LOG: Self = Self(1 << 66);
 
+    const NAMED: &[(&str, Self)] = &[
+        ("BASELINE", Self::BASELINE),
+        ("REACH", Self::REACH),
+        ("SPANS", Self::SPANS),
+        ("RESTORED", Self::RESTORED),
+        ("DATA_DIR", Self::DATA_DIR),
+        ("FIRST_VOTERS", Self::FIRST_VOTERS),
+        ("DELETION", Self::DELETION),
+        ("STORE_LIST", Self::STORE_LIST),
+        ("LOG_ENDS", Self::LOG_ENDS),
+        ("KNOWN_DATA", Self::KNOWN_DATA),
+        ("HAS_COMMANDS", Self::HAS_COMMANDS),
+        ("REFUSED_LOG", Self::REFUSED_LOG),
+    ];
+
     /// Returns true if all features in `others` are set.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
@@ -227,20 +148,11 @@ impl Abilities {
 impl fmt::Debug for Abilities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut list = f.debug_list();
-        for (name, _) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
+        let mut unknown = *self;
+        for (name, ability) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
             list.entry(&format_args!("{name}"));
+            unknown = unknown.without(*ability);
         }
-        let unknown = self
-            .without(Self::OURS)
-            .without(Self::REACH)
-            .without(Self::RESTORED)
-            .without(Self::DATA_DIR)
-            .without(Self::FIRST_VOTERS)
-            .without(Self::DELETION)
-            .without(Self::STORE_LIST)
-            .without(Self::KNOWN_DATA)
-            .without(Self::HAS_COMMANDS)
-            .without(Self::LOG_ENDS);
         if unknown != Self::NONE {
             list.entry(&format_args!("{:#x}", unknown.0));
         }
@@ -601,7 +513,7 @@ mod tests {
     /// Unknown feature bits and extension kinds from a later version are preserved.
     #[test]
     fn disc_09_unknown_abilities_and_kinds_are_kept() {
-        let later = Abilities(1 << 127).and(Abilities::NOTES);
+        let later = Abilities(1 << 127).and(Abilities::BASELINE);
         let mut functions = Functions::default();
         functions.set_abilities(later);
         functions.notes.insert(note(200, [7; CONTENT]));
@@ -609,8 +521,8 @@ mod tests {
         assert_eq!(read, functions);
         assert!(read.served.is_empty());
         assert_eq!(read.abilities(), later);
-        assert!(read.abilities().has(Abilities::NOTES) && !Abilities::OURS.has(later));
-        assert_eq!(format!("{:?}", Abilities::NOTES), "[NOTES]");
+        assert!(read.abilities().has(Abilities::BASELINE) && !Abilities::OURS.has(later));
+        assert_eq!(format!("{later:?}"), format!("[BASELINE, {:#x}]", 1u128 << 127));
     }
 
     /// Streams that overflow the record's list, including those with numeric ids, are still
@@ -658,6 +570,14 @@ mod tests {
         assert!(!read.is_in(&GroupId::from_usize(limits::GROUPS)));
         local.edit(UnixMillis(7), |draft| groups().for_each(|it| draft.remove_group(&it))).unwrap();
         assert!(groups().all(|group| !local.signed().is_in(&group)));
+    }
+
+    /// A peer of release 0.1.7 falls back to an encoding that is gone if one bit is missing.
+    #[test]
+    fn disc_09_the_baseline_has_the_bits_of_release_0_1_7() {
+        let single = [17, 18, 20, 23, 25, 29, 31, 40, 42, 45, 50, 52, 53, 55, 57, 58, 60, 64, 65];
+        let bits = (0..=7).chain(9..=15).chain(single).chain(67..=69);
+        assert_eq!(Abilities::BASELINE.0, bits.map(|bit| 1u128 << bit).sum::<u128>());
     }
 
     #[test]

@@ -1,8 +1,7 @@
 //! The file of saved members, with one `id@addr,addr` per line. The line of a peer that has shared no
-//! group with this node starts with `peer `, so earlier releases skip it.
+//! group with this node starts with `peer `.
 //!
-//! TCP addresses have lines of their own at the end. Earlier releases skip a line that has one, and
-//! read only the start of the file, so they still find every UDP address.
+//! TCP addresses have lines of their own at the end.
 //!
 //! If no seeds are recorded, a comment on the last line has the file's own identity, by which a copy is
 //! recognized (STORE-90). A further file would cost such a directory another block.

@@ -101,7 +101,7 @@ impl LockedFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) record: Record,
-    /// The node's network, even if the node is unlisted. Older versions do not write it.
+    /// The node's network, even if the node is unlisted. `None` if the file names none.
     pub(super) network: Option<NetworkId>,
     /// The publisher's network namespace, on systems that have them.
     pub(super) netns: Option<String>,
