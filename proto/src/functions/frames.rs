@@ -92,7 +92,7 @@ pub(super) struct Call {
     pub(super) options: Options,
 }
 
-/// The parts of a call that only handlers with the ability `CALL_OPTIONS` read.
+/// The parts of a call that the `OPTIONS` frame carries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Options {
     /// The last 16 bytes of the idempotency key.
