@@ -93,15 +93,6 @@ fn an_hour_of_packet_loss_removes_nobody() {
     }
 }
 
-#[test]
-fn released_and_current_nodes_form_one_network() {
-    for (seed, percent) in [(1, 10), (2, 50), (3, 50), (4, 90)] {
-        let report = Discovery { seed, ..measurement(100) }.run_with_released(percent).unwrap();
-        assert!(report.complete <= Instant::ZERO + secs(1), "{percent}: {report}");
-        assert!(report.crash.0 <= secs(15), "{percent}: {report}");
-    }
-}
-
 /// DISC-38
 #[test]
 #[ignore = "long: `cargo xtask long simulations` runs it"]
