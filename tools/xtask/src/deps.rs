@@ -76,10 +76,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// All dependencies of proto. Those that are not optional work without an operating system.
-const PROTO_USES: [&str; 12] = [
+const PROTO_USES: [&str; 13] = [
     "blake3",
     "bytes",
     "chrono",
+    "const-hex",
     "ed25519-dalek",
     "getrandom",
     "mosaik-host",
