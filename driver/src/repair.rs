@@ -82,7 +82,7 @@ pub(crate) fn rewrite_log(lineage: Lineage, runs: Vec<Run>, waiting: Vec<Rewritt
     Request::Call(Box::new(move |store| {
         let result = store.rewrite_log(lineage, &runs);
         for done in waiting {
-            done.send(result.clone());
+            _ = done.send(result.clone());
         }
     }))
 }
@@ -170,7 +170,7 @@ impl Repairs {
     async fn repair_files(&self, id: GroupId) {
         let Some((_, store)) = self.find(&id) else { return };
         let (done, repaired) = oneshot::channel();
-        store.submit(Request::Call(Box::new(move |store| done.send(store.repair_files()))));
+        store.submit(Request::Call(Box::new(move |store| _ = done.send(store.repair_files()))));
         self.on_files_repaired(&repaired.await.unwrap_or_default());
     }
 
@@ -237,8 +237,8 @@ impl Repairs {
         drop(store);
         let timeout = self.background.sleep(PATIENCE + reading_time(bytes));
         match select(pin!(rewritten), timeout).await {
-            Either::Left((Some(result), _)) => result.map_err(|error| error.to_string())?,
-            Either::Left((None, _)) => return Err("the store was closed or has failed".into()),
+            Either::Left((Ok(result), _)) => result.map_err(|error| error.to_string())?,
+            Either::Left((Err(_), _)) => return Err("the store was closed or has failed".into()),
             Either::Right(_) => return Err("its new snapshot is not written yet".into()),
         }
         match self.find_damage(&path, true, Pace::Unlimited).await.damage {

@@ -11,7 +11,6 @@ pub(crate) mod framing;
 pub(crate) mod inbox;
 pub(crate) mod loop_monitor;
 pub(crate) mod multipart_result;
-pub(crate) mod oneshot;
 pub(crate) mod peer_condition;
 pub(crate) mod primitives;
 pub(crate) mod ready_set;
@@ -23,4 +22,5 @@ pub(crate) mod scheduler;
 pub(crate) mod send_queue;
 pub(crate) mod spin_guard;
 
+pub(crate) use futures_channel::oneshot;
 pub(crate) use mosaik_host::internal::watch;

@@ -12,15 +12,13 @@ use futures_util::FutureExt as _;
 
 use crate::sync::oneshot;
 
-type Receiver<T> = Pin<Box<dyn Future<Output = Option<thread::Result<T>>> + Send + Sync>>;
-
 /// The result of a future that was passed to [`Driver::spawn`](super::Driver::spawn).
 ///
 /// The loop checks it with [`try_take`](Self::try_take). It is also a future, which resolves to
 /// `None` if the driver was dropped first or the result has been taken. Dropping it does not
 /// cancel the spawned future.
 pub struct Task<T> {
-    result: Option<Receiver<T>>,
+    result: Option<oneshot::Receiver<thread::Result<T>>>,
 }
 
 /// Returns a handle, and the work that completes it.
@@ -29,8 +27,8 @@ where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
     let (sender, receiver) = oneshot::channel();
-    let work = async move { sender.send(AssertUnwindSafe(future).catch_unwind().await) };
-    (Task { result: Some(Box::pin(receiver)) }, work)
+    let work = async move { _ = sender.send(AssertUnwindSafe(future).catch_unwind().await) };
+    (Task { result: Some(receiver) }, work)
 }
 
 impl<T> Task<T> {
@@ -51,7 +49,7 @@ impl<T> Future for Task<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
         let Some(receiver) = &mut self.result else { return Poll::Ready(None) };
-        let result = ready!(receiver.as_mut().poll(cx));
+        let result = ready!(receiver.poll_unpin(cx)).ok();
         self.result = None;
         Poll::Ready(result.map(|result| result.unwrap_or_else(|panic| resume_unwind(panic))))
     }

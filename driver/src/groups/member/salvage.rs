@@ -35,14 +35,14 @@ impl LocalMember {
                 this.store.await_salvage(done);
                 this.callers.request(|request| Message::Fact(Fact::Salvage { group, request }))
             } else {
-                done.send(true);
+                _ = done.send(true);
                 this.callers.request(recover)
             };
-            sender.send(answer);
+            _ = sender.send(answer);
         });
         Box::pin(async move {
-            requested.await.ok_or(OperatorError::Closed)?.until(Option::take).await?;
-            let is_replaced = replaced.await.ok_or(OperatorError::Closed)?;
+            requested.await.map_err(|_| OperatorError::Closed)?.until(Option::take).await?;
+            let is_replaced = replaced.await.map_err(|_| OperatorError::Closed)?;
             is_replaced.then_some(()).ok_or(OperatorError::SnapshotFailed)
         })
     }

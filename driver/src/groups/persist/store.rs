@@ -349,7 +349,7 @@ impl Store {
         state.replacement = Some(Request::Replace(Box::new(move |store| {
             let is_replaced = salvage(store);
             for done in waiting {
-                done.send(is_replaced);
+                _ = done.send(is_replaced);
             }
         })));
     }

@@ -35,7 +35,7 @@ impl Admin {
         let (sender, result) = oneshot::channel();
         self.member.change_handles(|handles| handles.deletions += 1);
         self.member.background.spawn(async move {
-            sender.send(admin.run_deletion(core, first, notices).await);
+            _ = sender.send(admin.run_deletion(core, first, notices).await);
             admin.member.change_handles(|handles| handles.deletions -= 1);
         });
         Box::pin(async move { result.await.unwrap_or(Err(OperatorError::TimedOut)) })

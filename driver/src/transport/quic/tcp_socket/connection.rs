@@ -143,7 +143,7 @@ impl Connection {
         if let Some(link) = tokens.redeem(buffer)
             && let Socket::Open(stream) = std::mem::replace(&mut self.socket, Socket::Failed)
         {
-            link.send(stream);
+            _ = link.send(stream);
             return Poll::Ready(Err(io::Error::other("it carries bulk data from now on")));
         }
         Poll::Ready(Ok(()))

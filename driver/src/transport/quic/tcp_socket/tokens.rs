@@ -20,10 +20,10 @@ pub(super) struct Tokens(SortedMap<[u8; 32], oneshot::Sender<Box<dyn Stream>>>);
 impl Tokens {
     /// Returns the first connection that sends this token. Dropping the future withdraws the token.
     pub(super) fn await_token(&mut self, token: &[u8; TOKEN]) -> Connecting {
-        self.0.retain(|_, link| link.is_awaited());
+        self.0.retain(|_, link| !link.is_canceled());
         let (sender, stream) = oneshot::channel();
         self.0.insert(blake3::hash(token).into(), sender);
-        Box::pin(async { stream.await.ok_or_else(|| io::ErrorKind::NotConnected.into()) })
+        Box::pin(async { stream.await.map_err(|_| io::ErrorKind::NotConnected.into()) })
     }
 
     /// Returns where to pass a connection that has begun with these bytes, if they are a token.
