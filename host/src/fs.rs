@@ -130,6 +130,26 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     dispatch(|files| files.rename(from.as_ref(), to.as_ref()), real)
 }
 
+/// Replaces a file atomically with one that only its owner can use. Calls for one path must not overlap.
+///
+/// It is durable only if `write` syncs the file, and the caller then syncs the directory.
+pub fn replace(path: &Path, write: &dyn Fn(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let temporary = path.with_added_extension("tmp");
+    replace_through(File::create(&temporary)?, &temporary, path, write)
+}
+
+/// Like [`replace`], with a `file` that the caller has created at `temporary`. A failure removes it.
+pub fn replace_through(
+    mut file: File,
+    temporary: &Path,
+    path: &Path,
+    write: &dyn Fn(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    let written = write(&mut file);
+    drop(file);
+    written.and_then(|()| rename(temporary, path)).inspect_err(|_| _ = remove_file(temporary))
+}
+
 /// Gives a file a second name.
 pub fn hard_link(original: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
     let original = original.as_ref();

@@ -60,13 +60,10 @@ fn read(dir: &Path, seat: SeatId) -> Option<(bool, Option<(Index, Duration)>)> {
 }
 
 fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Result<()> {
-    let temporary = dir.join(format!("{IDENTITY}.tmp"));
-    let file = File::create(&temporary)?;
-    hint_file::write(&file, 0, seat, &Record { file: file_id(&file)?, copied })?;
-    if copied.is_some() {
-        file.sync_data()?;
-    }
-    fs::rename(temporary, dir.join(IDENTITY))
+    fs::replace(&dir.join(IDENTITY), &|file| {
+        hint_file::write(file, 0, seat, &Record { file: file_id(file)?, copied })?;
+        if copied.is_some() { file.sync_data() } else { Ok(()) }
+    })
 }
 
 /// Returns the identity of an open file.

@@ -68,14 +68,6 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Like [`replace`], for contents that depend on the new file.
 pub fn replace_with(path: &Path, write: &dyn Fn(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let temporary = path.with_added_extension("tmp");
-    let mut options = File::options();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    let written = write(&mut file).and_then(|()| file.sync_all());
-    drop(file);
-    if let Err(error) = written.and_then(|()| fs::rename(&temporary, path)) {
-        let _ = fs::remove_file(&temporary);
-        return Err(error);
-    }
+    fs::replace(path, &|file| write(file).and_then(|()| file.sync_all()))?;
     path.parent().map_or(Ok(()), Fsync::directory)
 }

@@ -212,14 +212,9 @@ fn remove_stale_holder_file(name: &Path, dead: Option<&Holder>) -> io::Result<()
 /// Replaces the content of a file; readers see the old text or the new one.
 pub(super) fn replace(path: &Path, text: &str) -> io::Result<()> {
     let new = temporary_path(path);
-    let written = File::create_new(&new).and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        fs::rename(&new, path)
-    });
-    if written.is_err() {
-        let _ = fs::remove_file(&new);
-    }
-    written
+    fs::replace_through(File::create_new(&new)?, &new, path, &|file| {
+        file.write_all(text.as_bytes())
+    })
 }
 
 /// Returns a unique temporary path in the same directory.

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_host::internal::fs;
 use mosaik_proto::{
     Digest,
     groups::Schema,
@@ -105,13 +105,10 @@ impl Record {
 
     /// Replaces the record atomically.
     pub(crate) fn write(&self, store: &Path, sync: bool) -> io::Result<()> {
-        let temporary = store.join(format!("{FILE}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(&self.encode())?;
-        if sync {
-            file.sync_all()?;
-        }
-        fs::rename(temporary, store.join(FILE))
+        fs::replace(&store.join(FILE), &|file| {
+            file.write_all(&self.encode())?;
+            if sync { file.sync_all() } else { Ok(()) }
+        })
     }
 }
 

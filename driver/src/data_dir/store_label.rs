@@ -183,11 +183,10 @@ impl Label {
              group: {group}\nkey: {key}\nmachine: {machine}\ncheck: {}\n{more}\n",
             self.check()
         );
-        let temporary = path.join(format!("{LABEL}.tmp"));
-        let mut file = File::create(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(temporary, path.join(LABEL))
+        fs::replace(&path.join(LABEL), &|file| {
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        })
     }
 }
 

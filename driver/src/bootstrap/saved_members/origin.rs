@@ -103,17 +103,14 @@ fn remove(members: &Path) -> io::Result<()> {
 }
 
 fn write(path: &Path, seeds: &SeedAddresses, is_copy: bool) -> io::Result<()> {
-    let temporary = path.with_added_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    let first = if is_copy { COPY.to_owned() } else { identity(&file)? };
-    let text: String =
-        [&first].into_iter().chain(&seeds.0).flat_map(|line| [line.as_str(), "\n"]).collect();
-    file.write_all(text.as_bytes())?;
-    // Any other record can be written again at the next start.
-    if is_copy {
-        file.sync_data()?;
-    }
-    fs::rename(temporary, path)
+    fs::replace(path, &|file| {
+        let first = if is_copy { COPY.to_owned() } else { identity(file)? };
+        let text: String =
+            [&first].into_iter().chain(&seeds.0).flat_map(|line| [line.as_str(), "\n"]).collect();
+        file.write_all(text.as_bytes())?;
+        // Any other record can be written again at the next start.
+        if is_copy { file.sync_data() } else { Ok(()) }
+    })
 }
 
 /// Reads what [`identity`] has written, where zero stands for an unknown value.
