@@ -2,9 +2,8 @@
 
 use std::{str::FromStr, time::Duration};
 
+use bytesize::ByteSize;
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, Utc};
-
-const SECOND: u128 = 1_000_000_000;
 
 /// A duration argument, such as `500ms`, `90s`, `1.5h`, `1h30m` or `1w`.
 #[derive(Clone, Copy, Debug)]
@@ -20,62 +19,30 @@ impl FromStr for DurationArg {
 }
 
 fn duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut nanos) = (text.trim(), 0_u128);
-    loop {
-        let (number, unit, after) = term(rest);
-        let unit = match unit.to_lowercase().as_str() {
-            // `1M` could mean a month.
-            "m" if unit == "M" => return None,
-            "" if text.trim() == "0" => 0,
-            "ns" => 1,
-            "us" | "µs" => 1_000,
-            "ms" => 1_000_000,
-            "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60 * SECOND,
-            "h" | "hr" | "hour" | "hours" => 3_600 * SECOND,
-            "d" | "day" | "days" => 86_400 * SECOND,
-            "w" | "week" | "weeks" => 604_800 * SECOND,
-            _ => return None,
-        };
-        (nanos, rest) = (nanos.checked_add(multiply(number, unit)?)?, after);
-        if rest.is_empty() {
-            return Some(Duration::new((nanos / SECOND).try_into().ok()?, (nanos % SECOND) as u32));
-        }
+    // `humantime` reads `1M` as a month, gives months and years an average length, and reads `1 30m`
+    // as 130 minutes.
+    let is_calendar = |unit: &str| {
+        unit == "M" || ["mo", "y"].iter().any(|start| unit.to_lowercase().starts_with(start))
+    };
+    let has_gap = |number: &str| number.split_whitespace().nth(1).is_some();
+    if text.split(|c: char| !c.is_alphabetic()).any(is_calendar)
+        || text.split(char::is_alphabetic).any(has_gap)
+    {
+        return None;
     }
+    humantime::parse_duration(&text.trim().to_lowercase()).ok()
 }
 
 /// Parses a byte size, such as `1024`, `64k`, `1.5MB` or `16MiB`. Only units with `i` are binary.
 pub(crate) fn bytes(text: &str) -> Result<u64, &'static str> {
-    let size = || {
-        let (number, unit, "") = term(text.trim()) else { return None };
-        let unit = unit.to_lowercase();
-        let unit = unit.strip_suffix('b').unwrap_or(&unit);
-        let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1_000_u128), |it| (it, 1_024));
-        let power = ["", "k", "m", "g", "t"].iter().position(|known| *known == prefix)?;
-        multiply(number, base.pow(power as u32))?.try_into().ok()
-    };
-    size().ok_or("expected a size in bytes, such as 1024, 64kB or 16MiB")
+    // `bytesize` saturates where a size overflows.
+    let size = text.trim().parse().ok().map(|ByteSize(size)| size).filter(|size| *size < u64::MAX);
+    size.ok_or("expected a size in bytes, such as 1024, 64kB or 16MiB")
 }
 
 /// Parses bytes per second: a size, with an optional `/s`.
 pub(crate) fn byte_rate(text: &str) -> Result<u64, &'static str> {
     bytes(text.trim().trim_end_matches("/s"))
-}
-
-/// Splits `text` into a leading number, its unit, and the rest.
-fn term(text: &str) -> (&str, &str, &str) {
-    let prefix = |text: &str, of: fn(char) -> bool| text.len() - text.trim_start_matches(of).len();
-    let (number, rest) = text.split_at(prefix(text, |c| c.is_ascii_digit() || c == '.'));
-    let rest = rest.trim_start();
-    let (unit, rest) = rest.split_at(prefix(rest, char::is_alphabetic));
-    (number, unit, rest.trim_start())
-}
-
-/// Multiplies a decimal number by `unit`, rounding down. Returns `None` on overflow.
-fn multiply(number: &str, unit: u128) -> Option<u128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    Some(digits.checked_mul(unit)? / 10_u128.checked_pow(fraction.len().try_into().ok()?)?)
 }
 
 /// A timestamp argument: a date, a date and time, or Unix seconds. The default time zone is UTC.
@@ -121,21 +88,27 @@ mod tests {
             ("1h 30min", 5_400_000),
             ("1.5H", 5_400_000),
             ("2 days", 172_800_000),
+            ("1MS", 1),
+            ("0.25m", 15_000),
             ("1w", 604_800_000),
             ("0", 0),
         ] {
             assert_eq!(duration(text), Some(Duration::from_millis(ms)), "{text}");
         }
         let huge = format!("{}w", u64::MAX);
-        for text in ["", "5", "h", "-1s", "1h30", "1M", "1y", "1.2.3s", ".s", "1s!", &huge] {
+        for text in [
+            "", "5", "h", "-1s", "1h30", "1M", "1h30M", "1month", "1y", "1 30m", "1.2.3s", ".s",
+            "1s!", &huge,
+        ] {
             assert_eq!(duration(text), None, "{text}");
         }
     }
 
     #[test]
     fn sizes_are_decimal_or_binary() {
-        let sizes = ["64", "64B", "64k", "1.5 MB", "16MiB", "1gi", "2KiB/s"].map(byte_rate);
-        assert_eq!(sizes, [64, 64, 64_000, 1_500_000, 16 << 20, 1 << 30, 2_048].map(Ok));
+        let sizes =
+            ["64", "64B", "64k", "1.5 MB", "16MiB", "1gi", "2KiB/s", "2.01k"].map(byte_rate);
+        assert_eq!(sizes, [64, 64, 64_000, 1_500_000, 16 << 20, 1 << 30, 2_048, 2_010].map(Ok));
         for text in ["", "MiB", "-1", "1Mbit", "1k1", "99999999TiB"] {
             assert!(bytes(text).is_err(), "{text}");
         }
