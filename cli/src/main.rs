@@ -35,7 +35,6 @@ mod restriction;
 mod serve;
 #[cfg(feature = "sim")]
 mod sim;
-mod suggestions;
 mod table;
 mod tdx;
 mod ticket;
@@ -154,7 +153,7 @@ fn parse(definition: &clap::Command, variables: &Variables) -> Fallible<Command>
             {
                 return Err(refusal.into());
             }
-            suggestions::add(error, definition).exit()
+            error.exit()
         }
     };
     check(&matches)?;

@@ -25,9 +25,7 @@ async fn mistakes_are_explained() {
     let public = EdDsaSigningKey::random().verifying_key().to_pem();
     host.0.write("public.pem", public);
     for (words, text) in [
-        ("tpo", "'top'"),
-        ("status", "'top', 'groups'"),
-        ("top --kye file", "'--key'"),
+        ("membres", "'members'"),
         ("top --netwrk shop", "'--network'"),
         ("bench --size 2MiB", "1MiB"),
         ("top --key key.pub", "public key"),
