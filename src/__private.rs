@@ -10,7 +10,10 @@ pub use mosaik_driver::{
 };
 pub use mosaik_macros::{__collection_impl, __function_impl, __stream_impl, __unique_id_impl};
 
-pub use crate::function_traits::id_of_types;
+pub use crate::{
+    function_traits::id_of_types,
+    watched_file::poller::{Contents, FilePoller, Unreadable, read_up_to},
+};
 
 /// Logs a warning of generated code, whose crate may not depend on `tracing`.
 pub fn warn(text: &str) {

@@ -1,22 +1,22 @@
 //! Reloads files with keys, tickets and collateral while a node runs.
 
 mod own_ticket;
+pub(crate) mod poller;
 mod targets;
 
 use std::{
     error::Error,
-    fmt,
-    io::Read as _,
+    fmt, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use mosaik_driver::Network;
-use mosaik_host::internal::fs::File;
 use mosaik_tickets::KeySet;
 
 use self::{
     own_ticket::OwnTicket,
+    poller::{FilePoller, read_up_to},
     targets::{Keys, Target},
 };
 
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Rejected contents are tried again after this many reads, because some become valid with time.
 const RETRY_POLLS: u32 = 10;
 /// The size limit for a file.
-const FILE_BYTES: u64 = 4 << 20;
+const FILE_MIB: u64 = 4;
 
 /// A file with an issuer's keys, this node's ticket or TDX collateral, which is reloaded when it
 /// changes.
@@ -56,8 +56,7 @@ pub struct WatchedFile {
     target: Box<dyn Target>,
     /// The contents that were last loaded successfully.
     loaded: Option<Vec<u8>>,
-    /// The result of the latest read, and the number of earlier reads in a row that gave the same.
-    seen: Option<(Result<Vec<u8>, String>, u32)>,
+    poller: FilePoller,
 }
 
 impl WatchedFile {
@@ -113,8 +112,8 @@ impl WatchedFile {
     }
 
     fn open(path: &Path, target: impl Target + 'static) -> Result<Self, FileError> {
-        let mut file =
-            Self { path: path.into(), target: Box::new(target), loaded: None, seen: None };
+        let poller = FilePoller::new(path, read);
+        let mut file = Self { path: path.into(), target: Box::new(target), loaded: None, poller };
         file.reload().map(|_| file)
     }
 
@@ -123,7 +122,7 @@ impl WatchedFile {
     /// # Errors
     /// Returns [`FileError`] if the file cannot be used. Nothing is changed then.
     pub fn reload(&mut self) -> Result<bool, FileError> {
-        let loaded = read(&self.path).and_then(|contents| self.load(contents));
+        let loaded = read(&self.path).map_err(Cause::from).and_then(|contents| self.load(contents));
         loaded.map_err(|cause| FileError { path: self.path.clone(), cause })
     }
 
@@ -141,11 +140,7 @@ impl WatchedFile {
     /// Loads the file once two reads in a row agree, so that a write in progress is skipped even if
     /// its first part is valid by itself.
     fn poll(mut self) -> Self {
-        let contents = read(&self.path).map_err(|error| error.to_string());
-        let repeats = match self.seen.take() {
-            Some((seen, repeats)) if seen == contents => repeats.saturating_add(1),
-            _ => 0,
-        };
+        let (contents, repeats) = self.poller.poll();
         if repeats % RETRY_POLLS == 1 {
             let loaded = contents.clone().map_err(Cause::from).and_then(|new| self.load(new));
             let loaded = loaded.or_else(|error| match &contents {
@@ -165,7 +160,6 @@ impl WatchedFile {
                 _ => {}
             }
         }
-        self.seen = Some((contents, repeats));
         self.target.on_poll();
         self
     }
@@ -186,13 +180,8 @@ impl fmt::Debug for WatchedFile {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Cause> {
-    let mut contents = Vec::new();
-    File::open(path)?.take(FILE_BYTES + 1).read_to_end(&mut contents)?;
-    if contents.len() as u64 > FILE_BYTES {
-        return Err("the file is larger than the limit of 4 MiB".into());
-    }
-    Ok(contents)
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    read_up_to(path, FILE_MIB)
 }
 
 type Cause = Box<dyn Error + Send + Sync>;

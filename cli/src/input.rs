@@ -18,6 +18,7 @@ pub(crate) use mosaik::__private::driver::values::{
     Listen, default_founders, is_blank, listen, listen_addr_or, listen_addrs, metrics_addr, name,
     reject_dash, seed, seeds, variable, with_port,
 };
+pub(crate) use mosaik_host::internal::text;
 
 pub(crate) use self::{
     audience::{AudienceArg, administrators, audience, members},
@@ -50,18 +51,13 @@ pub(crate) fn read(file: &Path) -> Fallible<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Reads text from a file, or from standard input if the path is `-`.
+pub(crate) fn read_text(file: &Path) -> Fallible<String> {
+    Ok(text::decode(&read(file)?)
+        .map_err(|error| format!("{}: the file is {error}", file.display()))?)
+}
+
 /// Returns the parser for a path that the command may create, and that cannot be a stream.
 pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| reject_dash(&path).map(|()| path))
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes.
-pub(crate) fn text(bytes: Vec<u8>) -> Option<String> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).ok(),
-    };
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }

@@ -16,6 +16,9 @@ use crate::{
     process::{Fallible, Outcome},
 };
 
+/// Stands for output that cannot be read, after which a secret needs a new line.
+const UNFINISHED: &str = "?";
+
 #[derive(Subcommand)]
 pub(crate) enum SecretCommand {
     /// Generates a random 256-bit network secret
@@ -43,7 +46,7 @@ pub(crate) enum KeyCommand {
 
 pub(crate) fn secret(command: &SecretCommand) -> Outcome {
     let SecretCommand::Generate { file } = command;
-    let secret = hex::encode(Digest::random().as_bytes());
+    let secret = const_hex::encode(Digest::random().as_bytes());
     match file.as_deref().filter(|file| *file != Path::new("-")) {
         Some(file) => create_private(file, &format!("{secret}\n"))?,
         None => {
@@ -62,7 +65,7 @@ fn previous_output() -> Option<Vec<u8>> {
     let file = fs::File::from(io::stdout().as_fd().try_clone_to_owned().ok()?);
     file.metadata().ok().filter(|it| it.is_file() && it.len() > 0)?;
     // The shell has opened the file for writing only.
-    Some(input::read(Path::new("/dev/stdout")).unwrap_or_else(|_| b"?".into()))
+    Some(input::read(Path::new("/dev/stdout")).unwrap_or_else(|_| UNFINISHED.into()))
 }
 
 #[cfg(not(unix))]
@@ -77,7 +80,7 @@ fn appended(secret: &str, previous: &[u8]) -> Vec<u8> {
         [0xfe, 0xff, ..] => Some(u16::to_be_bytes),
         _ => None,
     };
-    let text = String::from_utf8_lossy(previous).replace('\0', "");
+    let text = input::text::decode(previous).unwrap_or_else(|_| UNFINISHED.into());
     let last = text.rsplit(['\n', '\r']).next().unwrap_or_default();
     // A script may have written `NAME=` or `name: ` for the secret to follow. Base64 ends with `=`
     // too, but has digits or letters of both cases.
@@ -130,7 +133,7 @@ fn id(path: &Path) -> Fallible<PeerId> {
         return Ok(input::node_key(&file)?.public());
     }
     let bytes = input::read(&file)?;
-    let id = String::from_utf8_lossy(&bytes).parse::<PeerId>().or_else(|error| {
+    let id = input::text::decode(&bytes).unwrap_or_default().parse::<PeerId>().or_else(|error| {
         // Only PEM, DER and OpenSSH name their algorithm. Base64 alone could be anything.
         let key = VerifyingKey::read(&bytes, None).and_then(|_| EdDsa::read(&bytes));
         key.ok().and_then(|key| key.to_string().parse().ok()).ok_or_else(|| failed(&error))
@@ -144,7 +147,7 @@ fn reject_saved_id(file: &Path) -> Result<(), String> {
     // A pipe can be read only once.
     if is_named_key
         || !file.is_file()
-        || !fs::read(file).is_ok_and(|bytes| is_like_an_id(&String::from_utf8_lossy(&bytes)))
+        || !input::read_text(file).is_ok_and(|text| is_like_an_id(&text))
     {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use clap::Subcommand;
-use mosaik_proto::{ids::Hex, tickets::Expiration, time::UnixMillis};
+use mosaik_proto::{tickets::Expiration, time::UnixMillis};
 use mosaik_tee::tdx::{Measurements, Quote, QuoteError, TdxTicket};
 use serde_json::{Map, Value, json};
 
@@ -57,7 +57,8 @@ impl Evidence {
         if raw.is_ok() {
             return Ok(raw);
         }
-        Ok(decoded(&bytes).map_or(raw, |bytes| Self::parse(&bytes)))
+        let text = input::text::decode(&bytes).ok();
+        Ok(text.and_then(|text| decoded(&text)).map_or(raw, |bytes| Self::parse(&bytes)))
     }
 
     /// Parses a quote, or else a ticket. If both fail, returns the quote's error.
@@ -76,17 +77,15 @@ impl Evidence {
 }
 
 /// Decodes hex or base64 text. Returns `None` if the text is neither.
-fn decoded(text: &[u8]) -> Option<Vec<u8>> {
-    let text = str::from_utf8(text).ok()?.trim_start_matches('\u{feff}');
+fn decoded(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_whitespace().collect();
-    let digits = text.strip_prefix("0x").unwrap_or(&text);
     let base64 = || {
         let form =
             GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
         let text = text.replace('-', "+").replace('_', "/");
         GeneralPurpose::new(&STANDARD, form).decode(text).ok()
     };
-    hex::decode(digits).ok().or_else(base64)
+    const_hex::decode(&text).ok().or_else(base64)
 }
 
 /// Reads the certificate of `--root`, in PEM or DER.
@@ -96,9 +95,11 @@ fn root(file: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
     if bytes.first() == Some(&0x30) && bytes.get(1) > Some(&0x7f) {
         return Ok(bytes);
     }
-    let text = String::from_utf8_lossy(&bytes);
+    let text = input::text::decode(&bytes).map_err(|error| {
+        format!("--root: expected a certificate in PEM or DER, but the file is {error}")
+    })?;
     let pem = text.lines().filter(|line| !line.contains("-----")).collect::<String>();
-    Ok(decoded(pem.as_bytes()).ok_or("--root: expected a certificate in PEM or DER")?)
+    Ok(decoded(&pem).ok_or("--root: expected a certificate in PEM or DER")?)
 }
 
 /// Returns the name and hex value of each measurement register and each other identity field.
@@ -123,10 +124,6 @@ fn print_fields(found: &Measurements) {
 fn measurements(found: &Measurements) -> Value {
     let named = fields(found).map(|(name, value)| (name.to_owned(), value.into()));
     Value::Object(Map::from_iter(named))
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    Hex(bytes).to_string()
 }
 
 /// Formats a timestamp as a UTC date and time.

@@ -236,7 +236,7 @@ fn pccs(collateral: &str, failures: usize) -> String {
                     (200, chain, signed("enclaveIdentity", "qe_identity"))
                 }
                 "/sgx/certification/v4/pckcrl?ca=platform&encoding=der" => {
-                    let list = hex::decode(text("pck_crl")).expect("hex");
+                    let list = const_hex::decode(text("pck_crl")).expect("hex");
                     (200, chain("SGX-PCK-CRL", "pck_crl_issuer_chain"), list)
                 }
                 "/sgx/certification/v4/rootcacrl" => {

@@ -2,7 +2,7 @@
 //!
 //! A simulator can replace all of them for one thread, so code that uses this crate in place of `std`
 //! runs unchanged in a simulated node. The crate also has what storage and the driver share within a
-//! process: the trimming of the allocator, and the value through which one thread wakes another's tasks.
+//! process: the decoding of text, the trimming of the allocator, and the value through which one thread wakes another's tasks.
 //!
 //! Programs have no use for this crate, and it has no stable API.
 #![deny(unsafe_code)]
@@ -14,6 +14,7 @@ mod fsync;
 mod primitives;
 mod process;
 mod simulation;
+mod text;
 mod watch;
 
 /// What the other mosaik crates use. Not a stable API.
@@ -35,6 +36,10 @@ pub mod internal {
 
     pub mod simulation {
         pub use crate::simulation::*;
+    }
+
+    pub mod text {
+        pub use crate::text::*;
     }
 
     pub mod watch {

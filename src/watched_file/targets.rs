@@ -62,9 +62,9 @@ impl Target for Keys {
 #[cfg(feature = "tdx")]
 impl Target for mosaik_tee::tdx::Collaterals {
     fn load(&mut self, contents: &[u8], first: bool) -> Result<(), Cause> {
-        let text =
-            str::from_utf8(contents).map_err(|_| "invalid collateral: the file is not UTF-8")?;
-        let inserted = self.insert(mosaik_tee::tdx::Collateral::parse(text)?)?;
+        let text = mosaik_host::internal::text::decode(contents)
+            .map_err(|error| format!("invalid collateral: the file is {error}"))?;
+        let inserted = self.insert(mosaik_tee::tdx::Collateral::parse(&text)?)?;
         // At startup, several files may be loaded in any order.
         if inserted || first {
             Ok(())

@@ -124,7 +124,7 @@ fn every_significant_byte_of_collateral_is_verified() {
             serde_json::from_str(&pair.collateral.to_json()).expect("an object");
         for (field, value) in &fields {
             let text = value.as_str().expect("a text");
-            let bytes = hex::decode(text);
+            let bytes = const_hex::decode(text);
             let is_chain = field.ends_with("_issuer_chain");
             // This chain is unused: the certificate of the CRL's issuer comes with the quote.
             if field == "pck_crl_issuer_chain" {
@@ -132,7 +132,7 @@ fn every_significant_byte_of_collateral_is_verified() {
             }
             let accepts = |changed: &[u8]| {
                 let text = match &bytes {
-                    Ok(_) => hex::encode(changed),
+                    Ok(_) => const_hex::encode(changed),
                     Err(_) => String::from_utf8(changed.to_vec()).expect("ASCII stays ASCII"),
                 };
                 let mut fields = fields.clone();

@@ -307,7 +307,7 @@ fn answers(published: &Published) -> [Vec<u8>; 4] {
     let json = Maker::default().collateral(published);
     let parts: serde_json::Value = serde_json::from_str(&json).expect("an object");
     let text = |name: &str| parts[name].as_str().expect("a text").to_owned();
-    let bytes = |name| hex::decode(text(name)).expect("bytes");
+    let bytes = |name| const_hex::decode(text(name)).expect("bytes");
     let escaped = |name| text(name).replace('\n', "%0A").replace(' ', "%20");
     let head = |name, chain| {
         let proxy = "HTTP/1.1 200 Connection established\r\n\r\n";
@@ -334,7 +334,7 @@ fn collateral_is_built_from_pcs_responses() {
     assert_signatures_verify(collateral);
     let mut cached = answers.clone();
     let root_crl = answers[3].strip_prefix(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
-    cached[3] = format!("HTTP/1.1 200 OK\r\n\r\n{}\n", hex::encode(root_crl)).into_bytes();
+    cached[3] = format!("HTTP/1.1 200 OK\r\n\r\n{}\n", const_hex::encode(root_crl)).into_bytes();
     assert_eq!(Collateral::from_answers(&cached), Collateral::from_answers(&answers), "PCCS");
     cached[0].drain(..answers[0].iter().position(|byte| *byte == b'{').unwrap());
     assert!(Collateral::from_answers(&cached).unwrap_err().to_string().contains("--include"));

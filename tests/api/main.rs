@@ -13,6 +13,7 @@ mod ignored_guards;
 mod node_defaults;
 mod prelude;
 mod runtimes;
+mod saved_keys;
 mod secret_files;
 mod seed_lists;
 mod simulated_failures;

@@ -174,7 +174,7 @@ fn link_29_likely_mistakes_keep_their_meaning_and_name_the_line_and_cause() {
         assert_eq!((secrets.count(), lines), (2, vec![2]), "{note}");
     }
     let [.., wide, _] = saved(&format!("{OLD}\n"));
-    dir.write("secret", [&wide[..], NEW.as_bytes(), b"\n"].concat());
+    dir.write("secret", [&wide[..], NEW.as_bytes(), b"\r\n"].concat());
     let mixed = Secrets::load(dir.join("secret")).expect("valid");
     assert!(mixed.warnings()[0].to_string().contains("UTF-16"));
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use metrics::{Counter, counter};
+use mosaik_host::internal::text;
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, PeerId, TicketClass, UniqueId},
@@ -329,7 +330,10 @@ impl Jwt {
     /// # Errors
     /// Returns [`Unreadable`] if the file does not hold one complete token.
     pub fn read_ticket(file: &[u8]) -> Result<(Ticket, Claims), Unreadable> {
-        let ticket = Self::ticket(&keys::text(file).unwrap_or_default());
+        let ticket = Self::ticket(
+            &text::decode(file)
+                .map_err(|error| Unreadable::malformed(format!("the file is {error}")))?,
+        );
         let token = Token::read(ticket.data())?;
         token.check_complete()?;
         let claims = token.claims;

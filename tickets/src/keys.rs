@@ -21,7 +21,7 @@ use mosaik_proto::ids::Digest;
 use self::key::{Key, Material};
 pub(crate) use self::{
     ecdsa::malleated_signature,
-    encoding::{constant, is_blank, text},
+    encoding::{constant, is_blank},
 };
 pub use self::{
     ecdsa::{Es256, Es256SigningKey, Es384, Es384SigningKey},

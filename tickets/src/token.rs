@@ -46,7 +46,7 @@ impl Unreadable {
         self.refusal
     }
 
-    fn malformed(detail: impl Into<Cow<'static, str>>) -> Self {
+    pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> Self {
         Self { refusal: Refusal::Malformed, detail: detail.into() }
     }
 

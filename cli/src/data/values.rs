@@ -16,6 +16,8 @@ use mosaik::json::{
 };
 use serde::de::IgnoredAny;
 
+use crate::input::text::{NotText, TextDecoder};
+
 /// The limit for nested arrays and objects, which is that of `serde_json`.
 const MAX_DEPTH: usize = 128;
 /// The size of one read.
@@ -169,9 +171,10 @@ impl Partial {
 
     fn finish(self) -> Result<Value, String> {
         let line = self.line;
-        let not_text = || format!("line {line}: the input is not UTF-8 text; save it as UTF-8");
+        let not_text = || format!("line {line}: the input is {NotText}");
         // A syntax error comes first, because a missing bracket also leads to the limits.
         match serde_json::from_slice::<IgnoredAny>(&self.text) {
+            // UTF-16 without a mark has a NUL in its first value.
             Err(_) if self.text.contains(&0) => Err(not_text()),
             Err(error) if !error.is_eof() => Err(syntax_error(&error, line)),
             _ if self.depth > MAX_DEPTH => {
@@ -216,39 +219,18 @@ fn syntax_error(error: &serde_json::Error, start: u64) -> String {
 /// Sends the input as UTF-8 chunks, each as soon as it arrives.
 fn read_chunks(input: impl Read, chunks: &SyncSender<Chunk>) -> io::Result<()> {
     let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
-    // Windows PowerShell writes UTF-16.
-    let wide: Option<fn([u8; 2]) -> u16> = match input.fill_buf()? {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Some(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Some(u16::from_be_bytes),
-        _ => None,
-    };
-    while !input.fill_buf()?.is_empty() {
-        let mut chunk = input.buffer().to_vec();
-        input.consume(chunk.len());
-        if let Some(unit) = wide {
-            chunk = from_utf16(chunk, unit, &mut input)?;
-        }
-        if chunks.send(Chunk::Text(chunk)).is_err() {
-            break;
+    let mut decoder = TextDecoder::default();
+    loop {
+        let length = input.fill_buf()?.len();
+        let mut text = String::new();
+        let decoded = decoder.decode(input.buffer(), length == 0, &mut text);
+        input.consume(length);
+        // The text before a malformed byte is sent too, so that the error names the right line.
+        let is_received = chunks.send(Chunk::Text(text.into_bytes())).is_ok();
+        if decoded.is_err() || length == 0 || !is_received {
+            return decoded.map_err(|error| io::Error::other(format!("the input is {error}")));
         }
     }
-    Ok(())
-}
-
-/// Converts a chunk to UTF-8. If it ends inside a character, the remainder is read from `rest`.
-fn from_utf16(
-    mut chunk: Vec<u8>,
-    unit: fn([u8; 2]) -> u16,
-    rest: &mut impl Read,
-) -> io::Result<Vec<u8>> {
-    rest.take(chunk.len() as u64 % 2).read_to_end(&mut chunk)?;
-    if chunk.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&unit(*last))) {
-        rest.take(2).read_to_end(&mut chunk)?;
-    }
-    let (pairs, odd) = chunk.as_chunks();
-    let units: Vec<_> = pairs.iter().copied().map(unit).collect();
-    let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-    text.map(String::into_bytes).ok_or_else(|| io::Error::other("invalid UTF-16; save it as UTF-8"))
 }
 
 #[cfg(test)]
@@ -282,9 +264,19 @@ mod tests {
     fn utf_16_is_converted_across_chunks() {
         let text = format!("\"a{}\"", "🍐".repeat(CHUNK_BYTES));
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            for mark in [BYTE_ORDER_MARK, ""] {
-                let wide: Vec<_> = format!("{mark}{text}").encode_utf16().flat_map(bytes).collect();
-                assert!(read(io::Cursor::new(wide)).unwrap() == [(1, text.clone())]);
+            let wide =
+                Vec::from_iter(format!("{BYTE_ORDER_MARK}{text}").encode_utf16().flat_map(bytes));
+            assert!(read(io::Cursor::new(wide)).unwrap() == [(1, text.clone())]);
+        }
+    }
+
+    #[test]
+    fn utf_16_without_a_mark_is_refused_before_any_value() {
+        for text in ["12", " 1", "\"a\"", "{}", "[1]", "null"] {
+            for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let wide = Vec::from_iter(text.encode_utf16().flat_map(bytes));
+                let first = Values::new(io::Cursor::new(wide)).next(None);
+                assert!(first.is_err_and(|error| error.contains("byte-order mark")), "{text}");
             }
         }
     }
@@ -297,7 +289,9 @@ mod tests {
             (b"1\n\n{\"a\":", "line 3: invalid JSON: the input ends"),
             (b"\"a\nb\"", "line 1: invalid JSON: control character"),
             (b"1\n[\"a\\ud83d\"]", "line 2: \\ud83d is a lone surrogate"),
-            (b"\"caf\xe9\"", "line 1: the input is not UTF-8"),
+            (b"\"caf\xe9\"", "line 1: cannot read: the input is not UTF-8"),
+            (b"1\n2\n34\xff", "line 3: cannot read: the input is not UTF-8"),
+            (b"\xff\xfe1\0\n\x002", "line 2: cannot read: the input is not UTF-8"),
         ] {
             let found = read(text).unwrap_err();
             assert!(found.starts_with(error), "{found}");

@@ -1,16 +1,18 @@
 //! Follows the files with tokens and certificates.
 //!
-//! Unlike a `WatchedFile`, these are read in pairs, and an unreadable one can revoke. Each read opens the
-//! path again, and so follows renames and symbolic links.
+//! Unlike a `WatchedFile`, these are read in pairs, and an unreadable one can revoke.
 
 use std::{
     convert::Infallible,
     fmt, fs,
-    io::{self, Read as _},
+    future::pending,
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
+pub(super) use mosaik::__private::Contents;
+use mosaik::__private::{FilePoller, read_up_to};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{input, process::Fallible};
@@ -20,8 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Paths that name a descriptor of this process, whose contents may be readable only once.
 const DESCRIPTORS: [&str; 4] = ["-", "/dev/stdin", "/dev/fd", "/proc"];
 
-pub(super) type Contents = Result<Vec<u8>, Unreadable>;
-
 /// A file that is read repeatedly, or what a stream contained.
 #[derive(Clone)]
 pub(super) struct Source {
@@ -29,15 +29,6 @@ pub(super) struct Source {
     /// The contents at the start.
     first: Vec<u8>,
     is_stream: bool,
-}
-
-/// Why a file could not be read.
-#[derive(Clone, PartialEq)]
-pub(super) struct Unreadable {
-    cause: String,
-    /// True if the file is there, and may have changed. False if it is missing, or for a failure of the
-    /// host, such as a lack of descriptors.
-    pub(super) hides_contents: bool,
 }
 
 /// What is made of `N` files.
@@ -61,67 +52,44 @@ impl Source {
     pub(super) fn first(&self) -> &[u8] {
         &self.first
     }
-
-    fn read(&self) -> Contents {
-        use io::ErrorKind::{InvalidData, PermissionDenied};
-        if self.is_stream {
-            return Ok(self.first.clone());
-        }
-        read_regular(&self.path).map_err(|error| Unreadable {
-            cause: format!("{self}: {error}"),
-            hides_contents: [InvalidData, PermissionDenied].contains(&error.kind()),
-        })
-    }
 }
 
 /// JSON-61: reloads `target` whenever its files have changed, and then stayed the same.
 pub(super) async fn follow<const N: usize, T: Reloaded<N>>(target: &T) -> Infallible {
     let sources = target.sources();
     let mut loaded = sources.clone().map(|source| Ok(source.first));
-    let mut seen = loaded.clone();
-    let mut repeats = 0_u32;
+    let mut files = sources.map(|source| (FilePoller::new(&source.path, read_regular), source));
     loop {
         sleep(POLL_INTERVAL).await;
-        let sources = sources.clone();
-        let Ok(read) = spawn_blocking(move || sources.each_ref().map(Source::read)).await else {
-            continue;
-        };
-        repeats = if read == seen { repeats.saturating_add(1) } else { 0 };
-        seen = read;
+        let polled = spawn_blocking(move || {
+            let reads = files.each_mut().map(|(poller, source)| match source.is_stream {
+                true => (Ok(source.first.clone()), u32::MAX),
+                false => poller.poll(),
+            });
+            (files, reads)
+        });
+        // Only a runtime that is stopping cancels the read.
+        let Ok((returned, reads)) = polled.await else { return pending().await };
+        files = returned;
+        let repeats = reads.iter().map(|(_, repeats)| *repeats).min().unwrap_or_default();
+        let seen = reads.map(|(contents, _)| contents);
         if seen != loaded && repeats >= T::confirmations(&seen) {
             target.reload(&seen);
-            loaded.clone_from(&seen);
+            loaded = seen;
         }
     }
 }
 
 fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
-    let invalid = |why| Err(io::Error::new(io::ErrorKind::InvalidData, why));
     // Opening a named pipe would block.
     if !fs::metadata(path)?.is_file() {
-        return invalid("not a regular file");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "not a regular file"));
     }
-    let mut bytes = Vec::new();
-    fs::File::open(path)?.take(input::MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > input::MAX_FILE_BYTES {
-        return invalid("file is larger than the limit of 1 MiB");
-    }
-    Ok(bytes)
-}
-
-/// Decodes a file as editors save it. A stray byte spoils only its own line.
-pub(super) fn text(bytes: &[u8]) -> String {
-    input::text(bytes.into()).unwrap_or_else(|| String::from_utf8_lossy(bytes).into())
+    read_up_to(path, input::MAX_FILE_BYTES >> 20)
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.path.display().fmt(f)
-    }
-}
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.cause)
     }
 }

@@ -119,7 +119,8 @@ impl Routes {
             Some((_, Verb::Call | Verb::Pub)) => reserved.on_passed_on(),
             _ => reserved.on_received(),
         }
-        let text = input::text(body);
+        let text = input::text::decode(&body).ok();
+        drop(body);
         let entry = self.audit_entry(permit.caller(), Some(&route), text.as_deref().unwrap_or(""));
         let verb = route.operation().map(|(_, verb)| verb);
         let client = if verb == Some(Verb::Call) { &self.caller } else { &self.client };

@@ -21,6 +21,8 @@ use super::{
 use crate::{input, process::Fallible};
 
 const BEGIN: &str = "-----BEGIN ";
+const NOT_TEXT: &str =
+    "the file is not text; convert DER or PKCS #12 to PEM with openssl, or save PEM as UTF-8";
 /// The parser's own errors can quote the file, and so the key.
 const DAMAGED: &str = "the PEM text is incomplete or damaged";
 
@@ -69,7 +71,8 @@ impl Reloaded<2> for Tls {
     fn reload(&self, contents: &[Contents; 2]) {
         let config = match contents {
             [Ok(chain), Ok(key)] => configure(&self.certificate, chain, &self.key, key),
-            [Err(error), _] | [_, Err(error)] => Err(error.to_string()),
+            [Err(error), _] => Err(format!("{}: {error}", self.certificate)),
+            [_, Err(error)] => Err(format!("{}: {error}", self.key)),
         };
         match config {
             Ok((config, deadlines)) => {
@@ -100,9 +103,9 @@ fn configure(
 ) -> Result<(Arc<ServerConfig>, Option<Deadlines>), String> {
     let in_certificate = |why: &str| format!("--tls-cert {certificate_file}: {why}");
     let in_key = |why: &str| format!("--tls-key {key_file}: {why}");
-    let chain = parse_chain(&normalized(chain)).map_err(in_certificate)?;
+    let chain = normalized(chain).and_then(|text| parse_chain(&text)).map_err(in_certificate)?;
     let deadlines = certificate_expiry::deadlines(&chain);
-    let key = parse_key(&normalized(key)).map_err(in_key)?;
+    let key = normalized(key).and_then(|text| parse_key(&text)).map_err(in_key)?;
     let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(|it| it.to_string())?;
     let config = builder.with_no_client_auth().with_single_cert(chain, key);
@@ -124,10 +127,11 @@ fn configure(
 }
 
 /// Removes indentation, and the byte-order marks that concatenated files have in the middle.
-fn normalized(bytes: &[u8]) -> String {
+fn normalized(bytes: &[u8]) -> Result<String, &'static str> {
+    let text = input::text::decode(bytes).map_err(|_| NOT_TEXT)?;
     // `cat` joins two lines if a file lacks its last newline.
-    let text = reload::text(bytes).replace(BEGIN, &format!("\n{BEGIN}"));
-    Vec::from_iter(text.lines().map(|line| line.trim_matches(input::is_blank))).join("\n")
+    let text = text.replace(BEGIN, &format!("\n{BEGIN}"));
+    Ok(Vec::from_iter(text.lines().map(|line| line.trim_matches(input::is_blank))).join("\n"))
 }
 
 fn parse_chain(text: &str) -> Result<Vec<CertificateDer<'static>>, &'static str> {

@@ -4,6 +4,7 @@ mod format;
 
 use std::{
     env,
+    io::ErrorKind::{InvalidData, PermissionDenied},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -15,8 +16,12 @@ use tokio::sync::watch;
 
 pub(super) use self::format::Token;
 use self::format::{Parsed, parse};
-use super::reload::{self, Contents, Reloaded, Source};
-use crate::{input::is_blank, keys, process::Fallible};
+use super::reload::{Contents, Reloaded, Source};
+use crate::{
+    input::{is_blank, text},
+    keys,
+    process::Fallible,
+};
 
 /// The reads that must find a file empty or missing, as it is for a moment while it is replaced.
 const EMPTY_CONFIRMATIONS: u32 = 4;
@@ -64,12 +69,14 @@ impl TokenFile {
     pub(super) fn read_or_create(file: &Path, is_strict: bool) -> Fallible<Self> {
         if !file.exists() && file != Path::new("-") {
             // No newline, because many clients put the file's content into a header as it is.
-            let created = keys::create_private(file, &hex::encode(Digest::random().as_bytes()));
+            let created =
+                keys::create_private(file, &const_hex::encode(Digest::random().as_bytes()));
             // Another server may have been faster.
             created.or_else(|error| if file.exists() { Ok(()) } else { Err(error) })?;
         }
         let source = Source::open(file)?;
-        let text = reload::text(source.first());
+        let text = text::decode(source.first())
+            .map_err(|error| format!("{source}: the file is {error}"))?;
         let advice = "or delete it to get a random one";
         if text.chars().all(is_blank) {
             let problem = format!("the token file is empty; write a token into it, {advice}");
@@ -131,25 +138,35 @@ impl Reloaded<1> for TokenFile {
     }
 
     fn confirmations([contents]: &[Contents; 1]) -> u32 {
-        let has_text = |bytes: &Vec<u8>| !reload::text(bytes).chars().all(is_blank);
+        let has_text =
+            |bytes: &Vec<u8>| text::decode(bytes).is_ok_and(|text| !text.chars().all(is_blank));
         if contents.as_ref().is_ok_and(has_text) { 1 } else { EMPTY_CONFIRMATIONS }
     }
 
     /// JSON-61: the lines that are usable replace all tokens, so that no mistake undoes a removal.
     fn reload(&self, [contents]: &[Contents; 1]) {
         let file = &self.source;
-        let bytes = match contents {
-            Ok(bytes) => bytes,
-            Err(error) if error.hides_contents => {
-                self.tokens.send_replace(Tokens::default());
-                return errln!("warning: every request is refused until there are tokens: {error}");
+        let text = match contents {
+            Ok(bytes) => text::decode(bytes).map_err(|error| format!("the file is {error}")),
+            // Such a file is there, and may have changed.
+            Err(error) if [InvalidData, PermissionDenied].contains(&error.kind) => {
+                Err(error.to_string())
             }
             Err(error) => {
-                return errln!("warning: the previous tokens stay in use: {error}");
+                return errln!("warning: the previous tokens stay in use: {file}: {error}");
+            }
+        };
+        let text = match text {
+            Ok(text) => text,
+            Err(error) => {
+                self.tokens.send_replace(Tokens::default());
+                return errln!(
+                    "warning: every request is refused until there are tokens: {file}: {error}"
+                );
             }
         };
         let Tokens(in_use) = self.tokens.borrow().clone();
-        let mut parsed = parse(&reload::text(bytes), Some(&in_use));
+        let mut parsed = parse(&text, Some(&in_use));
         if self.is_strict {
             parsed.refuse_placeholders();
         }

@@ -12,7 +12,7 @@ use mosaik_proto::tickets::Ticket;
 use mosaik_tickets::{EdDsaSigningKey, Jwt, KeyError, SigningKey, VerifyingKey};
 use serde_json::{Map, Value};
 
-use super::read;
+use super::{read, read_text, text};
 use crate::process::Fallible;
 
 /// Reads a JWT ticket. `given` is the token itself, a file name, or `-` for standard input.
@@ -21,12 +21,7 @@ pub(crate) fn ticket(given: &str) -> Fallible<Ticket> {
     if !file.exists() && starts_like_a_jwt(inline.data()) {
         return Ok(inline);
     }
-    let bytes = read(file)?;
-    if let Ok((ticket, _)) = Jwt::read_ticket(&bytes) {
-        return Ok(ticket);
-    }
-    let text = String::from_utf8(bytes);
-    Ok(Jwt::ticket(&text.map_err(|_| format!("{given}: not a JWT: the file is not UTF-8"))?))
+    Ok(Jwt::ticket(&read_text(file)?))
 }
 
 /// Tells a token from a file name that also has two dots, such as `my.reader.jwt`.
@@ -129,7 +124,7 @@ pub(crate) fn node_key(file: &Path) -> Fallible<SecretKey> {
 /// goes by the `.pub` extension and by the `key.pub` in the same directory.
 fn reject_public_key(file: &Path) -> Result<(), String> {
     let is_pub = |path: &Path| path.extension().is_some_and(|extension| extension == "pub");
-    let id = |path: &Path| fs::read_to_string(path).ok()?.trim().parse::<PeerId>().ok();
+    let id = |path: &Path| text::decode(&fs::read(path).ok()?).ok()?.parse::<PeerId>().ok();
     let is_copy = || id(&file.with_file_name("key.pub")).is_some_and(|it| id(file) == Some(it));
     if is_pub(file) || fs::canonicalize(file).is_ok_and(|target| is_pub(&target)) || is_copy() {
         return Err(key_error(file, KeyError::Public));

@@ -29,8 +29,10 @@ impl Spool {
                 "cannot copy standard input to {dir:?}: {error}; nothing was changed. TMPDIR chooses another directory"
             )
         };
-        let path =
-            dir.join(format!("mosaik-{}.backup", hex::encode(&Digest::random().as_bytes()[..8])));
+        let path = dir.join(format!(
+            "mosaik-{}.backup",
+            const_hex::encode(&Digest::random().as_bytes()[..8])
+        ));
         let mut options = OpenOptions::new();
         options.write(true).create_new(true);
         #[cfg(unix)]

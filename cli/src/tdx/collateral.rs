@@ -9,11 +9,11 @@ use std::{
 
 use chrono::Utc;
 use clap::{ArgGroup, Args};
-use mosaik_host::internal::fs::File;
+use mosaik_host::internal::fs::{File, replace_through};
 use mosaik_proto::tickets::Expiration;
 use mosaik_tee::tdx::Collateral;
 
-use super::{Evidence, fetch, format_time, hexadecimal, proxy::ProxyOptions, refused_for, root};
+use super::{Evidence, fetch, format_time, proxy::ProxyOptions, refused_for, root};
 use crate::{
     input::{self, Timestamp},
     process::{Fallible, Outcome},
@@ -91,7 +91,7 @@ fn download(arguments: &Arguments) -> Fallible<Collateral> {
         fetch::Request { url, fmspc, ca, early, insecure, proxy }.send()?,
     )?;
     if collateral.fmspc() != fmspc {
-        let (expected, found) = (hexadecimal(&fmspc), hexadecimal(&collateral.fmspc()));
+        let (expected, found) = (const_hex::encode(fmspc), const_hex::encode(collateral.fmspc()));
         return Err(format!("{url}: expected collateral for {expected}, found {found}").into());
     }
     Ok(collateral)
@@ -107,12 +107,14 @@ fn check(arguments: &Arguments, new: &Collateral, root: Option<&[u8]>) -> Result
         return Err(format!("the collateral expired at {}", format_time(new.valid_until())));
     }
     let Some(file) = &arguments.output else { return Ok(()) };
-    let old = fs::read_to_string(file).ok().and_then(|text| Collateral::parse(&text).ok());
+    let old = fs::read(file)
+        .ok()
+        .and_then(|bytes| Collateral::parse(&input::text::decode(&bytes).ok()?).ok());
     let Some(old) = old.filter(|old| old.verify(root).is_ok() && !expired(old)) else {
         return Ok(());
     };
     let describe = |it: &Collateral| {
-        let (fmspc, number) = (hexadecimal(&it.fmspc()), it.evaluation_number());
+        let (fmspc, number) = (const_hex::encode(it.fmspc()), it.evaluation_number());
         format!(
             "platform {fmspc}, evaluation number {number}, issued {}",
             format_time(it.valid_from())
@@ -136,12 +138,14 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
     let temporary = file.with_added_extension(format!("{}.tmp", process::id()));
     // Collateral is public, but the file's owner may have restricted it.
     let mode = if old.is_some() { 0o600 } else { 0o666 };
-    let mut output = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
-    let written = writeln!(output, "{text}")
-        .and_then(|()| old.map_or(Ok(()), |_| keep_access(&output, &file)))
-        .and_then(|()| output.sync_all())
-        .and_then(|()| fs::rename(&temporary, &file));
-    written.inspect_err(|_| _ = fs::remove_file(&temporary))
+    let output = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+    replace_through(output, &temporary, &file, &|output| {
+        writeln!(output, "{text}")?;
+        if old.is_some() {
+            keep_access(output, &file)?;
+        }
+        output.sync_all()
+    })
 }
 
 /// Lets the readers of `old` read `new`, and warns if that is not certain.
@@ -161,6 +165,6 @@ fn keep_access(new: &File, old: &Path) -> io::Result<()> {
 }
 
 fn fmspc(text: &str) -> Result<[u8; 6], &'static str> {
-    let bytes = hex::decode(input::name(text)?.trim_start_matches("0x")).unwrap_or_default();
+    let bytes = const_hex::decode(input::name(text)?).unwrap_or_default();
     bytes.try_into().map_err(|_| "expected 12 hex digits, such as 00806f050000")
 }

@@ -53,7 +53,7 @@ impl Request<'_> {
         let base = base
             .trim_end_matches("/sgx/certification/v4")
             .trim_end_matches("/tdx/certification/v4");
-        let (fmspc, ca) = (hex::encode_upper(self.fmspc), self.ca);
+        let (fmspc, ca) = (const_hex::encode_upper(self.fmspc), self.ca);
         let update = if self.early { "early" } else { "standard" };
         [
             format!("{base}/tdx/certification/v4/tcb?fmspc={fmspc}&update={update}"),

@@ -3,8 +3,10 @@
 use clap::Args;
 use mosaik_tee::tdx::{Measurements, MeasurementsCriteria};
 
-use super::hexadecimal;
-use crate::restriction::{Empty, Restriction as _};
+use crate::{
+    input::is_blank,
+    restriction::{Empty, Restriction as _},
+};
 
 #[derive(Args)]
 pub(super) struct Identity {
@@ -82,8 +84,8 @@ pub(super) fn fields(found: &Measurements) -> [(&'static str, String); 8] {
         ("mrseam", found.mrseam().to_string()),
         ("mrsignerseam", found.mrsignerseam().to_string()),
         ("mrservicetd", found.mrservicetd().to_string()),
-        ("tdattributes", hexadecimal(&found.attributes().to_le_bytes())),
-        ("xfam", hexadecimal(&found.xfam().to_le_bytes())),
+        ("tdattributes", const_hex::encode(found.attributes().to_le_bytes())),
+        ("xfam", const_hex::encode(found.xfam().to_le_bytes())),
     ]
 }
 
@@ -99,9 +101,8 @@ pub(super) fn note_if_unmeasured(found: &Measurements) {
 
 /// Parses `N` bytes in hex, as they are copied from `inspect`, JSON or a web page.
 fn digits<const N: usize>(text: &str) -> Result<[u8; N], String> {
-    let text = text.trim_start_matches('\u{feff}').trim().trim_matches(['"', '\'']);
-    let text = text.strip_prefix("0x").unwrap_or(text);
-    let bytes = hex::decode(text).ok().and_then(|bytes| bytes.try_into().ok());
+    let text = text.trim_matches(is_blank).trim_matches(['"', '\'']);
+    let bytes = const_hex::decode_to_array(text).ok();
     bytes.ok_or_else(|| {
         format!("expected {} hexadecimal digits, as `mosaik tdx inspect` prints them", 2 * N)
     })

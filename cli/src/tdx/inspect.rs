@@ -6,7 +6,7 @@ use clap::Args;
 use mosaik_tee::tdx::Quote;
 use serde_json::json;
 
-use super::{Evidence, format_time, hexadecimal, identity, measurements, print_fields};
+use super::{Evidence, format_time, identity, measurements, print_fields};
 
 #[derive(Args)]
 pub(crate) struct Arguments {
@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
             ))
         }
     };
-    let platform = quote.fmspc().map(|fmspc| hexadecimal(&fmspc)).ok();
+    let platform = quote.fmspc().map(const_hex::encode).ok();
     if arguments.json {
         outln!(
             "{}",
@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
                 "measurements": measurements(&quote.measurements()),
                 "module": quote.module().to_string(),
                 "attributes": attributes(quote),
-                "report_data": hexadecimal(&quote.report_data()),
+                "report_data": const_hex::encode(quote.report_data()),
                 "good_from": times.as_ref().map(|times| &times.0),
                 "ends": times.as_ref().map(|times| &times.1),
             })
@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     print_fields(&quote.measurements());
     outln!("{:<12}{}", "module", quote.module());
     outln!("{:<12}{}", "attributes", attributes(quote).join(", "));
-    outln!("{:<12}{}", "report data", hexadecimal(&quote.report_data()));
+    outln!("{:<12}{}", "report data", const_hex::encode(quote.report_data()));
     if let Some((from, until)) = times {
         outln!("{:<12}{from}\n{:<12}{until}", "valid from", "expires");
     }

@@ -1,4 +1,7 @@
 //! Chooses the HTTP proxy for a URL, by the conventions of curl.
+//!
+//! `ureq`'s own choice ignores the URL's scheme, uses a proxy for `localhost`, and finds no subdomains,
+//! ports or CIDR ranges in `no_proxy`. It would send requests for a local PCCS to the proxy.
 
 use std::net::IpAddr;
 

@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     let bytes = if let (Some(peer), Some(network)) = (&arguments.peer, &arguments.network) {
         ticket(&*hardware, peer, &NetworkId::parse(network)?, arguments.lifetime.0)?
     } else {
-        let chosen = hex::decode(arguments.report_data.as_deref().unwrap_or_default().trim())
+        let chosen = const_hex::decode(arguments.report_data.as_deref().unwrap_or_default().trim())
             .map_err(|error| format!("--report-data: {error}"))?;
         let mut data = [0; 64];
         data.get_mut(..chosen.len())
@@ -60,10 +60,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     match (arguments.json, &arguments.output) {
         (true, _) => {
             let kind = if arguments.peer.is_some() { "ticket" } else { "quote" };
-            outln!("{}", json!({ kind: hex::encode(&bytes), "bytes": bytes.len() }));
+            outln!("{}", json!({ kind: const_hex::encode(&bytes), "bytes": bytes.len() }));
         }
         (false, Some(file)) => outln!("{} bytes in {}", bytes.len(), file.display()),
-        (false, None) => outln!("{}", hex::encode(&bytes)),
+        (false, None) => outln!("{}", const_hex::encode(&bytes)),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -12,7 +12,7 @@ use mosaik_tee::tdx::{
 use serde_json::json;
 
 use super::{
-    Evidence, fields, format_time, hexadecimal,
+    Evidence, fields, format_time,
     identity::{self, Identity},
     measurements, print_fields, refused, refused_for, root,
 };
@@ -136,9 +136,7 @@ fn verifier(arguments: &Arguments) -> Fallible<Result<Verifier, (&PathBuf, Colla
     }
     let collaterals = verifier.collaterals();
     for file in &arguments.collateral {
-        let text = String::from_utf8(input::read(file)?).map_err(|_| {
-            format!("{}: invalid collateral: the file is not UTF-8", file.display())
-        })?;
+        let text = input::read_text(file)?;
         if let Err(error) = Collateral::parse(&text).and_then(|one| collaterals.insert(one)) {
             return Ok(Err((file, error)));
         }
@@ -184,10 +182,10 @@ fn show(arguments: &Arguments, found: &Attestation) {
                 "valid": true,
                 "status": found.status().to_string(),
                 "advisories": found.advisories(),
-                "fmspc": hexadecimal(&found.fmspc()),
+                "fmspc": const_hex::encode(found.fmspc()),
                 "evaluation_number": found.evaluation_number(),
                 "measurements": measurements(found.measurements()),
-                "report_data": hexadecimal(found.report_data()),
+                "report_data": const_hex::encode(found.report_data()),
                 "bound": arguments.peer.is_some(),
                 "root": if arguments.root.is_some() { "given" } else { "intel" },
                 "until": found.until().0 / 1_000,
@@ -199,12 +197,12 @@ fn show(arguments: &Arguments, found: &Attestation) {
     if arguments.root.is_some() {
         outln!("It was verified against the certificate of --root, not against Intel's root.");
     }
-    outln!("{:<12}{}, {}", "platform", hexadecimal(&found.fmspc()), found.status());
+    outln!("{:<12}{}, {}", "platform", const_hex::encode(found.fmspc()), found.status());
     if !found.advisories().is_empty() {
         outln!("{:<12}{}", "advisories", found.advisories().join(", "));
     }
     print_fields(found.measurements());
-    outln!("{:<12}{}", "report data", hexadecimal(found.report_data()));
+    outln!("{:<12}{}", "report data", const_hex::encode(found.report_data()));
     outln!("{:<12}{}", "valid until", format_time(found.until()));
     if let Some(caveat) = arguments.identity.caveat(registers(arguments), found.measurements()) {
         outln!("{caveat}");

@@ -43,7 +43,7 @@ impl Site {
         let listener = listener.map_err(|error| {
             format!("cannot listen on 127.0.0.1:{port}: {error}; pass another --port, or none")
         })?;
-        let token = hex::encode(&Digest::random().as_bytes()[..16]);
+        let token = const_hex::encode(&Digest::random().as_bytes()[..16]);
         let url = format!("http://{}/{token}/", listener.local_addr()?);
         let published = Arc::default();
         runtime.spawn(server::accept(listener, Routes::new(token, Arc::clone(&published))));

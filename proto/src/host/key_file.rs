@@ -15,6 +15,7 @@ use std::{
 use mosaik_host::internal::{
     Fsync,
     fs::{self, File},
+    text,
 };
 
 use crate::{crypto::SecretKey, ids::Digest};
@@ -97,22 +98,10 @@ fn parse(content: &[u8]) -> Result<SecretKey, String> {
     {
         return Ok(SecretKey::from_bytes(seed));
     }
-    let text =
-        text(content).ok_or_else(|| format!("it has {} bytes of binary data", content.len()))?;
+    let text = text::decode(content).map_err(|error| {
+        format!("it has {} bytes of binary data, which are {error}", content.len())
+    })?;
     text.parse().map_err(|error| format!("{error}"))
-}
-
-/// Decodes UTF-8, or UTF-16 as some shells write it.
-pub(super) fn text(content: &[u8]) -> Option<String> {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<_> = content.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).ok()
-    };
-    match content {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        _ => String::from_utf8(content.into()).ok(),
-    }
 }
 
 /// Generates a key and saves it at `path`. If another process wins the race, returns that key

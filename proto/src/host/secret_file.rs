@@ -8,9 +8,11 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_host::internal::{
+    fs::{self, File},
+    text,
+};
 
-use super::key_file::text;
 use crate::{
     limits,
     links::{SecretError, Secrets},
@@ -40,8 +42,9 @@ fn read(path: &Path) -> io::Result<Secrets> {
         let advice = "create a secret file with `mosaik secret generate`";
         return Err(invalid(format!("a `.pub` file holds a public key; {advice}")));
     }
-    let text = text(&content).ok_or((SecretError::NotText, None));
-    text.and_then(|text| Secrets::parse(&text)).map_err(|(error, line)| match line {
+    let text = text::decode(&content)
+        .map_err(|error| invalid(format!("the network secret is not text: the file is {error}")))?;
+    Secrets::parse(&text).map_err(|(error, line)| match line {
         Some(line) => invalid(format!("line {line}: {error}")),
         None => invalid(format!("{error}")),
     })

@@ -35,26 +35,9 @@ pub(crate) fn bare(text: &[u8]) -> &[u8] {
 
 /// Reads exactly 64 hexadecimal digits of either case.
 pub(crate) const fn decode32(text: &[u8]) -> Option<[u8; 32]> {
-    if text.len() != 64 {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    let mut i = 0;
-    while i < 32 {
-        match (nibble(text[2 * i]), nibble(text[2 * i + 1])) {
-            (Some(high), Some(low)) => bytes[i] = high << 4 | low,
-            _ => return None,
-        }
-        i += 1;
-    }
-    Some(bytes)
-}
-
-const fn nibble(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
+    match const_hex::const_decode_to_array(text) {
+        // The library also accepts a prefix.
+        Ok(bytes) if text.len() == 64 => Some(bytes),
         _ => None,
     }
 }

@@ -95,7 +95,7 @@ impl Collateral {
             return Err(CollateralError::NotTdx);
         }
         let mut fmspc = [0; 6];
-        hex::decode_to_slice(&levels.fmspc, &mut fmspc).map_err(|_| malformed("fmspc"))?;
+        const_hex::decode_to_slice(&levels.fmspc, &mut fmspc).map_err(|_| malformed("fmspc"))?;
         let (mut issue_times, mut until) = (Vec::new(), u64::MAX);
         for (issued, next) in
             [(&levels.issue_date, &levels.next_update), (&enclave.issue_date, &enclave.next_update)]

@@ -21,7 +21,7 @@ pub(super) struct RootKey(Vec<u8>);
 
 impl RootKey {
     pub(super) fn intel() -> Self {
-        Self(hex::decode(INTEL_KEY).expect("the constant is hex"))
+        Self(const_hex::decode(INTEL_KEY).expect("the constant is hex"))
     }
 
     /// Returns the key of a DER certificate, or `None` if it cannot be parsed.

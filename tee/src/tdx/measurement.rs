@@ -40,22 +40,11 @@ impl Measurement {
     }
 
     const fn parse(text: &[u8]) -> Option<Self> {
-        let mut bytes = [0; 48];
-        if text.len() != 96 {
-            return None;
+        match const_hex::const_decode_to_array(text) {
+            // The library also accepts a prefix.
+            Ok(bytes) if text.len() == 96 => Some(Self(bytes)),
+            _ => None,
         }
-        let mut at = 0;
-        while at < 96 {
-            let digit = match text[at] {
-                digit @ b'0'..=b'9' => digit - b'0',
-                digit @ b'a'..=b'f' => digit - b'a' + 10,
-                digit @ b'A'..=b'F' => digit - b'A' + 10,
-                _ => return None,
-            };
-            bytes[at / 2] = bytes[at / 2] << 4 | digit;
-            at += 1;
-        }
-        Some(Self(bytes))
     }
 }
 

@@ -60,12 +60,12 @@ impl Collateral {
         for answer in answers {
             let (signers, body) = split(answer.as_ref());
             // A PCCS returns CRLs in hex, where Intel's service returns DER.
-            let decoded = hex::decode(body.trim_ascii());
+            let decoded = const_hex::decode(body.trim_ascii());
             let body = decoded.as_deref().unwrap_or(body);
             if let Ok(Signed { levels, enclave, signature }) = serde_json::from_slice(body) {
                 let malformed =
                     |_| CollateralError::Malformed("a signature is not valid hex".into());
-                let signature = hex::decode(signature).map_err(malformed)?;
+                let signature = const_hex::decode(signature).map_err(malformed)?;
                 if signers.is_empty() {
                     let why =
                         "a response has no issuer chain header; save it with `curl --include`";

@@ -4,31 +4,36 @@ use base64::{
     Engine as _, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
+use mosaik_host::internal::text;
+
+use super::KeyError;
 
 const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, ANY_PADDING);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_PADDING);
 
-/// Returns the trimmed text of a file, or `None` if it is binary. PowerShell writes UTF-16.
-pub(crate) fn text(file: &[u8]) -> Option<String> {
-    let unit = match file {
-        [0xff, 0xfe, _, 0, _, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, 0, _, 0, _, ..] => u16::from_be_bytes,
-        _ => return str::from_utf8(file).ok().map(|text| trim(text).to_owned()),
-    };
-    let units: Vec<u16> = file.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().map(|text| trim(&text).to_owned())
+/// Returns the trimmed text of a file, or `None` if it is binary.
+///
+/// Any bytes can be a secret, so a mistake here would change a key without an error. One binary secret
+/// in 32,768 begins with a mark of UTF-16, and most of those are valid UTF-16. A text file is told from
+/// them by its first two characters, and is never used as a binary secret if the rest is malformed.
+pub(super) fn text(file: &[u8]) -> Result<Option<String>, KeyError> {
+    let text = text::decode(file).map(|text| trim(&text).to_owned());
+    match file {
+        [0xff, 0xfe, _, 0, _, 0, ..] | [0xfe, 0xff, 0, _, 0, _, ..] => {
+            text.map(Some).map_err(|_| KeyError::Utf16)
+        }
+        [0xff | 0xfe, ..] => Ok(None),
+        _ => Ok(text.ok()),
+    }
 }
 
 pub(super) fn hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
     let digits: Vec<u8> = digits.bytes().filter(|c| !c.is_ascii_whitespace()).collect();
-    let pairs = digits.chunks(2).map(|pair| match pair {
-        [high, low] => Some(digit(*high)? << 4 | digit(*low)?),
-        _ => None,
-    });
-    pairs.collect()
+    // The library would remove a second prefix, and so decode a secret that is base64 or plain text.
+    const_hex::decode(&digits).ok().filter(|bytes| 2 * bytes.len() == digits.len())
 }
 
 /// Decodes hex in a `const` context, ignoring surrounding whitespace and a byte-order mark.
@@ -44,25 +49,9 @@ pub(crate) const fn constant<const N: usize>(text: &str) -> [u8; N] {
         text = rest;
     }
     assert!(text.len() == 2 * N, "the hex key has the wrong length");
-    let mut bytes = [0; N];
-    let mut at = 0;
-    while at < N {
-        match (digit(text[2 * at]), digit(text[2 * at + 1])) {
-            (Some(high), Some(low)) => bytes[at] = high << 4 | low,
-            _ => panic!("the hex key contains a non-hex character"),
-        }
-        at += 1;
-    }
-    bytes
-}
-
-/// The value of a hexadecimal digit of either case.
-const fn digit(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
+    match const_hex::const_decode_to_array(text) {
+        Ok(bytes) => bytes,
+        Err(_) => panic!("the hex key contains a non-hex character"),
     }
 }
 

@@ -89,4 +89,7 @@ pub enum KeyError {
          -m PKCS8`, or a copy of a private key with `ssh-keygen -p -m PKCS8`"
     )]
     OpenSsh,
+    /// The file begins as UTF-16, but is truncated or continues in another encoding.
+    #[error("the file begins as UTF-16, but does not continue so; save all of it as UTF-8")]
+    Utf16,
 }

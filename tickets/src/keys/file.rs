@@ -10,7 +10,7 @@ impl Key {
     /// Decodes a file that holds one usable key. Of several PEM blocks, the first key is used.
     pub(super) fn read(file: &[u8]) -> Result<Self, KeyError> {
         let mut keys = usable(Self::read_all(file)?)?;
-        if keys.len() > 1 && encoding::text(file).is_some_and(|text| jwk::is_jwk(&text)) {
+        if keys.len() > 1 && encoding::text(file)?.is_some_and(|text| jwk::is_jwk(&text)) {
             return Err(KeyError::Several(keys.len()));
         }
         Ok(keys.swap_remove(0))
@@ -19,7 +19,7 @@ impl Key {
     /// Decodes each key in a file. The outer error is about the file as a whole.
     pub(super) fn read_all(file: &[u8]) -> Result<Vec<Result<Self, KeyError>>, KeyError> {
         let binary = || pkcs::decode(file).unwrap_or_else(|| Ok(Material::Raw(file.to_vec())));
-        let material = match encoding::text(file).map(without_comments) {
+        let material = match encoding::text(file)?.map(without_comments) {
             None => binary(),
             Some(text) if text.is_empty() => Err(KeyError::Empty),
             Some(text) if jwk::is_jwk(&text) => return jwk::decode(&text),
@@ -49,7 +49,7 @@ pub(super) fn usable<T>(keys: Vec<Result<T, KeyError>>) -> Result<Vec<T>, KeyErr
 /// Returns true if a file is complete although it has no usable key, for the reason `error`. Such a
 /// file revokes the keys that were loaded before it (TKT-14).
 pub(super) fn is_well_formed(file: &[u8], error: KeyError) -> bool {
-    let text = encoding::text(file).map(without_comments).unwrap_or_default();
+    let text = encoding::text(file).ok().flatten().map(without_comments).unwrap_or_default();
     match error {
         // A comment may hold a key that was taken out of use.
         _ if is_only_comments(&text) => true,

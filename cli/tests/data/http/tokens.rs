@@ -85,6 +85,19 @@ fn json_61_a_removal_takes_effect_however_the_file_is_left() {
 }
 
 #[test]
+fn json_61_malformed_text_has_no_tokens() {
+    let host = Host::new();
+    host.0.write("http.token", format!("{OLD}\n{NEW}\n"));
+    let server = Server::start(&host, "");
+    host.0.write("http.token", [b"# caf\xe9\n", NEW.as_bytes()].concat());
+    server.running.wait_for_log("http.token: the file is not UTF-8");
+    assert!(!is_valid(&server, OLD));
+    host.mosaik("http -n shop -l 0 --token-file http.token").fails(2, &["not UTF-8"]);
+    reloaded(&server, || host.replace("http.token", NEW));
+    assert!(is_valid(&server, NEW));
+}
+
+#[test]
 fn json_61_a_short_word_becomes_a_token_only_if_the_server_has_started_with_one() {
     let host = Host::new();
     let servers = [OLD, "short"].map(|token| {
