@@ -81,18 +81,13 @@ async fn write() -> Result {
         node.shutdown().await;
     }
     backup::restore(BACKUP, "restored", &RestoreOptions::default(), |_| {})?;
-    #[cfg(feature = "autopilot")]
     write_seeds().await?;
-    #[cfg(feature = "deleted-locks")]
     write_lease().await?;
-    #[cfg(feature = "known-stores")]
     write_known_store().await?;
-    #[cfg(feature = "schemas")]
     write_schema().await?;
     Ok(())
 }
 
-#[cfg(feature = "autopilot")]
 async fn write_seeds() -> Result {
     let seed = start("seed").await?;
     let node = cloned().with_bootstrap(seed.local().addr()).build().await?;
@@ -105,7 +100,6 @@ async fn write_seeds() -> Result {
 }
 
 /// Deletes a lock that a client holds. The lease of a member would be stored as released.
-#[cfg(feature = "deleted-locks")]
 async fn write_lease() -> Result {
     let node = start("leases").await?;
     let lock = Lock::new(&node, "lock");
@@ -118,7 +112,6 @@ async fn write_lease() -> Result {
     Ok(())
 }
 
-#[cfg(feature = "known-stores")]
 async fn write_known_store() -> Result {
     let server = builder("server").with_autopilot().with_founders(1).build().await?;
     let counter = Counter::new(&server, "counter");
@@ -135,7 +128,6 @@ async fn write_known_store() -> Result {
     Ok(fs::remove_dir_all("server")?)
 }
 
-#[cfg(feature = "schemas")]
 async fn write_schema() -> Result {
     let node = start("typed").await?;
     let map = Map::new(&node, "accounts");

@@ -1,6 +1,17 @@
-//! Compares default ids with those of the last release.
+//! The types whose default ids are recorded.
 
-use mosaik::{discovery::EndpointAddr, *};
+use std::{error::Error, net::SocketAddr};
+
+use mosaik::{
+    collections::{
+        BoundedPriorityQueue, Cell, Counter, Lock, Log, Map, Once, PriorityQueue, Queue, Set,
+        Store, eventual,
+    },
+    discovery::EndpointAddr,
+    groups::{ApplyContext, LogReplaySync, StateMachine},
+    tickets::{Hs256, Jwt},
+    *,
+};
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Reading {
@@ -23,18 +34,31 @@ stream!(Readings = Reading);
 function!(Round = Reading -> Result<i64, String>);
 collection!(Scores = collections::Map<String, u64>, "name");
 
-/// Default ids derive from type names, so moving a type or updating the compiler can change them.
-/// Upgraded nodes would then miss their peers and their data.
-#[tokio::test]
-async fn default_ids_are_the_released_ones() {
-    use collections::{BoundedPriorityQueue, Cell, Counter, Map, Once, PriorityQueue, Set, Store};
+struct Machine;
 
-    let quiet = discovery::Config::builder().no_auto_bootstrap();
-    let builder = Network::builder(NetworkId::random()).with_discovery(quiet);
-    let network = builder.with_mdns(false).with_port_mapping(false).build().await.expect("a node");
-    let mut ids = String::new();
-    let mut add =
-        |what: &str, id: &UniqueId| ids += &format!("{id} {}\n", what.replace([' ', '\n'], ""));
+impl StateMachine for Machine {
+    type Command = u8;
+    type Query = ();
+    type QueryResult = ();
+    type StateSync = LogReplaySync<Self>;
+
+    fn signature(&self) -> UniqueId {
+        unique_id!("released.machine")
+    }
+    fn apply(&mut self, _: u8, _: &dyn ApplyContext) {}
+    fn query(&self, (): ()) {}
+    fn state_sync(&self) -> LogReplaySync<Self> {
+        LogReplaySync::default()
+    }
+}
+
+pub async fn print() -> Result<(), Box<dyn Error>> {
+    let network = Network::builder("ids")
+        .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
+        .with_discovery(discovery::Config::builder().no_auto_bootstrap())
+        .build()
+        .await?;
+    let add = |what: &str, id: &UniqueId| println!("{id} {}", what.replace([' ', '\n'], ""));
     macro_rules! data {
         ($($datum:ty),*) => {$(
             add(stringify!(Stream<$datum>), &<$datum>::derived_stream_id());
@@ -50,10 +74,18 @@ async fn default_ids_are_the_released_ones() {
     collections!(Map<String, u64>, Map<PeerId, Reading>, Set<UniqueId>, collections::Vec<String>);
     collections!(Cell<Cbor<Reading>>, Once<String>, Counter, Store);
     collections!(PriorityQueue<u8, String, u64>, BoundedPriorityQueue<u8, String, u64, 2>);
+    collections!(Queue<Reading>, Log<Reading>, Lock);
+    collections!(eventual::Map<String, Reading>, eventual::Set<u64>, eventual::Vec<String>);
+    collections!(eventual::Cell<Reading>, eventual::Counter);
     add("Caller", network.functions().caller::<String, Reading, ()>().build().function_id());
     add("Function", &Double::signature());
     add("stream!", Readings::producer(&network).stream_id());
     add("function!", Round::caller(&network).function_id());
     add("collection!", Scores::writer(&network).group_id());
-    assert!(ids.lines().eq(include_str!("9124d07/ids.txt").lines()), "now:\n{ids}");
+    add("NetworkId", network.network_id());
+    let group = |key| network.groups().with_key(key).with_state_machine(Machine).join();
+    add("Group(secret)", group(GroupKey::from_secret("secret")).id());
+    let validator = Jwt::with_key(Hs256::new([9; 32])).allow_issuer("issuer");
+    add("Group(Jwt)", group(GroupKey::from(&validator.require_claim("role", "member"))).id());
+    Ok(())
 }

@@ -45,10 +45,10 @@ pub async fn start() -> Result<Network, Box<dyn Error + Send + Sync>> {
         .with("eventual_counter", eventual::Counter::new(&network, "counter"))
         .with("function", functions.caller::<u8, u8, String>().with_own(true).build())
         .with("stream", streams.produce::<u8>())
-        .with_tail("stream", move || streams.consumer::<u8>().with_own(true).build());
-    #[cfg(feature = "names")]
-    let api = api.creators(Audience::anybody()).with_store(&store);
-    let api = api.serve()?;
+        .with_tail("stream", move || streams.consumer::<u8>().with_own(true).build())
+        .creators(Audience::anybody())
+        .with_store(&store)
+        .serve()?;
     tokio::spawn(async move {
         api.await;
         drop((store, double));

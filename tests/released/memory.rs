@@ -1,9 +1,11 @@
 //! Data directories of eventual replicas that were at their memory limit.
 //!
 //! ```text
-//! memory write          built at the released commit: writes them into this directory
-//! memory check FILE     built now: unpacks them here, opens each, and finishes the catch-up
+//! memory check FILE     unpacks them here, opens each, and finishes the catch-up
 //! ```
+//!
+//! Only the replicas of 0.1.5 removed values to make room, so no later release can write this
+//! archive. Its writer is in `git show d9553fa5:tests/released/memory.rs`.
 //!
 //! | directory | content |
 //! |---|---|
@@ -65,64 +67,6 @@ async fn until(done: impl Fn() -> bool) {
     }
 }
 
-/// The checker has no features, and builds faster without this.
-#[cfg(feature = "memory")]
-mod writer {
-    use super::*;
-
-    /// Less than the process uses.
-    const FULL: u64 = 1 << 20;
-
-    pub async fn write() -> Result {
-        let source = Replica::start("source", NO_LIMIT).await?;
-        fill(&source, "old", KEYS).await?;
-        for dir in ["displaced", "interrupted", "moved"] {
-            let replica = Replica::start(dir, NO_LIMIT).await?;
-            replica.dial(&source).await;
-            until(|| replica.map.len() == usize::from(KEYS)).await;
-            replica.map.compact().await?;
-            replica.network.shutdown().await;
-        }
-        fill(&source, "new", KEYS).await?;
-        source.map.compact().await?;
-        // After a restart it has no tail, and has to send a catch-up.
-        source.network.shutdown().await;
-
-        let moved = Replica::start("moved", FULL).await?;
-        let snapshot = tokio::spawn(moved.map.compact());
-        fill(&moved, "own", MOVED_KEYS).await?;
-        snapshot.await??;
-        moved.network.shutdown().await;
-
-        catch_up("displaced", |replica| replica.map.get(&0) == Some(value("new", 0))).await?;
-        catch_up("interrupted", |replica| replica.map.len() < usize::from(KEYS)).await
-    }
-
-    async fn fill(replica: &Replica, label: &str, keys: u8) -> Result {
-        for key in 0..keys {
-            replica.map.insert(key, value(label, key)).await?;
-        }
-        Ok(())
-    }
-
-    /// Lets a full replica catch up until `stop`, from a copy of the source that then falls silent.
-    async fn catch_up(dir: &str, stop: fn(&Replica) -> bool) -> Result {
-        assert!(Command::new("cp").args(["-a", "source", "copy"]).status()?.success());
-        let replica = Replica::start(dir, FULL).await?;
-        let send = move || -> Result<Replica> {
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-                let source = Replica::start("copy", NO_LIMIT).await?;
-                source.dial(&replica).await;
-                until(|| replica.map.len() < usize::from(KEYS)).await;
-                until(|| stop(&replica)).await;
-                Ok(replica)
-            })
-        };
-        tokio::task::spawn_blocking(send).await??.network.shutdown().await;
-        Ok(std::fs::remove_dir_all("copy")?)
-    }
-}
-
 async fn check() -> Result {
     let moved = Replica::start("moved", NO_LIMIT).await?;
     assert_eq!([moved.count("own"), moved.count("old")], [MOVED_KEYS, KEYS - MOVED_KEYS]);
@@ -155,14 +99,12 @@ async fn check() -> Result {
 #[tokio::main]
 async fn main() -> Result {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
-        #[cfg(feature = "memory")]
-        [mode] if mode == "write" => tokio::time::timeout(*TIMEOUT, writer::write()).await?,
         [mode, archive] if mode == "check" => {
             assert!(Command::new("tar").args(["-xzf", archive]).status()?.success());
             tokio::time::timeout(*TIMEOUT, check()).await??;
             println!("all are intact");
             Ok(())
         }
-        _ => Err("usage: memory write | memory check FILE".into()),
+        _ => Err("usage: memory check FILE".into()),
     }
 }

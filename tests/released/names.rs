@@ -55,27 +55,24 @@ impl Names<'_> {
         }
         let put = self.ask("map", "put", &format!(r#"{{"key":"key",{VALUE}}}"#)).await?;
         self.ask("queue", "push", &format!("{{{VALUE}}}")).await?;
-        #[cfg(not(feature = "imports"))]
-        self.ask("log", "append", &format!("{{{VALUE}}}")).await?;
-        // JSON-37: the same entry, in one transaction with the number of its batch.
-        #[cfg(feature = "imports")]
-        {
-            use mosaik::json::internal::ClientImports;
-            let batch = format!(r#"{{"values":[{}]}}"#, VALUE.trim_start_matches(r#""value":"#));
-            self.client.import(&self.name("log"), "append").write(&batch).await?;
-        }
+        self.import_entry().await?;
         // The TTL does not run while no member does.
         let claim = self.ask("lock", "lock", r#"{"ttl_ms":86400000}"#).await?;
         let results = json!({ "version": put["version"], "token": claim["token"] });
         self.remember("results", results).await?;
-        #[cfg(feature = "request-ids")]
         self.remember("response", self.put_once(1).await?.into()).await?;
-        #[cfg(feature = "deleted-locks")]
         self.delete_held_lock().await?;
         Ok(())
     }
 
-    #[cfg(feature = "deleted-locks")]
+    /// JSON-37: appends an entry in one transaction with the number of its batch.
+    async fn import_entry(&self) -> Result {
+        use mosaik::json::internal::ClientImports;
+        let batch = format!(r#"{{"values":[{}]}}"#, VALUE.trim_start_matches(r#""value":"#));
+        self.client.import(&self.name("log"), "append").write(&batch).await?;
+        Ok(())
+    }
+
     async fn delete_held_lock(&self) -> Result {
         self.client.create(Kind::Lock, &self.name("deleted")).await?;
         let claim = self.ask("deleted", "lock", r#"{"ttl_ms":86400000}"#).await?;
@@ -171,11 +168,8 @@ fn builder() -> NetworkBuilder {
 }
 
 async fn write() -> Result {
-    let network = builder().with_data_dir("data").with_founders(1);
     // GRP-146: the log begins with a gap, from which the versions and tokens continue.
-    #[cfg(feature = "autopilot")]
-    let network = network.with_autopilot();
-    let network = network.build().await?;
+    let network = builder().with_data_dir("data").with_founders(1).with_autopilot().build().await?;
     let store = <Store>::new(&network, "data");
     let api = Api::new(&network).readers(Audience::anybody()).writers(Audience::anybody());
     tokio::spawn(api.creators(Audience::anybody()).with_store(&store).serve()?);
@@ -211,8 +205,8 @@ async fn check(dir: &str) -> Result {
 #[tokio::main]
 async fn main() -> Result {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
-        // The checker has no features, and builds much faster without the writer's `Api`.
-        #[cfg(feature = "names")]
+        // The checker builds much faster without the writer's `Api`.
+        #[cfg(feature = "writer")]
         [mode] if mode == "write" => write().await,
         [mode, archive] if mode == "check" => {
             assert!(Command::new("tar").args(["-xzf", archive]).status()?.success());

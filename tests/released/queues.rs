@@ -5,7 +5,7 @@
 //! queues check FILE     built now: unpacks it here, checks its content and writes more
 //! ```
 
-use std::{error::Error, net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{error::Error, net::SocketAddr, process::Command, time::Duration};
 
 use futures::future::{join_all, try_join_all};
 use mosaik::{
@@ -126,11 +126,8 @@ async fn main() -> Result {
         [mode, archive] if mode == "check" => {
             assert!(Command::new("tar").args(["-xzf", archive]).status()?.success());
             check("data").await?;
-            // The archive of 8fa1e1e has no backup.
-            if Path::new(BACKUP).exists() {
-                backup::restore(BACKUP, "restored", &RestoreOptions::default(), |_| {})?;
-                check("restored").await?;
-            }
+            backup::restore(BACKUP, "restored", &RestoreOptions::default(), |_| {})?;
+            check("restored").await?;
             println!("all are intact");
             Ok(())
         }

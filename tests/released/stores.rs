@@ -4,8 +4,6 @@
 //! stores write          built at the released commit: writes the stores into this folder
 //! stores check FILE     built now: unpacks them here, opens them and writes more
 //! ```
-//!
-//! Like every program here, it uses only the released API.
 
 mod timeout;
 

@@ -1,4 +1,4 @@
-//! The timeout of the programs in this folder. The first releases have no test kit to take it from.
+//! The timeout of the programs in this folder. They are built without the test kit.
 
 use std::{env, sync::LazyLock, time::Duration};
 

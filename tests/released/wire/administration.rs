@@ -11,7 +11,7 @@ use mosaik::{
     proto::streams::Predicate,
 };
 
-use crate::{Failure, MEMBERS, TIMEOUT, node::key};
+use crate::{Failure, MEMBERS, TIMEOUT, setup::key};
 
 /// Makes all members administrators of this one.
 pub fn serve(network: &Network) -> Result<Administration, Failure> {

@@ -1,25 +1,27 @@
 //! A network too large for a full mesh, in which half the nodes run a released version.
 
 use std::{
-    collections::BTreeSet,
     io::BufRead,
     net::SocketAddr,
-    path::Path,
     time::{Duration, Instant},
 };
 
 use mosaik::{
-    Network, NetworkId, SecretKey,
+    SecretKey,
     discovery::{Config, EndpointAddr},
 };
 
-use crate::{Failure, TIMEOUT, member::Member};
+use crate::{
+    Failure, TIMEOUT,
+    member::Member,
+    setup::{Program, loopback},
+};
 
 /// The nodes of each of the two processes.
 const NODES: usize = 24;
 
 /// Joins the nodes of both programs through a seed of each version, and kills one half.
-pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
+pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
     for programs in [[old, new], [new, old]] {
         let mut first = Member::spawn(programs[0], &["nodes"])?;
         let port = first.ask("port")?;
@@ -27,11 +29,7 @@ pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
         Member::all(&mut both, &(2 * NODES - 1).to_string())?;
         let [first, second] = both;
         drop(second);
-        // Released nodes may drop suspicions when half the network fails, so only current ones
-        // have to notice every failure.
-        if programs[0] == new {
-            Member::all(&mut [first], &(NODES - 1).to_string())?;
-        }
+        Member::all(&mut [first], &(NODES - 1).to_string())?;
     }
     println!("all nodes know each other");
     Ok(())
@@ -43,15 +41,14 @@ pub async fn nodes(mut port: Option<u16>) -> Result<(), Failure> {
     let (seed, mut nodes) = (SecretKey::from_bytes(&[1; 32]), Vec::new());
     let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
     for _ in 0..NODES {
-        let (builder, discovery) =
-            (Network::builder(NetworkId::from("crowd")), Config::builder().no_auto_bootstrap());
+        let (builder, discovery) = (loopback("crowd"), Config::builder().no_auto_bootstrap());
         let builder = match port {
             Some(port) => builder.with_discovery(
                 discovery.with_bootstrap(EndpointAddr::new(seed.public(), [at(port)])),
             ),
             None => builder.with_discovery(discovery).with_secret_key(seed.clone()),
         };
-        let node = builder.with_addresses(BTreeSet::from([at(0)])).build().await?;
+        let node = builder.build().await?;
         port = port.or(node.local().addr().addrs.first().map(SocketAddr::port));
         nodes.push(node);
     }

@@ -1,17 +1,20 @@
 //! A JSON client of one version uses a service of the other.
 
-use std::{io::BufRead, net::SocketAddr, path::Path};
+use std::io::BufRead;
 
 use futures::{StreamExt, TryStreamExt};
 use mosaik::{
-    Network,
     discovery::{Config, EndpointAddr},
     json::{Client, ErrorKind},
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::{Failure, TIMEOUT, json_service, member::Member};
+use crate::{
+    Failure, TIMEOUT, json_service,
+    member::Member,
+    setup::{Program, loopback},
+};
 
 /// Each kind of collection: its name, a write, and the arguments of a `get` that then returns 7.
 const WRITES: [(&str, &str, &str, &str); 10] = [
@@ -35,7 +38,7 @@ const ERRORS: [(&str, &str, &str, ErrorKind); 4] = [
     ("function", "call", r#"{"value":200}"#, ErrorKind::Application),
 ];
 
-pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
+pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
     for [service, client] in [[old, new], [new, old]] {
         let mut service = Member::spawn(service, &["json-service"])?;
         Member::spawn(client, &["json-client", &service.ask("address")?])?.stop()?;
@@ -58,8 +61,7 @@ pub async fn service() -> Result<(), Failure> {
 
 #[tokio::main]
 pub async fn client(service: EndpointAddr) -> Result<(), Failure> {
-    let network = Network::builder(json_service::NETWORK)
-        .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
+    let network = loopback(json_service::NETWORK)
         .with_discovery(Config::builder().no_auto_bootstrap().with_bootstrap(service))
         .build()
         .await?;
@@ -67,7 +69,6 @@ pub async fn client(service: EndpointAddr) -> Result<(), Failure> {
     timeout(*TIMEOUT, requests(&client)).await??;
     timeout(*TIMEOUT, streams(&client)).await??;
     timeout(*TIMEOUT, jobs(&client)).await??;
-    #[cfg(feature = "imports")]
     timeout(*TIMEOUT, import(&client)).await??;
     network.shutdown().await;
     Ok(())
@@ -75,7 +76,7 @@ pub async fn client(service: EndpointAddr) -> Result<(), Failure> {
 
 async fn requests(client: &Client) -> Result<(), Failure> {
     let names = client.list().await?;
-    assert_eq!(names.len(), 17 + usize::from(cfg!(feature = "names")));
+    assert_eq!(names.len(), 18);
     for described in names {
         assert_eq!(json!(described.kind), described.name.trim_start_matches('_'));
     }
@@ -126,7 +127,6 @@ async fn jobs(client: &Client) -> Result<(), Failure> {
 }
 
 /// JSON-37: the log takes numbered batches. The eventual list refuses them, and gets plain ones.
-#[cfg(feature = "imports")]
 async fn import(client: &Client) -> Result<(), Failure> {
     use mosaik::json::internal::ClientImports;
     for (name, write, read) in [("log", "append", "read"), ("eventual_vec", "push", "list")] {

@@ -2,11 +2,10 @@
 
 use std::{
     io::{BufRead, BufReader, Lines, Write},
-    path::Path,
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use crate::Failure;
+use crate::{Failure, setup::Program};
 
 /// A member's child process, which is killed when this handle is dropped.
 pub struct Member {
@@ -16,7 +15,7 @@ pub struct Member {
 
 impl Member {
     pub fn start(
-        program: &Path,
+        program: &Program,
         network: &str,
         number: u8,
         founders: Option<u8>,
@@ -26,8 +25,8 @@ impl Member {
         Self::spawn(program, &Vec::from_iter(arguments))
     }
 
-    pub fn spawn(program: &Path, arguments: &[&str]) -> Result<Self, Failure> {
-        Self::run(Command::new(program).args(arguments))
+    pub fn spawn(program: &Program, arguments: &[&str]) -> Result<Self, Failure> {
+        Self::run(Command::new(&program.path).args(arguments).envs(program.env.iter().copied()))
     }
 
     pub fn run(command: &mut Command) -> Result<Self, Failure> {
@@ -36,7 +35,6 @@ impl Member {
         Ok(Self { output: BufReader::new(output).lines(), child })
     }
 
-    #[cfg(feature = "tcp")]
     pub fn id(&self) -> u32 {
         self.child.id()
     }

@@ -8,7 +8,7 @@ use mosaik::{
 };
 use serde_json::{Value, json};
 
-use crate::{Failure, MEMBERS, TIMEOUT, json::ask, node::key};
+use crate::{Failure, MEMBERS, TIMEOUT, json::ask, setup::key};
 
 /// Serves the names until the node stops, as `mosaik serve` does.
 pub fn serve(network: &Network) -> Result<(), Failure> {
@@ -34,10 +34,8 @@ pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failu
     });
     ask(&next, &map, "txn", &transaction.to_string()).await?;
     ask(&next, &lock, "unlock", &json!({ "token": claim["token"] }).to_string()).await?;
-    #[cfg(feature = "deleted-locks")]
     delete_held_lock(&own, &next, &lock).await?;
     next.drop_name(&lock).await?;
-    #[cfg(feature = "request-ids")]
     repeat_write(&own, &next, &map, round).await?;
     let mut entries = own.request(&map, "list", r#"{"prefix":"round/"}"#).await?;
     for earlier in 0..=round {
@@ -59,7 +57,6 @@ pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failu
 }
 
 /// LOCK-08: a lock that one member deletes and creates again stays taken on the other.
-#[cfg(feature = "deleted-locks")]
 async fn delete_held_lock(own: &Client, next: &Client, lock: &str) -> Result<(), Failure> {
     let claim = ask(next, lock, "lock", r#"{"ttl_ms":3600000}"#).await?;
     next.drop_name(lock).await?;
@@ -71,7 +68,6 @@ async fn delete_held_lock(own: &Client, next: &Client, lock: &str) -> Result<(),
 }
 
 /// JSON-39: one member answers the repetition of a write that the other has recorded.
-#[cfg(feature = "request-ids")]
 async fn repeat_write(own: &Client, next: &Client, map: &str, round: u8) -> Result<(), Failure> {
     let key = format!("{map}/{round}");
     let put = json!({ "key": key, "value": round, "if_absent": true }).to_string();

@@ -1,28 +1,27 @@
 //! A member process: executes one request per line of its input, and prints one response.
 
-use std::{io::BufRead, net::SocketAddr};
+use std::io::BufRead;
 
 use mosaik::{
     declare::stream,
-    discovery::{Config, EndpointAddr},
+    discovery::EndpointAddr,
     groups::{ApplyContext, LogReplaySync, StateMachine},
     *,
 };
 use tokio::time::timeout;
 
-#[cfg(feature = "queues")]
-use crate::queues::Queues;
-#[cfg(feature = "replicas")]
-use crate::replicas::Replicas;
-#[cfg(feature = "services")]
-use crate::services::Services;
-use crate::{Failure, MEMBERS, TIMEOUT};
+use crate::{
+    Failure, MEMBERS, TIMEOUT, administration,
+    load::Load,
+    names,
+    queues::Queues,
+    replicas::Replicas,
+    services::{Services, until},
+    setup::{self, key},
+};
 
 /// Items that each member sends to the others.
 const ITEMS: u64 = 1000;
-/// The secret of the network `private`.
-#[cfg(feature = "replicas")]
-const SECRET: &str = "6f1d0c9b7a3e48d2b5c4f09e81a7d36b";
 
 stream!(Items = (u8, u64), "released.items");
 
@@ -53,45 +52,20 @@ struct Node {
     number: u8,
     network: Network,
     group: Group<Sum>,
-    #[cfg(feature = "services")]
     services: Option<Services>,
-    #[cfg(feature = "replicas")]
     replicas: Option<Replicas>,
-    #[cfg(feature = "queues")]
     queues: Option<Queues>,
-    /// Counts the upgraded members. Released ones see its id in their peers' records.
-    #[cfg(feature = "current")]
-    upgraded: collections::eventual::Counter,
+    load: Option<Load>,
 }
 
 /// Runs until the input ends. With `founders`, the node only meets peers that it is told to dial.
 #[tokio::main]
 pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), Failure> {
-    let discovery = match founders {
-        Some(_) => Config::builder().no_auto_bootstrap(),
-        None => Config::builder().with_local_discovery(true),
-    };
-    let network = Network::builder(NetworkId::from(name))
-        .with_secret_key(key(number))
-        .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
-        .with_discovery(discovery);
-    #[cfg(feature = "services")]
-    let network = network.with_data_dir(format!("{name}/node-{number}"));
-    #[cfg(feature = "replicas")]
-    let network = if name == "private" { network.with_secret(SECRET) } else { network };
-    // `upgrade` keeps the defaults.
-    #[cfg(feature = "autopilot")]
-    let network = match name {
-        "private" => network.with_autopilot().with_failure_domain(format!("rack-{number}")),
-        _ => network,
-    };
-    let network = network.build().await?;
-    #[cfg(feature = "names")]
+    let network = setup::member(name, number, founders.is_some()).build().await?;
     if founders.is_none() {
-        crate::names::serve(&network)?;
+        names::serve(&network)?;
     }
-    #[cfg(feature = "administration")]
-    let _administration = crate::administration::serve(&network)?;
+    let _administration = administration::serve(&network)?;
     let mut group = network
         .groups()
         .with_key(GroupKey::from_secret("of two versions"))
@@ -103,18 +77,12 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
     let node = Node {
         number,
         group: group.join(),
-        #[cfg(feature = "services")]
         services: founders.is_none().then(|| Services::open(&network, number)).transpose()?,
-        #[cfg(feature = "replicas")]
         replicas: founders.is_none().then(|| Replicas::open(&network, number)),
-        #[cfg(feature = "queues")]
         queues: founders.is_none().then(|| Queues::open(&network, number)),
-        #[cfg(feature = "current")]
-        upgraded: collections::eventual::Counter::new(&network, "upgraded"),
+        load: founders.is_none().then(|| Load::open(&network)),
         network,
     };
-    #[cfg(feature = "current")]
-    node.upgraded.add(1).await?;
     for line in std::io::stdin().lock().lines() {
         let line = line?;
         match timeout(*TIMEOUT, node.execute(&line)).await {
@@ -124,10 +92,6 @@ pub async fn run(name: &str, number: u8, founders: Option<usize>) -> Result<(), 
     }
     node.network.shutdown().await;
     Ok(())
-}
-
-pub fn key(number: u8) -> SecretKey {
-    SecretKey::from_bytes(&[number + 1; 32])
 }
 
 impl Node {
@@ -156,36 +120,21 @@ impl Node {
                 let count: usize = count.parse()?;
                 group.when().status_is(move |now| (now.voters.len() == count).then_some(())).await;
             }
-            #[cfg(feature = "services")]
             ("services", round) => {
                 self.services.as_ref().ok_or("no services")?.round(network, round.parse()?).await?;
             }
-            #[cfg(all(feature = "services", feature = "current", not(feature = "queues")))]
-            ("queues", upgraded) => {
-                self.services.as_ref().ok_or("no services")?.queues(upgraded.parse()?).await?;
-            }
-            #[cfg(feature = "queues")]
             ("queues", round) => {
                 self.queues.as_ref().ok_or("no queues")?.round(round.parse()?).await?;
             }
-            #[cfg(feature = "replicas")]
             ("replicas", round) => {
                 self.replicas.as_ref().ok_or("no replicas")?.round(round.parse()?).await?;
             }
-            #[cfg(feature = "names")]
-            ("names", round) => crate::names::round(network, self.number, round.parse()?).await?,
-            #[cfg(feature = "administration")]
-            ("administration", _) => crate::administration::round(network, self.number).await?,
-            #[cfg(feature = "locations")]
+            ("load", request) => {
+                return self.load.as_ref().ok_or("no load")?.execute(request).await;
+            }
+            ("names", round) => names::round(network, self.number, round.parse()?).await?,
+            ("administration", _) => administration::round(network, self.number).await?,
             ("locations", _) => exchange_locations(self.number, network).await?,
-            #[cfg(feature = "current")]
-            ("upgraded", count) => loop {
-                let updated = self.upgraded.when().updated();
-                if self.upgraded.get() == count.parse::<i64>()? {
-                    break;
-                }
-                updated.await;
-            },
             _ => return Err(format!("unknown request {request:?}").into()),
         }
         Ok("ok".into())
@@ -193,7 +142,6 @@ impl Node {
 }
 
 /// Declares this member's location, and waits for those of the others.
-#[cfg(feature = "locations")]
 async fn exchange_locations(number: u8, network: &Network) -> Result<(), Failure> {
     let location = |member| discovery::Location::new(f64::from(member) + 47.5, -8.25);
     network.discovery().set_location(location(number)?)?;
@@ -201,7 +149,7 @@ async fn exchange_locations(number: u8, network: &Network) -> Result<(), Failure
         let peer = key(member).public();
         let expected = Some(location(member)?);
         let known = || network.discovery().catalog().get(&peer)?.location();
-        crate::services::until(|| known() == expected).await;
+        until(|| known() == expected).await;
     }
     Ok(())
 }

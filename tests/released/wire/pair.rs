@@ -1,10 +1,10 @@
 //! One node of each version: exclusion from a stream, named corridors, and a full member.
 
-use std::{io::BufRead, net::SocketAddr, path::Path, time::Duration};
+use std::{io::BufRead, time::Duration};
 
 use mosaik::{
     collections::{Error::Refused, Map, eventual},
-    discovery::{Config, EndpointAddr, PeerEntry},
+    discovery::{EndpointAddr, PeerEntry},
     groups::Rejection::MemoryFull,
     streams::{Consumer, Corridor, Producer},
     tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator, Zone},
@@ -12,7 +12,12 @@ use mosaik::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{Failure, TIMEOUT, member::Member, services::until};
+use crate::{
+    Failure, TIMEOUT,
+    member::Member,
+    services::until,
+    setup::{Program, loopback},
+};
 
 /// The types of items and entries are those of other scenarios, so that they are compiled once.
 type Item = (u8, u64);
@@ -22,7 +27,7 @@ const FULL: u8 = 1;
 /// The tag that a selective consumer requires of its producer.
 const TAG: &str = "admitted";
 
-pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
+pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
     for [first, full] in [[old, new], [new, old]] {
         let start =
             |program, number: u8| Member::spawn(program, &["pair-host", &number.to_string()]);
@@ -43,9 +48,7 @@ pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
 /// Executes one request per line of the input.
 #[tokio::main]
 pub async fn host(number: u8) -> Result<(), Failure> {
-    let network = Network::builder("pair")
-        .with_addresses([SocketAddr::from(([127, 0, 0, 1], 0))])
-        .with_discovery(Config::builder().no_auto_bootstrap())
+    let network = loopback("pair")
         .with_founders(2)
         .with_ticket(Ticket::new(AnyTicket.class(), "member".into()))
         .with_memory_limit(if number == FULL { 1 << 20 } else { u64::MAX })

@@ -1,7 +1,9 @@
 //! Queues, logs and locks shared by members of different versions.
 
+use std::time::Duration;
+
 use mosaik::{
-    collections::{Lock, Log, Queue, Store},
+    collections::{Lock, Log, NewJob, Queue, Store},
     *,
 };
 
@@ -35,20 +37,12 @@ impl Queues {
         }
         let turns = (round + 1) * usize::from(MEMBERS);
         self.pass_job_on(turns).await?;
-        #[cfg(all(feature = "current", not(feature = "sessions")))]
-        self.enable_sessions(round == usize::from(MEMBERS)).await;
-        #[cfg(feature = "sessions")]
         self.use_sessions(round).await?;
         self.take_turn(turns).await
     }
 
-    /// QUE-23: if both versions have sessions, the gate opens in a mixed cluster, and each applies
-    /// the gated commands of the other.
-    #[cfg(feature = "sessions")]
+    /// QUE-23: sessions are enabled in a mixed cluster, and each version applies the other's commands.
     async fn use_sessions(&self, round: usize) -> Result<(), Failure> {
-        use std::time::Duration;
-
-        use mosaik::collections::NewJob;
         // The first round has only released members.
         if round == 0 {
             return Ok(());
@@ -77,24 +71,6 @@ impl Queues {
         Ok(())
     }
 
-    /// QUE-23: the gate stays closed until the last member without sessions has gone.
-    #[cfg(all(feature = "current", not(feature = "sessions")))]
-    async fn enable_sessions(&self, is_upgraded: bool) {
-        use mosaik::collections::{OpenError, OperatorError};
-        loop {
-            match futures::join!(self.store.enable_sessions(), self.queue.enable_sessions()) {
-                (Ok(()), Ok(())) if is_upgraded => return,
-                (Ok(()), _) | (_, Ok(())) if !is_upgraded => panic!("a released member would stop"),
-                (
-                    Err(OpenError::Members(OperatorError::Outdated(_))),
-                    Err(OpenError::Members(OperatorError::Outdated(_))),
-                ) if !is_upgraded => return,
-                // The members have not all met yet.
-                _ => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
-            }
-        }
-    }
-
     /// Pushes a job for the next member, and confirms that of the previous one in a transaction.
     async fn pass_job_on(&self, turns: usize) -> Result<(), Failure> {
         let Self { number, store, .. } = self;
@@ -108,7 +84,7 @@ impl Queues {
             match opened {
                 Ok(opened) => break opened,
                 // The version of a member that has just started is not known yet.
-                Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         };
         outbox.push(next).await?;

@@ -46,37 +46,6 @@ impl Services {
         })
     }
 
-    /// Checks that the store gets a queue and a log once all members are upgraded, and not before.
-    #[cfg(all(feature = "current", not(feature = "queues")))]
-    pub async fn queues(&self, upgraded: u8) -> Result<(), Failure> {
-        use mosaik::{collections::OpenError, groups::OperatorError};
-
-        let Self { number, store, .. } = self;
-        let opened = loop {
-            store.when().online().await;
-            match (store.queue::<u8>("queue").await, store.log::<u8>("log").await) {
-                (Ok(queue), Ok(log)) => break Some((queue, log)),
-                (Err(OpenError::Members(OperatorError::Outdated { .. })), Err(_))
-                    if upgraded < MEMBERS =>
-                {
-                    break None;
-                }
-                // A member that has just restarted is not known yet.
-                _ => tokio::time::sleep(Duration::from_millis(50)).await,
-            }
-        };
-        assert_eq!(opened.is_some(), upgraded == MEMBERS);
-        if let Some((queue, log)) = opened {
-            queue.push(*number).await?;
-            let mut worker = queue.worker(1);
-            let job = worker.next().await.ok_or("the worker ended")?;
-            store.transact().then(&log, *job).confirming(&job).await?;
-            drop(worker);
-            until(|| log.len() == usize::from(MEMBERS)).await;
-        }
-        Ok(())
-    }
-
     /// Writes once, waits for the writes of all members in all rounds, and calls the others.
     pub async fn round(&self, network: &Network, round: u64) -> Result<(), Failure> {
         let Self { number, store, own, others, .. } = self;
@@ -111,11 +80,8 @@ async fn keyed_calls_run_once(network: &Network, other: u8) -> Result<(), Failur
     // A restarted handler has lost its keys.
     let started = runs.handlers().iter().map(|it| it.started_at().timestamp_millis()).max();
     let started = started.ok_or("no handler")?;
-    let mut keys = vec![Digest::from(format!("order {started}"))];
-    // Released callers cannot tell numeric keys apart.
-    if format!("{:?}", network.discovery().me().abilities()).contains("CALL_OPTIONS") {
-        keys.extend([1, 2].map(|n| Digest::from_i128(i128::from(started) << 8 | n)));
-    }
+    let numeric = |n| Digest::from_i128(i128::from(started) << 8 | n);
+    let keys = [Digest::from(format!("order {started}")), numeric(1), numeric(2)];
     for key in keys.iter().chain(&keys) {
         assert_eq!(runs.call_once(*key, key.to_string()).await?, (key.to_string(), 1));
     }

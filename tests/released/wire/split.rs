@@ -1,15 +1,11 @@
 //! Split brain between a released cluster and a current one: exactly one continues.
-//!
-//! The versions rank clusters differently (by writes; by voters, then age), so the cases include
-//! those in which each version's own rule prefers the other cluster.
 
 use std::{
-    path::Path,
     thread,
     time::{Duration, Instant},
 };
 
-use crate::{Failure, TIMEOUT, member::Member};
+use crate::{Failure, TIMEOUT, member::Member, setup::Program};
 
 /// One side of a split brain.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +25,7 @@ struct Cluster {
     sum: i64,
 }
 
-pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
+pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
     let side = |released, (voters, writes)| Side { released, voters, writes };
     let check = |case: usize| {
         let ([older, younger], released) = (CASES[case / 2], case % 2 == 0);
@@ -76,7 +72,7 @@ fn meet([mut winner, mut loser]: [Cluster; 2]) -> Result<(), Failure> {
 
 impl Cluster {
     /// Bootstraps a cluster whose members are numbered from `first`.
-    fn start(program: &Path, network: &str, side: Side, first: u8) -> Result<Self, Failure> {
+    fn start(program: &Program, network: &str, side: Side, first: u8) -> Result<Self, Failure> {
         let start = |n| Member::start(program, network, first + n, Some(side.voters));
         let mut members = (0..side.voters).map(start).collect::<Result<Vec<_>, _>>()?;
         let address = members[0].ask("address")?;

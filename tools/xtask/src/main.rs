@@ -41,7 +41,7 @@ use tree::Tree;
 type Task = (&'static str, &'static str, fn(&Path) -> Vec<Finding>);
 
 /// The tasks that `verify` and CI run, cheapest first.
-const CHECKS: [Task; 11] = [
+const CHECKS: [Task; 13] = [
     ("fmt", "check formatting", compile::fmt),
     ("tidy", "check imports, links, spec coverage and mutant patches", tidy_up),
     ("deps", "check the dependency rules between packages", deps::deps),
@@ -52,10 +52,12 @@ const CHECKS: [Task; 11] = [
     ("test", "run all tests with all features, on optimized libraries", compile::test),
     ("examples", "build the examples, and run those that exit", compile::examples),
     (
-        "released",
-        "check released flags, routes and data, and the latest release's nodes",
-        released::released,
+        "released-data",
+        "open the stored data of all releases, and compare their ids",
+        released::data,
     ),
+    ("released-programs", "check what the latest release's manual shows", released::programs),
+    ("released-nodes", "upgrade a cluster of the latest release", released::nodes),
     ("sim", "run the simulation tests and fixed seeds", sim::sim),
 ];
 
@@ -87,6 +89,7 @@ fn dispatch(root: &Path, words: &[&str]) -> Result<ExitCode, String> {
         "long" => return long::long(root, arguments),
         name if long::PARTS.iter().any(|part| part.name == name) => return long::long(root, words),
         "verify" => CHECKS.to_vec(),
+        "released" => CHECKS.into_iter().filter(|task| task.0.starts_with("released-")).collect(),
         name => CHECKS.into_iter().chain(TOOLS).filter(|task| task.0 == name).collect(),
     };
     if tasks.is_empty() {
@@ -103,14 +106,14 @@ fn dispatch(root: &Path, words: &[&str]) -> Result<ExitCode, String> {
 }
 
 fn usage() -> String {
-    let line = |name: &str, about: &str| format!("  {name:<14} {about}\n");
+    let line = |name: &str, about: &str| format!("  {name:<17} {about}\n");
     let checks = CHECKS.map(|(name, about, _)| line(name, about)).concat();
     let tools = TOOLS.map(|(name, about, _)| line(name, about)).concat();
     let parts = long::PARTS.map(|part| line(part.name, part.about)).concat();
     format!(
         "cargo xtask TASK
 
-Checks; `verify` runs all of them:
+Checks; `verify` runs all of them, and `released` the three of that name:
 {checks}
 Other tasks:
 {tools}

@@ -1,7 +1,7 @@
 //! The workspace's debug build, and the compilation of other sources against it.
 //!
 //! For a package outside of the workspace, cargo would build all of our crates a second time. So
-//! this calls `rustc` and `rustdoc` itself, with the libraries that cargo reports.
+//! this calls `rustc` itself, with the libraries that cargo reports.
 
 use std::{
     collections::BTreeMap,
@@ -11,25 +11,26 @@ use std::{
 use serde_json::Value;
 
 use super::{
+    Checked,
     dependencies::{self, Dependency},
-    history::{folder, make, put},
+    history::{folder, put},
 };
 use crate::{command, finding::Finding, test_build};
 
+/// The CLI, and any example, for which cargo builds the dependencies of all examples.
+const TARGETS: &str = "--bin mosaik --example shop";
+
 /// The built crates of the working tree.
-#[derive(Clone)]
 pub(super) struct Current {
     pub(super) root: PathBuf,
-    /// Cargo's messages about our own targets, except tests.
-    pub(super) artifacts: Vec<Value>,
     /// The files of the libraries that a program can name, by crate name.
-    pub(super) libraries: BTreeMap<String, String>,
+    libraries: BTreeMap<String, String>,
 }
 
 impl Current {
-    /// Builds these targets. After `cargo xtask test`, all are up to date.
-    pub(super) fn build(root: &Path, targets: &str) -> Result<Self, Finding> {
-        let messages = test_build::messages(root, targets)?;
+    /// Builds the crates. After `cargo xtask test`, all are up to date.
+    pub(super) fn build(root: &Path) -> Result<Self, Finding> {
+        let messages = test_build::messages(root, TARGETS)?;
         let mut built: Vec<Value> = messages.lines().flat_map(serde_json::from_str).collect();
         let compiled = built.iter().filter(|artifact| artifact["fresh"] == false);
         let names: Vec<_> = compiled.map(|artifact| text(&artifact["target"]["name"])).collect();
@@ -43,7 +44,7 @@ impl Current {
         }
         built.retain(|artifact| text(&artifact["package_id"]).starts_with("path+"));
         libraries.extend(built.iter().filter_map(library));
-        Ok(Self { root: root.into(), artifacts: built, libraries })
+        Ok(Self { root: root.into(), libraries })
     }
 
     /// The path of a file or folder in `target/debug`.
@@ -56,53 +57,61 @@ impl Current {
         &self,
         source: &Path,
         name: &str,
-        features: &[&str],
         env: &[(&str, &str)],
     ) -> Result<String, Finding> {
         let programs = folder(&self.root, "programs");
-        make(&programs)?;
-        let program = programs.join([&[name], features].concat().join("-")).display().to_string();
-        let mut args = vec![format!("--crate-name={name}"), "-o".into(), program.clone()];
-        args.extend(features.iter().map(|name| feature(name)));
-        self.compile("rustc", source, &args, env)?;
-        Ok(program)
+        self.rustc(source, &programs, &[&format!("--crate-name={name}")], env)?;
+        Ok(programs.join(name).display().to_string())
     }
 
-    /// Runs `rustc` or `rustdoc` with all libraries, and with its output visible.
-    pub(super) fn compile(
+    /// Type-checks a crate into the folder `checked`. Each error is a finding under `name`.
+    pub(super) fn type_check(&self, name: &str, source: &Path, args: &[&str]) -> Checked {
+        println!("checking {name}");
+        let args = [args, &["--emit=metadata", "--error-format=short"]].concat();
+        let Err(failure) = self.rustc(source, &folder(&self.root, "checked"), &args, &[]) else {
+            return Ok(Vec::new());
+        };
+        let output = failure.to_string();
+        let errors = output.lines().filter_map(|line| line.rsplit_once(": error"));
+        let found = Vec::from_iter(errors.map(|(_, it)| Finding::new(name, format!("error{it}"))));
+        if found.is_empty() { Err(failure) } else { Ok(found) }
+    }
+
+    /// Runs the compiler with all libraries. A finding has its errors.
+    fn rustc(
         &self,
-        tool: &str,
         source: &Path,
-        args: &[String],
+        output: &Path,
+        args: &[&str],
         env: &[(&str, &str)],
     ) -> Result<(), Finding> {
         let mut all = vec![
             "--edition=2024".to_owned(),
             "--cap-lints=allow".to_owned(),
             format!("-Ldependency={}", self.built("deps")),
+            format!("--out-dir={}", output.display()),
         ];
-        all.extend(self.libraries.iter().map(|(name, file)| format!("--extern={name}={file}")));
-        all.extend_from_slice(args);
-        // A file keeps the printed command short.
-        let file = folder(&self.root, &format!("{tool}-{}.args", std::process::id()));
+        all.extend(args.iter().map(|arg| (*arg).to_owned()));
+        for (name, file) in &self.libraries {
+            let flag = format!("--extern={name}=");
+            if !args.iter().any(|arg| arg.starts_with(&flag)) {
+                all.push(format!("{flag}{file}"));
+            }
+        }
+        // A file keeps the command in a finding short.
+        let file = folder(&self.root, &format!("rustc-{}.args", std::process::id()));
         put(&file, all.join("\n").as_bytes())?;
-        let source = source.display().to_string();
-        let args = [&*source, &format!("@{}", file.display())];
+        let args = [&*source.display().to_string(), &format!("@{}", file.display())];
         let env = [env, &[("CARGO_PKG_VERSION", env!("CARGO_PKG_VERSION"))]].concat();
-        command::run(&self.root, tool, &args, &env).pop().map_or(Ok(()), Err)
+        command::capture_with(&self.root, "rustc", &args, &env).map(drop)
     }
 }
 
-/// The compiler's argument that enables a feature.
-pub(super) fn feature(name: &str) -> String {
-    format!("--cfg=feature={name:?}")
-}
-
-pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-pub(super) fn text(value: &Value) -> String {
+fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 

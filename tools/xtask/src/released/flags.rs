@@ -1,41 +1,40 @@
-//! Checks that the CLI and the examples keep their released subcommands, flags and variables.
+//! Checks that the subcommands, flags and variables in the latest release's manual exist.
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::{
-    Checked,
-    current::{Current, list, text},
-    history::read,
-    lists,
-};
-use crate::{command, finding::Finding};
+use super::{Checked, breaks::mentions, current::Current, lists};
+use crate::{command, finding::Finding, tree::Tree};
 
-/// The folders of the example targets whose flags are released.
-const RELEASED_EXAMPLES: [&str; 2] = ["examples", "tools/soak"];
-
-/// Reports every line of a recorded `flags.txt` that the current programs lack.
+/// Reports every line of `flags.txt` that the current CLI and libraries lack.
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
+    let tree = Tree::load(root)?;
     let mut lines = BTreeSet::new();
-    for artifact in &current.artifacts {
-        let Some(program) = artifact["executable"].as_str() else { continue };
-        let [name, path] = ["name", "src_path"].map(|key| text(&artifact["target"][key]));
-        let is_example = list(&artifact["target"]["kind"]).any(|kind| kind == "example");
-        let is_in = |folder| Path::new(&path).starts_with(root.join(folder));
-        if is_example && !RELEASED_EXAMPLES.into_iter().any(is_in) {
-            continue;
-        }
-        let source = read(Path::new(&path))?;
-        if source.contains("clap::") {
-            walk(root, program, &name, &mut lines)?;
-        } else {
-            // Without clap there is no help, and flags are string literals.
-            let flags = source.split('"').filter(|it| it.starts_with("--") && !it.contains(' '));
-            lines.extend(flags.map(|flag| format!("{name} {flag}")));
-            lines.insert(name);
-        }
+    walk(root, &current.built("mosaik"), "mosaik", &mut lines)?;
+    // No help names the variables that only a library reads.
+    for file in tree.ending(".rs").filter(|file| is_library(&file.path)) {
+        let names = file.text.split('"').filter(|text| is_variable(text));
+        lines.extend(names.map(|name| format!("${name}")));
     }
-    lists::check(root, "flags", &lines)
+    let manual = Vec::from_iter(tree.files.iter().filter(|file| is_for_users(&file.path)));
+    lists::check(root, "flags.txt", &lines, |line| {
+        let name = line.trim_end_matches(" VALUE").rsplit([' ', '$']).next().unwrap_or(line);
+        manual.iter().any(|file| mentions(&file.text, name))
+    })
+}
+
+fn is_library(path: &str) -> bool {
+    path.contains("src/") && !path.starts_with("cli/") && !path.starts_with("tools/")
+}
+
+fn is_variable(text: &str) -> bool {
+    text.strip_prefix("MOSAIK_").is_some_and(|it| it.chars().all(|c| c.is_uppercase() || c == '_'))
+}
+
+fn is_for_users(path: &str) -> bool {
+    let internal = ["docs/adr/", "docs/internals/", "docs/spec/"];
+    ["README.md", "deploy/", "docs/"].iter().any(|start| path.starts_with(start))
+        && !internal.iter().any(|start| path.starts_with(start))
 }
 
 /// Adds the lines of a command, such as `mosaik ticket`, and of its subcommands.

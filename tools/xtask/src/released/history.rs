@@ -1,11 +1,11 @@
-//! Files from released commits.
+//! Files from the latest release.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-use super::release::Release;
+use super::release::LATEST;
 use crate::{command, finding::Finding};
 
 /// Checks that this clone reaches back to the released commit, and says what to do if not.
@@ -26,20 +26,26 @@ pub(super) fn folder(root: &Path, name: &str) -> PathBuf {
     root.join("target/released").join(name)
 }
 
-/// Unpacks the files of a release unless that was done before, and returns their folder.
-pub(super) fn sources(root: &Path, release: &Release) -> Result<PathBuf, Finding> {
-    is_here(root, release.commit)?;
-    let sources = folder(root, release.name());
+/// Unpacks the files of the release unless that was done before, and returns their folder.
+pub(super) fn sources(root: &Path) -> Result<PathBuf, Finding> {
+    is_here(root, LATEST.commit)?;
+    let sources = folder(root, LATEST.name());
     if !sources.exists() {
         // An interrupted run must not leave a folder that looks complete.
         let partial = sources.with_extension("partial");
         let packed = sources.with_extension("tar").display().to_string();
         make(&partial)?;
-        command::capture(root, "git", &["archive", "--output", &packed, release.commit])?;
+        command::capture(root, "git", &["archive", "--output", &packed, LATEST.commit])?;
         command::capture(&partial, "tar", &["-xf", &packed])?;
         fs::rename(&partial, &sources).map_err(|error| at(&sources, &error))?;
     }
     Ok(sources)
+}
+
+/// The paths of all files of the release.
+pub(super) fn files(root: &Path) -> Result<Vec<String>, Finding> {
+    let paths = command::capture(root, "git", &["ls-tree", "-r", "--name-only", LATEST.commit])?;
+    Ok(paths.lines().map(str::to_owned).collect())
 }
 
 /// Makes a folder with all its parents.

@@ -1,47 +1,27 @@
-//! Recorded interfaces, with one line per item. A release has only the lines that earlier ones lack.
+//! The recorded interfaces of the latest release, with one line per item.
 
 use std::{collections::BTreeSet, path::Path};
 
 use super::{
     Checked,
     history::{put, read},
-    release::{EARLIER, LATEST, Release, should_record},
+    release::LATEST,
 };
 use crate::finding::Finding;
 
-/// Reports every recorded line that `today` lacks.
-pub(super) fn check(root: &Path, list: &str, today: &BTreeSet<String>) -> Checked {
-    record(root, list, today)?;
-    let mut found = Vec::new();
-    for release in Release::all() {
-        let what = format!("was released in {} and must keep working", release.name());
-        let recorded = union(root, list, [release])?;
-        found.extend(recorded.difference(today).map(|line| Finding::new(line, &what)));
-    }
-    Ok(found)
-}
-
-/// Writes the list of the latest release, if that is asked for.
-pub(super) fn record(root: &Path, list: &str, today: &BTreeSet<String>) -> Result<(), Finding> {
-    let path = LATEST.recorded(root, &format!("{list}.txt"));
-    if !should_record(&path) {
-        return Ok(());
-    }
-    let earlier = union(root, list, &EARLIER)?;
-    let added: String = today.difference(&earlier).flat_map(|line| [line, "\n"]).collect();
-    put(&path, added.as_bytes())
-}
-
-/// Reads the lines that these releases added.
-pub(super) fn union<'a>(
+/// Reports every recorded line that `today` lacks. A new recording has today's documented lines.
+pub(super) fn check(
     root: &Path,
-    list: &str,
-    releases: impl IntoIterator<Item = &'a Release>,
-) -> Result<BTreeSet<String>, Finding> {
-    let mut lines = BTreeSet::new();
-    for release in releases.into_iter().filter(|release| release.lists.contains(&list)) {
-        let text = read(&release.recorded(root, &format!("{list}.txt")))?;
-        lines.extend(text.lines().map(str::to_owned));
+    file: &str,
+    today: &BTreeSet<String>,
+    is_documented: impl Fn(&str) -> bool,
+) -> Checked {
+    let path = LATEST.recorded(root, file);
+    if LATEST.should_record(&path) {
+        let lines = today.iter().filter(|line| is_documented(line));
+        put(&path, String::from_iter(lines.flat_map(|line| [line, "\n"])).as_bytes())?;
     }
-    Ok(lines)
+    let recorded = read(&path)?;
+    let missing = recorded.lines().filter(|line| !today.contains(*line));
+    Ok(missing.map(|line| Finding::new(line, "is missing")).collect())
 }

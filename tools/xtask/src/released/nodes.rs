@@ -1,28 +1,40 @@
-//! Runs nodes of a released commit together with current ones.
+//! Runs nodes of the latest release together with current ones.
 
 use super::{
     Checked,
     current::Current,
     history::folder,
     package, program,
-    release::{KEPT, Release},
+    release::{KEPT, LATEST},
     timed,
 };
+use crate::finding::Finding;
 
-/// Builds `wire` against both versions, and runs the release's scenarios.
-pub(super) fn check(current: &Current, release: &Release) -> Checked {
-    if release.scenarios.is_empty() {
-        return Ok(Vec::new());
-    }
+/// The subcommands of `wire`, with what each checks.
+const SCENARIOS: [(&str, &str); 8] = [
+    ("open", "a rolling upgrade in an open network"),
+    ("private", "a rolling upgrade with a secret"),
+    ("split", "the end of a split brain"),
+    ("crowd", "discovery among many nodes"),
+    ("json", "JSON access"),
+    ("tcp-links", "a link over TCP"),
+    ("tcp-bulk", "bulk data over TCP"),
+    ("pair", "a report of a gap, a loss or full memory"),
+];
+
+/// Builds `wire` against both versions, and runs its scenarios.
+pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
-    let old = timed("released wire", || package::build(root, release, "wire"))?;
+    let old = timed("released wire", || package::build(root, "wire"))?;
     let source = root.join(KEPT).join("wire/main.rs");
-    let features = [release.features, &["current"]].concat();
-    let new = timed("current wire", || current.program(&source, "wire", &features, &[]))?;
+    let new = timed("current wire", || current.program(&source, "wire", &[]))?;
     let mut found = Vec::new();
-    for scenario in release.scenarios {
-        let place = folder(root, &format!("run/{scenario}-{}", release.name()));
-        found.extend(timed(scenario, || program::run(&place, &new, &[scenario, &old])).err());
+    for (scenario, about) in SCENARIOS {
+        let place = folder(root, &format!("run/{scenario}"));
+        if let Err(failure) = timed(scenario, || program::run(&place, &new, &[scenario, &old])) {
+            let what = format!("fails between {} and this tree: {failure}", LATEST.version);
+            found.push(Finding::new(about, what));
+        }
     }
     Ok(found)
 }

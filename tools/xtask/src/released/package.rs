@@ -1,18 +1,18 @@
-//! Builds the programs of `tests/released` against the crates of a released commit.
+//! Builds the programs of `tests/released` against the crates of the latest release.
 
 use std::{collections::BTreeSet, path::Path};
 
 use super::{
     dependencies::{self, Dependency},
     history::{copy, folder, put, read, sources},
-    release::{KEPT, Release},
+    release::{KEPT, LATEST},
 };
 use crate::{command, finding::Finding};
 
 /// Builds one program in a package outside of the workspace, and returns its path.
-pub(super) fn build(root: &Path, release: &Release, program: &str) -> Result<String, Finding> {
-    let package = folder(root, &format!("package-{}", release.name()));
-    put(&package.join("Cargo.toml"), manifest(root, release)?.as_bytes())?;
+pub(super) fn build(root: &Path, program: &str) -> Result<String, Finding> {
+    let package = folder(root, &format!("package-{}", LATEST.name()));
+    put(&package.join("Cargo.toml"), manifest(root)?.as_bytes())?;
     // Today's versions of all dependencies; cargo leaves out those that this package does not need.
     copy(&root.join("Cargo.lock"), &package.join("Cargo.lock"))?;
     let target = package.join("target").display().to_string();
@@ -23,8 +23,7 @@ pub(super) fn build(root: &Path, release: &Release, program: &str) -> Result<Str
         ("CARGO_BUILD_BUILD_DIR", &*shared),
         ("CARGO_INCREMENTAL", "0"),
     ];
-    let features = release.features.join(",");
-    let args = format!("build --offline --bin {program} --features={features}");
+    let args = format!("build --offline --bin {program} --features=writer");
     match command::cargo_with(&package, &args, &env).pop() {
         Some(finding) => Err(finding),
         None => Ok(format!("{target}/debug/{program}")),
@@ -33,15 +32,14 @@ pub(super) fn build(root: &Path, release: &Release, program: &str) -> Result<Str
 
 /// Cargo reuses the workspace's build of a dependency only if its features and profile are the same,
 /// so the manifest repeats both.
-fn manifest(root: &Path, release: &Release) -> Result<String, Finding> {
+fn manifest(root: &Path) -> Result<String, Finding> {
     let kept = root.join(KEPT);
     let mut manifest = read(&kept.join("package.toml"))?
-        .replace("{name}", release.name())
+        .replace("{name}", LATEST.name())
         .replace("{programs}", &kept.display().to_string());
-    let path = sources(root, release)?;
-    let features = Vec::from_iter(release.features.iter().filter(|name| **name == "json"));
+    let path = sources(root)?;
     manifest +=
-        &format!("\n[dependencies]\nmosaik = {{ path = {path:?}, features = {features:?} }}\n");
+        &format!("\n[dependencies]\nmosaik = {{ path = {path:?}, features = [\"json\"] }}\n");
     manifest += &format!("mosaik-driver-tokio.path = {:?}\n", path.join("driver-tokio"));
     let mut names = BTreeSet::new();
     for (number, dependency) in dependencies::direct(root)?.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Checks that `mosaik http` keeps its released methods, paths, parameters and statuses.
+//! Checks that `mosaik http` keeps the latest release's methods, paths, parameters and statuses.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +17,13 @@ use crate::finding::Finding;
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
     let source = root.join(KEPT).join("openapi.rs");
-    let service = current.program(&source, "openapi", &["names"], &[])?;
+    let service = current.program(&source, "openapi", &[])?;
     let place = folder(root, "run/openapi");
     program::run(&place, &service, &[&current.built("mosaik")])?;
     let description = serde_json::from_str(&read(&place.join("openapi.json"))?)
         .map_err(|error| Finding::new("openapi.json", error.to_string()))?;
-    lists::check(root, "routes", &lines(&description))
+    // The manual has a generated table of all operations.
+    lists::check(root, "routes.txt", &lines(&description), |_| true)
 }
 
 /// Lists what clients rely on. An addition that breaks them changes a line, and any other adds one.
@@ -62,10 +63,6 @@ fn add_object(place: &str, schema: &Value, lines: &mut BTreeSet<String>) {
         let mut line = format!("{place} field {name}");
         for key in ["type", "format", "minimum", "maximum"] {
             line.extend(field.get(key).map(|value| format!(" {key}={value}")));
-        }
-        // Releases up to 0.1.4 describe the same values by their maximum, and without a format.
-        if let Some(head) = line.strip_suffix(r#" format="int64" minimum=0"#) {
-            lines.insert(format!("{head} minimum=0 maximum={}", u64::MAX));
         }
         lines.insert(line);
         let inner = field.get("items").unwrap_or(field);
@@ -107,18 +104,5 @@ mod tests {
         assert!(breaks("[]", r#"["stale"]"#));
         assert!(!breaks("Reads", "Gets"));
         assert!(!breaks(r#""stale""#, r#""limit": {}, "stale""#));
-    }
-
-    #[test]
-    fn an_unsigned_integer_may_gain_a_format_but_no_lower_maximum() {
-        let with = |bound: &str| {
-            let integer = format!(r#""integer", "minimum": 0, {bound}"#);
-            let text = RELEASED.replace(r#""boolean""#, &integer);
-            lines(&serde_json::from_str(&text).expect("JSON"))
-        };
-        let released = with(&format!(r#""maximum": {}"#, u64::MAX));
-        assert!(released.is_subset(&with(r#""format": "int64""#)));
-        assert!(!released.is_subset(&with(r#""format": "int32""#)));
-        assert!(!released.is_subset(&with(r#""format": "int64", "maximum": 9"#)));
     }
 }
