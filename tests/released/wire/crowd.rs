@@ -29,7 +29,10 @@ pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
         Member::all(&mut both, &(2 * NODES - 1).to_string())?;
         let [first, second] = both;
         drop(second);
-        Member::all(&mut [first], &(NODES - 1).to_string())?;
+        // Noticing the failures takes long, and would otherwise test only the released code.
+        if programs[0].path == new.path {
+            Member::all(&mut [first], &(NODES - 1).to_string())?;
+        }
     }
     println!("all nodes know each other");
     Ok(())
