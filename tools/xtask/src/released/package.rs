@@ -15,6 +15,8 @@ pub(super) fn build(root: &Path, program: &str) -> Result<String, Finding> {
     put(&package.join("Cargo.toml"), manifest(root)?.as_bytes())?;
     // Today's versions of all dependencies; cargo leaves out those that this package does not need.
     copy(&root.join("Cargo.lock"), &package.join("Cargo.lock"))?;
+    // The release may need crates that the workspace has dropped since.
+    command::capture(&sources(root)?, "cargo", &["fetch", "--locked"])?;
     let target = package.join("target").display().to_string();
     // In the workspace's build folder, the third-party crates are built already.
     let shared = command::target(root).display().to_string();
