@@ -67,6 +67,8 @@ struct State {
     leaving: Option<Box<PolledDriver>>,
     stopped: bool,
     task: Option<Waker>,
+    /// The peer of each dial whose caller is still waiting.
+    dialling: Vec<PeerId>,
     /// The results of dials that no caller has taken yet.
     dialled: Vec<(PeerId, Result<LinkId, DialError>)>,
     incoming: VecDeque<LinkId>,
@@ -87,6 +89,12 @@ struct ChannelState {
     received: Vec<Bytes>,
     unsent: usize,
     down: Option<DownReason>,
+}
+
+/// Counts a dial as awaited until it is dropped.
+struct DialGuard<'a> {
+    state: &'a Watched<State>,
+    peer: PeerId,
 }
 
 #[derive(Debug)]
@@ -184,11 +192,11 @@ impl State {
                 let incoming = VecDeque::new();
                 self.links.insert(link, LinkState { peer, binding, rtt, incoming, down: None });
                 match side {
-                    Side::Dialer => self.dialled.push((peer, Ok(link))),
+                    Side::Dialer => self.on_dialled(peer, Ok(link)),
                     Side::Listener => self.incoming.push_back(link),
                 }
             }
-            Event::DialFailed { peer, reason } => self.dialled.push((peer, Err(reason))),
+            Event::DialFailed { peer, reason } => self.on_dialled(peer, Err(reason)),
             Event::LinkDown { link, reason } => _ = self.link(link).down.get_or_insert(reason),
             Event::ChannelUp { link, channel } => self.link(link).incoming.push_back(channel),
             Event::Data { channel, chunk } => self.channel(channel).received.push(chunk),
@@ -197,6 +205,16 @@ impl State {
                 self.channel(channel).down.get_or_insert(reason);
             }
             _ => {}
+        }
+    }
+
+    /// Keeps the result of a dial, unless its caller has given up. A later dial would take it for
+    /// its own.
+    fn on_dialled(&mut self, peer: PeerId, result: Result<LinkId, DialError>) {
+        if self.dialling.contains(&peer) {
+            self.dialled.push((peer, result));
+        } else if let Ok(link) = result {
+            self.act(|polled| polled.close_link(link, CloseCode::CANCELLED));
         }
     }
 
@@ -225,6 +243,8 @@ impl Transport for StandaloneTransport {
     type Link = StandaloneLink;
 
     async fn dial(&self, peer: PeerId, addrs: Vec<SocketAddr>) -> Result<Self::Link, DialError> {
+        self.state.change(|state| state.dialling.push(peer));
+        let _guard = DialGuard { state: &self.state, peer };
         self.state.read(|state| {
             state.polled.as_ref().ok_or(DialError::Transport)?.local().dial(
                 peer,
@@ -286,6 +306,23 @@ impl Transport for StandaloneTransport {
 impl Drop for StandaloneTransport {
     fn drop(&mut self) {
         self.close(CloseCode::CANCELLED);
+    }
+}
+
+impl Drop for DialGuard<'_> {
+    /// Dials of one peer cannot be told apart, so they are cancelled when the last caller is gone.
+    fn drop(&mut self) {
+        self.state.change(|state| {
+            if let Some(at) = state.dialling.iter().position(|peer| *peer == self.peer) {
+                state.dialling.swap_remove(at);
+            }
+            if !state.dialling.contains(&self.peer) {
+                state.act(|polled| polled.abandon_dials(self.peer));
+                for (peer, result) in std::mem::take(&mut state.dialled) {
+                    state.on_dialled(peer, result);
+                }
+            }
+        });
     }
 }
 

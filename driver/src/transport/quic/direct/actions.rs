@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use mosaik_proto::{
+    PeerId,
     ids::{ChannelId, LinkId, Side},
     links::{DownReason, KeepAlive},
     node::Event,
@@ -56,6 +57,11 @@ impl PolledDriver {
             None => Request::Arriving { link: id, peer, side, route },
         }));
         self.events.push_back(Event::LinkUp { link: id, peer, side, rtt, binding });
+    }
+
+    /// Cancels the running dials for a link to this peer, and reports no failure.
+    pub(crate) fn abandon_dials(&mut self, peer: PeerId) {
+        self.dials.abandon(peer, &mut self.engine, self.now);
     }
 
     /// Opens a channel. It can be written to immediately, even if the peer's channel limit is

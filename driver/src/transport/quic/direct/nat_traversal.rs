@@ -70,7 +70,7 @@ impl PolledDriver {
                     );
                 }
             }
-            Report::Abandon(peer) => self.dials.abandon(peer, &mut self.engine, self.now),
+            Report::Abandon(peer) => self.abandon_dials(peer),
             Report::Moved => self.probe_paths(),
             // The event loop's handler keeps these.
             Report::Advertise(_) | Report::Status(_) | Report::Count(_) => {}
