@@ -75,7 +75,7 @@ fn grp_02_a_proof_is_of_no_use_for_another_group() {
     harness.sides[1].bonds = Bonds::new(&twin);
     harness.sides[1].act(|bonds, cx| bonds.announce(announcement(2, None), cx));
     // Rewrite the `OPEN` frame to name the other group.
-    let at = open.len() - wire::encode(&announcement(1, None)).len() - frames::PROOF;
+    let at = open.len() - announcement(1, None).encode().len() - frames::PROOF;
     let before = wire::encode(&Open { group: config().id, class: Class::Bond, serial: 1 }).len();
     assert_eq!(at, wire::HEADER_LEN + before);
     let forged = Open { group: twin.id, class: Class::Bond, serial: 1 };
@@ -142,8 +142,8 @@ fn grp_03_two_members_bond_as_soon_as_they_can() {
         }
         assert!(harness.is_up(), "{order:?}");
         let [first, second] = peers(&harness);
-        assert_eq!(harness.sides[0].take_events(), [BondEvent::Up(second)]);
-        assert_eq!(harness.sides[1].take_events(), [BondEvent::Up(first)]);
+        assert_eq!(harness.sides[0].take_events(), up(second));
+        assert_eq!(harness.sides[1].take_events(), up(first));
         assert_eq!(harness.sides[0].bonds.get(&second), Some(&announcement(2, Some(7))));
         assert_eq!(harness.sides[1].bonds.get(&first), Some(&announcement(1, None)));
         let wants = |side: &Side| {
@@ -265,9 +265,14 @@ fn grp_03_a_lost_link_ends_the_bond_and_the_next_brings_it_back() {
         harness.link();
         harness.run();
         assert!(harness.is_up());
-        assert_eq!(harness.sides[0].take_events(), [BondEvent::Up(second)]);
-        assert_eq!(harness.sides[1].take_events(), [BondEvent::Up(first)]);
+        assert_eq!(harness.sides[0].take_events(), up(second));
+        assert_eq!(harness.sides[1].take_events(), up(first));
     }
+}
+
+/// Returns the events of a new bond. The peer's heartbeat interval follows the handshake.
+fn up(peer: PeerId) -> [BondEvent; 2] {
+    [BondEvent::Up(peer), BondEvent::Changed(peer)]
 }
 
 /// The opener replaces its channel, and the acceptor sees the new one before the old one closes.
@@ -282,7 +287,10 @@ fn grp_03_the_later_channel_is_the_bond() {
     assert_eq!(harness.sides[0].take_events(), [BondEvent::Down(second)]);
     harness.advance(100);
     assert!(harness.is_up());
-    assert_eq!(harness.sides[1].take_events(), [BondEvent::Down(first), BondEvent::Up(first)]);
+    assert_eq!(
+        harness.sides[1].take_events(),
+        [BondEvent::Down(first), BondEvent::Up(first), BondEvent::Changed(first)]
+    );
     assert_eq!(harness.closed[1], [CloseCode::GROUP_ALREADY_BONDED]);
     assert_eq!(harness.sides[1].shared.channels.owned().len(), 1, "INV-GRP-1");
 }
@@ -350,10 +358,11 @@ fn grp_03_a_member_that_leaves_is_not_redialled() {
 #[test]
 fn grp_04_both_ends_ask_predicate_and_tickets() {
     let picky = GroupConfig { require: crate::streams::Predicate::new(|_| false), ..config() };
-    for refused in [&picky, &with_tickets()] {
+    let missing = crate::tickets::Refusal::Missing.code();
+    for (refused, code) in [(&picky, CloseCode::GROUP_NOT_ALLOWED), (&with_tickets(), missing)] {
         // An opener that refuses the peer never opens a channel. An acceptor that refuses sends the
         // reason.
-        for (at, said) in [(0, &[][..]), (1, &[CloseCode::GROUP_NOT_ALLOWED][..])] {
+        for (at, said) in [(0, &[][..]), (1, &[code][..])] {
             let plain = config();
             let mut configs = [&plain, &plain];
             configs[at] = refused;
@@ -384,7 +393,7 @@ fn grp_04_a_bond_ends_with_its_tickets() {
     assert!(harness.is_up());
     harness.advance(1);
     assert!(!harness.is_up());
-    assert_eq!(harness.closed[0], [CloseCode::GROUP_NOT_ALLOWED]);
+    assert_eq!(harness.closed[0], [crate::tickets::Refusal::Expired.code()]);
     // A new ticket restores the bond.
     harness.sides[1].now.wall.0 += 1;
     harness.sides[1].issue_ticket(5_000);
@@ -430,7 +439,7 @@ fn grp_04_a_revoked_ticket_ends_the_bond() {
     harness.introduce();
     harness.run();
     assert!(!harness.is_up());
-    assert_eq!(harness.closed[0], [CloseCode::GROUP_NOT_ALLOWED]);
+    assert_eq!(harness.closed[0], [crate::tickets::Refusal::Missing.code()]);
 }
 
 /// Returns a configuration with the legacy id of the group.

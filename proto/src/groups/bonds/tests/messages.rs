@@ -234,11 +234,14 @@ fn grp_07_a_request_may_overtake_ready() {
     let [first, second] = peers(&harness);
     assert!(harness.sides[0].act(|bonds, cx| bonds.send(&second, &open_session(1), cx)));
     harness.collect();
-    let ready = harness.queues[1].pop_front().expect("READY");
-    harness.queues[1].push_back(ready);
+    // READY and the heartbeat interval are on the bond's own channel.
+    harness.queues[1].rotate_left(2);
     while harness.deliver(1) {}
     let frame = BondEvent::Frame { peer: first, frame: open_session(1) };
-    assert_eq!(harness.sides[1].take_events(), [BondEvent::Up(first), frame]);
+    assert_eq!(
+        harness.sides[1].take_events(),
+        [BondEvent::Up(first), frame, BondEvent::Changed(first)]
+    );
     assert!(harness.is_up());
 }
 
@@ -365,9 +368,10 @@ fn grp_09_request_channels_have_a_bounded_send_queue() {
 
 /// Returns the number of bytes written to the acceptor's main channel so far.
 fn announced(harness: &Harness) -> u64 {
-    let sealed = frames::PROOF + wire::encode(&announcement(2, Some(7))).len();
+    let sealed = frames::PROOF + announcement(2, Some(7)).encode().len();
+    let heartbeat = wire::encode(&(config().timing.heartbeat_interval.as_nanos() as u64)).len();
     assert!(harness.is_up());
-    (wire::HEADER_LEN + sealed) as u64
+    (2 * wire::HEADER_LEN + sealed + heartbeat) as u64
 }
 
 /// Fills the first side's send queue to just below its limit.
