@@ -152,7 +152,8 @@ fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
 
 #[test]
 fn col_11_que_20_versions_logs_and_sessions_need_only_a_quorum() {
-    let (mut hosts, [(leader, _), _, (down, _)]) = cluster();
+    let (mut hosts, queues) = cluster();
+    let (leader, down) = (queues[0].0, queues[2].0);
     hosts.crash(HostId(down as _));
     hosts.pass(10 * SECOND);
     let store = <Store>::new(&hosts.node_at(leader), "app");
