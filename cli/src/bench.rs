@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     /// The host that runs `mosaik bench --serve` [default: both ends in this process]
     #[arg(value_name = "HOST[:PORT]", value_parser = input::name, conflicts_with = "serve")]
     host: Option<String>,
-    /// Run the server on this UDP and TCP port or address; without a secret it accepts any client
+    /// Run the server on this UDP and TCP port or address; other hosts need a secret or --open-access
     #[arg(long, visible_alias = "listen", value_name = "ADDRESS")]
     #[arg(value_parser = |text: &str| input::listen_addr_or(text, PORT))]
     #[arg(num_args = 0..=1, default_missing_value = PORT.to_string())]

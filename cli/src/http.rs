@@ -114,11 +114,9 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     node::start_log(arguments.log.as_deref().unwrap_or(LOG))?;
     open_files::raise_limit();
     let runtime = process::runtime(1)?;
-    let is_strict = arguments.connection.secret.is_strict();
     // Clients that connect while the guest starts wait in the backlog.
-    let gateway = runtime.block_on(async {
-        Gateway::bind(arguments.listen, &arguments.options, is_strict, "--listen")
-    })?;
+    let gateway = runtime
+        .block_on(async { Gateway::bind(arguments.listen, &arguments.options, "--listen") })?;
     if let Some(addr) = arguments.metrics {
         // A node records nothing unless the exporter exists first.
         serve_metrics(addr, None).map_err(|error| {
@@ -136,15 +134,10 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
 
 impl<'a> Gateway<'a> {
     /// Reads the files, and binds the address that `option` has given. Must be called inside a runtime.
-    pub(crate) fn bind(
-        addr: SocketAddr,
-        options: &'a Options,
-        is_strict: bool,
-        option: &str,
-    ) -> Fallible<Self> {
+    pub(crate) fn bind(addr: SocketAddr, options: &'a Options, option: &str) -> Fallible<Self> {
         let tls = options.tls()?.map(Arc::new);
         let token_file = options.token_file.clone().map_or_else(token::default_file, Ok)?;
-        let tokens = TokenFile::read_or_create(&token_file, is_strict)?;
+        let tokens = TokenFile::read_or_create(&token_file)?;
         if tls.is_none() && !addr.ip().to_canonical().is_loopback() {
             errln!(
                 "warning: {addr} is not a loopback address, and the token and all data are sent \

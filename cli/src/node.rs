@@ -26,6 +26,7 @@ use crate::{
     ticket,
 };
 
+const DEFAULT_LISTEN: &str = "4400";
 /// The crates whose name alone is accepted as a log filter.
 const LOGGING_CRATES: [&str; 5] = ["mosaik", "quinn", "rustls", "mdns_sd", "mainline"];
 
@@ -55,7 +56,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "MOSAIK_LOG", value_name = "FILTER", default_value = "info")]
     pub(crate) log: String,
     /// Serve Prometheus metrics, /health and /ready over HTTP at this TCP port or address, without
-    /// authentication
+    /// authentication; a port alone is on loopback
     #[arg(long, env = "MOSAIK_METRICS", value_name = "ADDRESS", value_parser = metrics_addr)]
     pub(crate) metrics: Option<SocketAddr>,
     #[command(flatten)]
@@ -68,8 +69,9 @@ pub(crate) struct Arguments {
 #[derive(Args)]
 #[command(next_help_heading = "Connectivity")]
 pub(crate) struct ConnectivityOptions {
-    /// The UDP port or address to listen on; may be repeated
-    #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS", default_value = "4400")]
+    /// The UDP port or address to listen on; may be repeated [default: 4400, which is on loopback for a
+    /// node without credentials]
+    #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS")]
     #[arg(value_delimiter = ',', value_parser = listen)]
     pub(crate) listen: Vec<Listen>,
     /// A TCP port or address to listen on too, for bulk data and for peers whose UDP is blocked; may be repeated
@@ -85,10 +87,11 @@ pub(crate) struct ConnectivityOptions {
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
     #[arg(value_parser = input::seed)]
     pub(crate) bootstrap: Vec<String>,
-    /// Whether to discover nodes on the local network with mDNS
-    #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off", default_value = "on")]
+    /// Whether to discover nodes on the local network with mDNS [default: on, except for a node without
+    /// credentials]
+    #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    mdns: bool,
+    mdns: Option<bool>,
     /// Discover peers through a Mainline DHT: `public`, or HOST:PORT of your own DHT nodes
     #[arg(long, env = "MOSAIK_DHT", value_name = "NODES", value_parser = input::dht)]
     pub(crate) dht: Option<Dht>,
@@ -224,8 +227,6 @@ pub(crate) async fn start(
     let builder = validator.into_iter().fold(builder(arguments)?, NetworkBuilder::require_ticket);
     let network = configure(tickets.apply(builder)).build().await;
     let network = network.map_err(|error| failed_start(error, arguments))?;
-    // The builder's predicate applies from the start, but does not see a delegate's own id (LINK-45).
-    network.admission().deny(arguments.access.deny.clone());
     for file in tickets.files(&network)?.into_iter().chain(key_file) {
         tokio::spawn(file.watch(&network));
     }
@@ -254,7 +255,10 @@ fn failed_start(error: StartError, arguments: &Arguments) -> Failure {
             format!("cannot listen on {error}; choose a different address with --listen-tcp")
         }
         StartError::Bind(error) => {
-            let addrs = format::list(listen_addrs(&arguments.reach.listen));
+            let addrs = match &arguments.reach.listen[..] {
+                [] => "the default address".into(),
+                given => format::list(listen_addrs(given)),
+            };
             format!("cannot listen on {addrs}: {error}; choose a different address with --listen")
         }
         StartError::Prometheus(_) => format!("{error}; choose a different address with --metrics"),
@@ -325,18 +329,23 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     // The parser ignores an empty variable, which here means `nobody`.
     let inspection =
         access.inspection.clone().unwrap_or_else(Inspection::from_env).named(&arguments.name);
-    let denied = access.deny.clone();
     let mut builder = Network::builder(network)
-        .with_addresses(listen_addrs(&reach.listen))
+        .with_default_addresses(listen_addrs(&[listen(DEFAULT_LISTEN)?]))
         .with_discovery(mosaik::discovery::Config::builder().with_local_discovery(true))
         .with_bootstrap(input::seeds(&reach.bootstrap))
         .with_relay_mode(reach.relay)
-        .with_mdns(reach.mdns)
         .with_tcp_only(reach.tcp_only)
         .with_prometheus_addr(arguments.metrics)
         .with_tags(tag)
         .with_inspection(inspection.with_labels(tag.iter().chain([network])))
-        .with_admission(move |peer| !denied.contains(&peer.id()));
+        .with_denied(&access.deny);
+    if !reach.listen.is_empty() {
+        builder = builder.with_addresses(listen_addrs(&reach.listen));
+    }
+    if arguments.metrics.is_some_and(is_remote) {
+        builder = builder.with_exposed_setting("--metrics");
+    }
+    builder = reach.mdns.into_iter().fold(builder, NetworkBuilder::with_mdns);
     builder = access.secret.apply(builder);
     builder =
         listen_addrs(&reach.listen_tcp).into_iter().fold(builder, NetworkBuilder::with_tcp_address);
@@ -357,6 +366,11 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         }
         None => builder.with_data_dir(&arguments.data_dir),
     })
+}
+
+/// Returns true if other hosts may reach this address.
+pub(crate) const fn is_remote(addr: SocketAddr) -> bool {
+    !addr.ip().to_canonical().is_loopback()
 }
 
 fn external_addr(text: &str) -> Result<Address, &'static str> {

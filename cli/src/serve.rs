@@ -1,10 +1,9 @@
 //! `mosaik serve`: a durable member, whose names clients create at run time.
 //!
 //! It is a node as `mosaik node` starts it, with one `Store` and an `Api` on it. `audiences` has the
-//! options that say who may do what, and `exposure` keeps an open network on loopback.
+//! options that say who may do what.
 
 mod audiences;
-mod exposure;
 
 use std::{
     future::pending, net::SocketAddr, num::NonZeroUsize, pin::pin, process::ExitCode, thread,
@@ -15,7 +14,6 @@ use mosaik::{
     Network, NetworkBuilder,
     collections::Store,
     json::{Api, Client, LIMITED_MEMBERS},
-    network::RelayMode,
 };
 
 use self::audiences::{Audiences, Resolved};
@@ -42,7 +40,7 @@ const WORKERS: usize = 4;
         "Who gets this member's reports in `top` and `why`: anybody, nobody, or a comma-separated \
          list of peer ids [default: the administrators, or without --admins this user on this host]"
     )),
-    mut_arg("listen", |arg| arg.default_value(Resettable::Reset).help(
+    mut_arg("listen", |arg| arg.help(
         "The UDP port or address to listen on; may be repeated [default: 4400 with --bootstrap or --dht, \
          and otherwise a free port on loopback]"
     )),
@@ -110,15 +108,10 @@ fn memory_limit(text: &str) -> Result<u64, &'static str> {
 }
 
 pub(crate) fn run(mut serve: Serve) -> Outcome {
-    let has_listen = !serve.node.reach.listen.is_empty();
-    if !has_listen {
-        let address = match (&serve.node.reach.bootstrap[..], &serve.node.reach.dht) {
-            ([], None) => "127.0.0.1:0",
-            _ => "4400",
-        };
-        serve.node.reach.listen.push(input::listen(address)?);
+    let reach = &mut serve.node.reach;
+    if reach.listen.is_empty() && reach.bootstrap.is_empty() && reach.dht.is_none() {
+        reach.listen.push(input::listen("127.0.0.1:0")?);
     }
-    let is_exposed = exposure::check(&serve.node, serve.gateway.http, has_listen)?;
     node::start_log(&serve.node.log)?;
     let credentials = Credentials::read(&serve.node)?;
     let audiences = serve.audiences.resolve(credentials.validator.as_ref())?;
@@ -130,10 +123,8 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
     process::runtime(workers.min(WORKERS))?.block_on(async {
         let stop = process::stop_signal()?;
         let GatewayOptions { http, options, timeout } = &serve.gateway;
-        let is_strict = serve.node.access.secret.is_strict();
-        let gateway =
-            http.map(|addr| Gateway::bind(addr, options, is_strict, "--http")).transpose()?;
-        let configure = |builder| serve.configure(builder, is_exposed);
+        let gateway = http.map(|addr| Gateway::bind(addr, options, "--http")).transpose()?;
+        let configure = |builder| serve.configure(builder);
         let network = node::start(&serve.node, credentials, configure).await?;
         serve.audiences.check_member(network.local().id())?;
         let _administration = audiences.serve_administration(&network)?;
@@ -173,7 +164,7 @@ pub(crate) fn run(mut serve: Serve) -> Outcome {
 
 impl Serve {
     /// Adds the settings of this command to those of a node.
-    fn configure(&self, builder: NetworkBuilder, is_exposed: bool) -> NetworkBuilder {
+    fn configure(&self, builder: NetworkBuilder) -> NetworkBuilder {
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
         let founders = self.founders.map_or_else(|| input::default_founders(seeds), usize::from);
         let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
@@ -192,10 +183,10 @@ impl Serve {
         if self.audiences.limits_members() {
             builder = builder.with_tags(LIMITED_MEMBERS);
         }
-        if is_exposed {
-            return builder.with_strict_access();
+        if self.gateway.http.is_some_and(node::is_remote) {
+            builder = builder.with_exposed_setting("--http");
         }
-        builder.with_mdns(false).with_port_mapping(false).with_relay_mode(RelayMode::Off)
+        builder
     }
 }
 

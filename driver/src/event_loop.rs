@@ -53,6 +53,7 @@ pub use self::start::start;
 use self::{node_requests::NodeRequests, shutdown::Shutdown, timer::LoopTimer};
 use crate::{
     bootstrap, eventual, functions, groups,
+    network::host_secrets::HostSecrets,
     runtime::Runtime,
     streams,
     sync::event_source::Source,
@@ -99,6 +100,8 @@ struct EventLoop {
     measure_at: Option<Instant>,
     stopped: bool,
     process_locks: process_locks::ProcessLocks,
+    /// `None` unless the node is private.
+    host_secrets: Option<Arc<HostSecrets>>,
     invariant_checks: Pace,
     #[cfg(feature = "conformance")]
     tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,

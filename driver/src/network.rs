@@ -11,6 +11,7 @@ mod diagnose;
 pub(crate) mod environment;
 pub(crate) mod error;
 mod failure_domain;
+pub(crate) mod host_secrets;
 pub mod inspect;
 pub(crate) mod launch;
 pub(crate) mod network_on;

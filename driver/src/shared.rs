@@ -176,8 +176,7 @@ pub(crate) struct Shared {
     /// The timing of groups and the backoff of consumers that do not set their own.
     pub(crate) timing: mosaik_proto::groups::ConsensusConfig,
     pub(crate) backoff: mosaik_proto::streams::Backoff,
-    /// True if mistakes in the access settings are errors instead of warnings.
-    pub(crate) strict: bool,
+    pub(crate) access: crate::network::access::Access,
     logged_weaknesses: Mutex<SortedSet<String>>,
     local: LocalState,
     queue: InputQueue,
@@ -265,7 +264,7 @@ impl Shared {
             member_options: MemberOptions::default(),
             timing: Default::default(),
             backoff: Default::default(),
-            strict: false,
+            access: Default::default(),
             logged_weaknesses: Mutex::default(),
             queue: InputQueue {
                 input: Mutex::new(PendingInput {

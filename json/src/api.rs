@@ -271,7 +271,7 @@ impl Api {
         let serving = async move {
             let mut catalog = network.discovery().catalog_watch();
             let closed = network.closed();
-            if is_open {
+            if is_open && !network.admission().is_private() {
                 warn_if_open(&network).await;
             }
             // Like other handles, this one does not keep the node running.

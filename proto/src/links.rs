@@ -591,7 +591,7 @@ impl Parts {
         let before = core::mem::replace(&mut cx.shared.policy, policy);
         if before.secrets() != cx.shared.policy.secrets() {
             for link in self.links.keys().copied().collect::<Vec<_>>() {
-                if let Some(link) = self.links.get(&link)
+                if let Some(link) = self.links.get_mut(&link)
                     && let Err(close) = link.on_secrets_changed(cx)
                 {
                     self.close(close, cx);

@@ -12,7 +12,7 @@ use clap::{Args, builder::ArgPredicate};
 use mosaik::{
     Dht, Network, NetworkBuilder, NetworkId, SecretKey,
     discovery::Config,
-    driver::book::{Books, HostBook},
+    driver::book::{Admits, Books, HostBook},
     inspect::{self, Inspection},
     network::RelayMode,
     tickets::Ticket,
@@ -139,7 +139,10 @@ impl Options {
     /// Checks the options, and returns the key of `--key`, one from the pool, or else a new one.
     pub(crate) fn identity(&self, stay: Stay) -> Fallible<Identity> {
         if self.secret.is_strict_without_secret() && self.ticket.is_empty() {
-            return Err("--strict refuses an open network: pass --secret-file or --ticket, or set MOSAIK_SECRET".into());
+            return Err(
+                "--strict needs credentials: pass --secret-file or --ticket, or set MOSAIK_SECRET"
+                    .into(),
+            );
         }
         input::SecretOption::print_warnings();
         if let Some(file) = &self.key {
@@ -187,7 +190,18 @@ impl Options {
         if let Some(dht) = self.dht() {
             builder = builder.with_dht(dht.clone());
         }
+        if !self.secret.is_given() && self.omits_proof(id) {
+            builder = builder.with_open_access();
+        }
         self.secret.apply(builder)
+    }
+
+    /// Returns true if a guest without a secret must not prove that of its host. A guest serves nothing,
+    /// so it follows this user's nodes of the network, or else relies on its ticket.
+    fn omits_proof(&self, network: NetworkId) -> bool {
+        let local = HostBook::standard().admissions(network);
+        !local.contains(&Admits::User)
+            && (local.contains(&Admits::WithoutSecret) || !self.ticket.is_empty())
     }
 
     /// Where no node was found, and what to try.
@@ -211,8 +225,9 @@ impl Options {
                 String::from_iter(input::seeds(seeds).iter().map(|seed| format!(" or at {seed}")))
             ),
             (_, []) => format!(
-                "No node of the network {networks} was found on this host or the LAN. Check the name \
-                 and the secret (--secret-file), or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
+                "No node of the network {networks} was found. Without a secret (--secret-file), a ticket or \
+                 --open-access, only this user's nodes on this host are searched, and otherwise the LAN too. \
+                 Check the name and the secret, or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
             ),
             (_, seeds) => format!(
                 "No node of the network {networks} responds at {}. Check the network name, the secret \

@@ -38,7 +38,6 @@ pub(super) struct TokenFile {
     tokens: watch::Sender<Tokens>,
     /// True if the server has started with a short token.
     allows_short: bool,
-    is_strict: bool,
 }
 
 impl Tokens {
@@ -66,7 +65,7 @@ impl Tokens {
 
 impl TokenFile {
     /// Reads the tokens, after writing a random one if the file is missing.
-    pub(super) fn read_or_create(file: &Path, is_strict: bool) -> Fallible<Self> {
+    pub(super) fn read_or_create(file: &Path) -> Fallible<Self> {
         if !file.exists() && file != Path::new("-") {
             // No newline, because many clients put the file's content into a header as it is.
             let created =
@@ -83,20 +82,13 @@ impl TokenFile {
             return Err(format!("{source}: {problem}").into());
         }
         let mut parsed = parse(&text, None);
-        if is_strict {
-            parsed.refuse_placeholders();
-        }
+        parsed.refuse_placeholders();
         let Parsed { tokens, problems } = parsed;
         if let Some((line, problem)) = problems.first() {
             return Err(format!("{source}, line {line}: {problem}").into());
         }
         let allows_short = tokens.iter().any(|token| token.is_short());
-        let file = Self {
-            source,
-            tokens: watch::Sender::new(Tokens(tokens.into())),
-            allows_short,
-            is_strict,
-        };
+        let file = Self { source, tokens: watch::Sender::new(Tokens(tokens.into())), allows_short };
         file.warn_of_weak_tokens();
         Ok(file)
     }
@@ -167,9 +159,7 @@ impl Reloaded<1> for TokenFile {
         };
         let Tokens(in_use) = self.tokens.borrow().clone();
         let mut parsed = parse(&text, Some(&in_use));
-        if self.is_strict {
-            parsed.refuse_placeholders();
-        }
+        parsed.refuse_placeholders();
         if !self.allows_short {
             parsed.refuse_short();
         }

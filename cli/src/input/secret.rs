@@ -16,7 +16,11 @@ pub(crate) struct SecretOption {
     /// A file with the secret of a private network; or set MOSAIK_SECRET to the secret itself
     #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE", restriction = Empty::Warned)]
     secret_file: Option<PathBuf>,
-    /// Refuse to run without a secret or tickets, and treat warnings about them as errors
+    /// Declare the network open: without a secret or tickets, every host that knows its name is admitted
+    /// [default: without those, only this user's processes on this host]
+    #[arg(long, env = "MOSAIK_OPEN_ACCESS")]
+    open_access: bool,
+    /// Refuse to run without a secret or tickets
     #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Warned)]
     strict: bool,
 }
@@ -25,11 +29,8 @@ impl SecretOption {
     /// Passes the options to a node's builder.
     pub(crate) fn apply(&self, builder: NetworkBuilder) -> NetworkBuilder {
         let builder = if self.strict { builder.with_strict_access() } else { builder };
+        let builder = if self.open_access { builder.with_open_access() } else { builder };
         self.secret_file.iter().fold(builder, NetworkBuilder::with_secret_file)
-    }
-
-    pub(crate) const fn is_strict(&self) -> bool {
-        self.strict
     }
 
     /// Returns true if `--strict` is given without a secret.
@@ -54,6 +55,7 @@ impl SecretOption {
         let printer = fmt::layer().without_time().with_target(false).log_internal_errors(false);
         let filter = Targets::new()
             .with_target("mosaik_driver::network::secrets", Level::WARN)
+            .with_target("mosaik_driver::network::host_secrets", Level::WARN)
             .with_target("mosaik_driver::backup::file", Level::WARN)
             .with_target("mosaik_proto::groups::restore", Level::WARN);
         _ = tracing_subscriber::registry()

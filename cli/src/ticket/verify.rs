@@ -102,12 +102,8 @@ fn verify(
     if let Some(oldest) = arguments.max_age {
         validator = validator.max_age(oldest.0);
     }
-    match validator.weakness() {
-        Some(weakness) if weakness.is_refused(arguments.strict) => {
-            return Err(format!("--peer-claim: {weakness}").into());
-        }
-        Some(weakness) => errln!("warning: {weakness}"),
-        None => {}
+    if let Some(weakness) = validator.weakness() {
+        return Err(format!("--peer-claim: {weakness}").into());
     }
     let (_, claims) = match Jwt::inspect(token) {
         Ok(inspected) => inspected,

@@ -54,7 +54,11 @@ mod process;
 pub use mainline;
 
 pub(crate) use self::host::worker;
-pub use self::{host::HostBook, mdns::LanBook, process::ProcessBook};
+pub use self::{
+    host::{Admits, HostBook},
+    mdns::LanBook,
+    process::ProcessBook,
+};
 #[cfg(feature = "dht")]
 pub use crate::bootstrap::dht::Dht;
 pub use crate::bootstrap::seed::{Name, ParseSeedError, Seed, Seeds};
@@ -209,7 +213,14 @@ impl Books {
     /// Returns a new key that the records of these books carry in the runtime directory, and nowhere
     /// else. Returns `None` if they have no such directory.
     pub(crate) fn add_inspection_key(&mut self) -> Option<Digest> {
-        self.host.as_mut().map(|host| *host.inspection_key.insert(Digest::random()))
+        self.host.as_mut().map(|host| *host.details.inspection_key.insert(Digest::random()))
+    }
+
+    /// Sets what the records of these books say in the runtime directory about admission.
+    pub(crate) const fn set_admits(&mut self, admits: Admits) {
+        if let Some(host) = &mut self.host {
+            host.details.admits = admits;
+        }
     }
 
     /// Returns true if one of the books works on another thread.

@@ -23,6 +23,7 @@ use mosaik_proto::{
 use self::file::Member;
 pub(crate) use self::origin::SeedAddresses;
 use crate::{
+    network::confinement::is_loopback,
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
 };
@@ -75,6 +76,14 @@ pub fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
     members
         .map(|member| (member.id, member.addrs.iter().map(Address::to_string).collect()))
         .collect()
+}
+
+/// Returns a saved member of a group that has no loopback address, as `id@address`. Blocks.
+pub(crate) fn find_remote(dir: &Path) -> Option<String> {
+    let is_local = |addr: &Address| is_loopback(addr.socket().ip());
+    let mut members = file::read(&dir.join(FILE)).unwrap_or_default().into_iter();
+    let member = members.find(|it| it.in_group && !it.addrs.iter().any(is_local))?;
+    Some(format!("{}@{}", member.id, member.addrs.first()?))
 }
 
 async fn serve(

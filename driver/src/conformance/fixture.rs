@@ -74,7 +74,9 @@ impl<H: Harness> Bench<H> {
     pub fn node_with(&self, name: &str, options: NodeOptions) -> Network {
         let mut config = Config::new(options.network.unwrap_or(self.network));
         config.identity.key = Self::key(name);
-        config.addrs = [([127, 0, 0, 1], 0).into()].into();
+        config.set_addrs([([127, 0, 0, 1], 0).into()].into());
+        // The transcripts must not depend on when the runtime directory is read.
+        config.access.is_open = true;
         config.discovery =
             options.discovery.unwrap_or_else(|| ConfigBuilder::default().no_auto_bootstrap());
         config.peer_sources.books = Some(self.books.clone());

@@ -38,8 +38,13 @@ pub struct Embedded(Option<Arc<Host>>);
 impl Embedded {
     pub(super) fn builder(host: &Arc<Host>, network: NetworkId) -> NetworkBuilder {
         let launch = Self(Some(Arc::clone(host)));
-        let has_mdns = launch.has_threads();
-        NetworkBuilder::new(network).with_runtime(launch).with_mdns(has_mdns)
+        let has_threads = launch.has_threads();
+        let builder = NetworkBuilder::new(network).with_runtime(launch);
+        // Programs bind all interfaces out of habit, so a node without credentials accepts such a
+        // socket, and ignores other hosts. One interface is a choice, as with `with_addresses`.
+        let chosen = Some(host.sockets.local_addr).filter(|addr| !addr.ip().is_unspecified());
+        let builder = builder.with_addresses(Vec::from_iter(chosen));
+        if has_threads { builder } else { builder.with_mdns(false) }
     }
 }
 
@@ -114,12 +119,14 @@ impl Host {
                 "its port is 0; pass the socket's `local_addr()` to the driver",
             ));
         }
-        if let Some(other) = config.addrs.iter().find(|addr| **addr != local_addr) {
+        let mut chosen = config.addrs.iter().filter(|_| !config.has_default_addrs);
+        if let Some(other) = chosen.find(|addr| **addr != local_addr) {
             return Err(Error::Unsupported(format!(
                 "its driver has only the socket at {local_addr}; remove {other} from `with_addresses`"
             )));
         }
         config.addrs = self.sockets.queues.iter().map(|queue| queue.addr()).collect();
+        self.sockets.is_private.store(config.access.is_private, SeqCst);
         Ok(())
     }
 }

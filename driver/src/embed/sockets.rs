@@ -2,7 +2,10 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 
 use bytes::Bytes;
@@ -26,6 +29,8 @@ pub struct Packet {
 pub(super) struct Sockets {
     pub(super) local_addr: SocketAddr,
     pub(super) queues: Vec<Arc<QueueSocket>>,
+    /// True if the node has no credentials, so that it must not answer other hosts.
+    pub(super) is_private: AtomicBool,
 }
 
 impl Sockets {
@@ -34,7 +39,7 @@ impl Sockets {
         let ipv4 = is_dual_stack.then(|| (Ipv4Addr::UNSPECIFIED, local_addr.port()).into());
         let addrs = ipv4.into_iter().chain([unmapped(local_addr)]);
         let queues = addrs.map(|addr| Arc::new(QueueSocket::new(addr, SEND_PACKETS))).collect();
-        Self { local_addr, queues }
+        Self { local_addr, queues, is_private: AtomicBool::new(false) }
     }
 
     pub(super) fn deliver(&self, from: SocketAddr, datagram: &[u8]) {
@@ -42,6 +47,7 @@ impl Sockets {
         let queue = self.queues.iter().find(|queue| queue.addr().is_ipv4() == from.is_ipv4());
         if let Some(queue) = queue
             && datagram.len() <= usize::from(QUEUED_MTU_MAX)
+            && (from.ip().is_loopback() || !self.is_private.load(SeqCst))
         {
             queue.deliver(from, Bytes::copy_from_slice(datagram));
         }

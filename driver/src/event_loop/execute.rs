@@ -26,6 +26,11 @@ impl EventLoop {
                 self.books.publish_on_host(interfaces);
             }
             Event::Reach(Request::Interfaces(interfaces)) => self.books.on_interfaces(interfaces),
+            Event::LinkUp { .. } => {
+                if let Some(secrets) = &self.host_secrets {
+                    secrets.reread();
+                }
+            }
             Event::Admission(_) => {
                 self.books.on_admission();
                 // The tasks for the DHT and port mapping read the policy when they wake.

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     bootstrap::{
         self,
-        address_book::Books,
+        address_book::{Admits, Books},
         dns,
         saved_members::{SavedMembers, SeedAddresses},
         seed::Name,
@@ -34,6 +34,7 @@ use crate::{
         config::{BootstrapConfig, Config},
         confinement,
         error::Error,
+        host_secrets::HostSecrets,
         inspect::Inspection,
     },
     runtime::{DynRuntime, Runtime, clock::Clock},
@@ -52,6 +53,7 @@ use crate::{
 fn check(config: &mut Config) -> Result<(), Error> {
     config.discovery.check()?;
     config.limits.check()?;
+    access::settle(config)?;
     access::load(config)?;
     access::check_validators(config)?;
     if config.memory_budget < limits::MEMORY_BUDGET_MIN {
@@ -76,7 +78,8 @@ fn check(config: &mut Config) -> Result<(), Error> {
     config.apply_tcp_only();
     config.reach.has_tcp_seed = config.peer_sources.names.iter().any(Name::is_tcp);
     confinement::apply(config);
-    access::check_open(config)
+    access::warn_if_open(config);
+    Ok(())
 }
 
 /// Builds the node's initial discovery entry. `traverses` is true if its transport supports hole
@@ -236,7 +239,7 @@ pub(crate) fn start_with(
     let dir = config.identity.opened_dir;
     let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);
     shared.member_options = config.member_options;
-    shared.strict = config.strict;
+    shared.access = config.access;
     shared.timing = config.groups.timing;
     shared.backoff = config.streams.backoff;
     let shared = Arc::new(shared);
@@ -256,6 +259,7 @@ pub(crate) fn start_with(
     let reach = loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
     spawn_background_tasks(&runtime, &transport, reach.state(), &sources, &config.identity.key);
     let mut books = sources.books.unwrap_or_else(|| Books::for_nodes(sources.mdns));
+    books.set_admits(shared.policy(Admits::of));
     let network = Network::new(
         Arc::clone(&shared),
         Arc::clone(reach.state()),
@@ -368,6 +372,7 @@ impl PendingLoop {
                 Arc::clone(&self.eventual) as _,
             ),
             eventual: eventual::loop_handler::LoopHandler::new(self.eventual),
+            host_secrets: HostSecrets::start(&shared, || books.host_or_standard()),
             process_locks: ProcessLocks::new(&shared, &runtime, &books, seed),
             books: bootstrap::loop_handler::Handler::new(&shared, books, is_tcp_only),
             own_tickets: OwnTickets::default(),

@@ -1,64 +1,134 @@
-//! Checks a node's access settings at startup, and enforces strict access (LINK-30).
+//! Decides whom a node admits if it has no secret, and refuses unsafe access settings (LINK-30).
+//!
+//! A node without credentials is *private*: it stays on loopback, and proves the secrets of its
+//! user's runtime directories ([`host_secrets`](super::host_secrets)).
 
-use std::{env, ffi::OsString};
+use std::{
+    env,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+};
 
 use mosaik_proto::inspect::GUEST;
 
-use super::{config::Config, error::Error};
-use crate::shared::env_flags::is_switched_off;
+use super::{
+    config::Config,
+    confinement::{is_loopback, is_loopback_host},
+    error::Error,
+    host_secrets,
+};
+use crate::shared::env_flags::{is_switched_off, is_switched_on};
 
 /// The environment variable that makes every node of the process strict.
 const STRICT_VARIABLE: &str = "MOSAIK_STRICT";
+/// The environment variable that declares the networks of the process open.
+const OPEN_VARIABLE: &str = "MOSAIK_OPEN_ACCESS";
 
-/// Settles whether the node is strict, and loads its secrets.
-pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
-    config.strict = is_strict(config);
-    let is_empty = strict_variable(config).is_some_and(|value| value.is_empty());
-    if is_empty && !config.strict {
-        tracing::warn!(
-            "{STRICT_VARIABLE} is empty, so the node is not strict; set it to on or off"
-        );
+/// The access settings of a node that are not part of its admission policy.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Access {
+    /// True if the node needs a secret or a ticket requirement of its own.
+    pub(crate) is_strict: bool,
+    /// True if the network was declared open.
+    pub(crate) is_open: bool,
+    /// True once [`settle`] has found neither credentials nor that declaration.
+    pub(crate) is_private: bool,
+    /// A setting that asks for other hosts, and that the rest of the configuration does not show.
+    pub(super) leaves_host: Option<&'static str>,
+    /// A method of the builder whose second call would have discarded a restriction.
+    pub(super) repeated: Option<&'static str>,
+}
+
+/// Decides whether the node is private, and then moves its default addresses to loopback. This
+/// changes nothing outside of `config`, and may be repeated.
+pub(crate) fn settle(config: &mut Config) -> Result<(), Error> {
+    if config.access.is_private {
+        return Ok(());
     }
-    if let Some(secrets) = config.secrets.load(config.strict)? {
-        let fingerprints = secrets.fingerprints(&config.network).join(",");
-        tracing::info!(count = secrets.count(), %fingerprints, "loaded the network secrets");
-        config.policy.require_secret(secrets);
+    if let Some(method) = config.access.repeated {
+        return Err(Error::RepeatedRestriction(method));
     }
-    Ok(())
-}
-
-/// Returns true if the program or the environment makes the node strict.
-pub(super) fn is_strict(config: &Config) -> bool {
-    // Any value but `off` enables it, so that a typing error never weakens a node.
-    let is_set = strict_variable(config).is_some_and(|value| !value.is_empty());
-    config.strict || is_set && !is_switched_off(STRICT_VARIABLE)
-}
-
-fn strict_variable(config: &Config) -> Option<OsString> {
-    env::var_os(STRICT_VARIABLE).filter(|_| !config.secrets.ignore_env)
-}
-
-/// Refuses a strict node that admits any peer, and warns if other hosts can reach such a node.
-pub(crate) fn check_open(config: &Config) -> Result<(), Error> {
-    if !config.policy.is_open() {
+    if !config.secrets.ignore_env {
+        // A typing error never weakens a node: it makes it strict, and does not open it.
+        let is_set = env::var_os(STRICT_VARIABLE).is_some_and(|value| !value.is_empty());
+        config.access.is_strict |= is_set && !is_switched_off(STRICT_VARIABLE);
+        config.access.is_open |= is_switched_on(OPEN_VARIABLE);
+    }
+    if config.secrets.is_set() || !config.policy.validators().is_empty() {
         return Ok(());
     }
     // A monitoring client presents a ticket without requiring any, and serves nothing.
-    if config.strict && !config.discovery.tags.contains(&GUEST) {
+    if config.access.is_strict && !config.discovery.tags.contains(&GUEST) {
         return Err(Error::OpenNetwork);
     }
-    if !config.reach.is_confined {
-        tracing::warn!(
-            "this network is open: the node reaches beyond loopback and requires no secret or ticket, so any host that knows the network's name can join it, and read and write its data; make it private with `with_secret` or MOSAIK_SECRET"
-        );
+    if config.access.is_open || config.policy.has_predicate() {
+        return Ok(());
+    }
+    if let Some(cause) = setting_for_other_hosts(config) {
+        return Err(Error::NoCredentials(cause));
+    }
+    config.access.is_private = true;
+    if config.has_default_addrs {
+        let port = config.addrs.first().map_or(0, SocketAddr::port);
+        let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+        config.addrs = [(Ipv4Addr::LOCALHOST, port).into()].into();
+        config.addrs.extend(has_ipv6.then_some(SocketAddr::from((Ipv6Addr::LOCALHOST, port))));
     }
     Ok(())
+}
+
+/// Describes the first setting that a private node could not honour.
+fn setting_for_other_hosts(config: &Config) -> Option<String> {
+    let sources = &config.peer_sources;
+    let is_remote = |addr: &SocketAddr| !is_loopback(addr.ip());
+    let mut pinned = config.discovery.core.bootstrap.iter().flat_map(|seed| &seed.addrs);
+    let named = sources.names.iter().find(|name| !is_loopback_host(name.host()));
+    let seed = pinned.find(|addr| is_remote(addr)).map(SocketAddr::to_string);
+    if let Some(seed) = named.map(ToString::to_string).or(seed) {
+        return Some(format!("its seed {seed} is not on loopback"));
+    }
+    let udp = config.addrs.iter().filter(|_| !config.has_default_addrs);
+    let external = config.reach.external.iter().map(|addr| addr.socket());
+    if let Some(addr) = udp.chain(&config.reach.tcp).copied().chain(external).find(is_remote) {
+        return Some(format!("its address {addr} is not on loopback"));
+    }
+    let is_mdns_requested = sources.is_mdns_requested || is_switched_on("MOSAIK_MDNS");
+    let enabled = [
+        (sources.mdns && is_mdns_requested).then_some("mDNS"),
+        #[cfg(feature = "dht")]
+        sources.dht.as_ref().map(|_| "the DHT"),
+        (sources.port_mapping == Some(true)).then_some("port mapping"),
+        config.access.leaves_host,
+    ];
+    enabled.into_iter().flatten().next().map(|setting| format!("{setting} reaches other hosts"))
+}
+
+/// Loads the node's secrets, and says whom it admits without them.
+pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
+    if let Some(secrets) = config.secrets.load()? {
+        let fingerprints = secrets.fingerprints(&config.network).join(",");
+        tracing::info!(count = secrets.count(), %fingerprints, "loaded the network secrets");
+        config.policy.require_secret(secrets);
+    } else if config.access.is_private {
+        tracing::info!(
+            "this node has no credentials, so it admits only this user's processes on this host; to reach other hosts or users, run `mosaik secret generate FILE`, and set MOSAIK_SECRET_FILE=FILE for all nodes"
+        );
+        config.policy.require_host_secrets(host_secrets::of_process());
+    }
+    Ok(())
+}
+
+/// Warns if any host can join the node.
+pub(crate) fn warn_if_open(config: &Config) {
+    if config.policy.is_open() && !config.policy.has_predicate() && !config.reach.is_confined {
+        tracing::warn!(
+            "this network is open: any host that knows the network's name can join it, and read and write its data; close it with `with_secret` or MOSAIK_SECRET"
+        );
+    }
 }
 
 /// TKT-07: refuses to start with a validator that the node would not use.
 pub(crate) fn check_validators(config: &Config) -> Result<(), Error> {
     let inspection = config.identity.inspection.as_ref().and_then(|it| it.validator());
-    let validators = config.policy.validators().iter().chain(inspection);
-    let refused = validators.filter_map(|it| it.weakness()).find(|it| it.is_refused(config.strict));
-    refused.map_or(Ok(()), |weakness| Err(Error::WeakValidator(weakness)))
+    let mut validators = config.policy.validators().iter().chain(inspection);
+    validators.find_map(|it| it.weakness()).map_or(Ok(()), |it| Err(Error::WeakValidator(it)))
 }

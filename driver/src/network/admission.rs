@@ -9,7 +9,10 @@ use mosaik_proto::{
     tickets::TicketValidator,
 };
 
-use super::secrets::{merge, replace, review};
+use super::{
+    access::Access,
+    secrets::{merge, replace, review},
+};
 use crate::shared::{
     Shared,
     catch_panics::{Guarded, guard},
@@ -33,16 +36,14 @@ impl Admission {
     ///
     /// Connected peers prove their secrets again without reconnecting. A connection whose ends no
     /// longer share a secret is closed after [five seconds](mosaik_proto::limits::SECRET_GRACE).
-    /// If the node had no secret, all its connections close immediately, and peers that have the
-    /// secret reconnect.
+    /// If the node was open, all its connections close immediately, and peers that have the secret
+    /// reconnect. A node that was started without credentials stays on its host.
     ///
     /// The change lasts until the node restarts or its secret file changes.
     ///
     /// # Errors
-    /// Returns [`SecretError`] if there is no secret, or one is too weak or is a key file. A
-    /// [strict](Self::is_strict) node also refuses what other nodes warn about: a line that is
-    /// probably a mistake, and a change that keeps no previous secret. The previous secrets then
-    /// stay in effect.
+    /// Returns [`SecretError`] if there is no secret, if one is too weak, a key file or probably a
+    /// mistake, or if the change keeps no previous secret. The previous secrets then stay in effect.
     ///
     /// # Examples
     /// ```
@@ -57,10 +58,8 @@ impl Admission {
         &self,
         secrets: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<(), SecretError> {
-        let source = "`set_secrets`";
-        let check = |text: &str| review(text.parse()?, self.shared.strict, &source);
-        let secrets = merge(secrets.into_iter().map(|it| check(it.as_ref())))?;
-        replace(&self.shared, &secrets, &source)?;
+        let secrets = merge(secrets.into_iter().map(|it| review(it.as_ref().parse()?)))?;
+        replace(&self.shared, &secrets)?;
         let fingerprints = secrets.fingerprints(&self.shared.network).join(",");
         tracing::info!(count = secrets.count(), %fingerprints, "replaced the network secrets");
         Ok(())
@@ -69,7 +68,14 @@ impl Admission {
     /// Returns true if the node has [strict access](crate::NetworkBuilder::with_strict_access).
     #[must_use]
     pub fn is_strict(&self) -> bool {
-        self.shared.strict
+        self.shared.access.is_strict
+    }
+
+    /// Returns true if the node admits only its user's processes on this host.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_private(&self) -> bool {
+        self.shared.policy(Policy::is_private)
     }
 
     /// Adds peers to the deny list. They are never admitted, whatever other rules they satisfy.
@@ -109,12 +115,16 @@ impl Admission {
 
     /// Removes all ticket validators, so that peers no longer need a ticket.
     ///
-    /// A [strict](Self::is_strict) node without a secret would become open, so it keeps its
-    /// validators and logs an error.
+    /// A node that has left its host on the strength of its validators alone would become open, so
+    /// it keeps them and logs an error. So does a [strict](Self::is_strict) node without a secret.
     pub fn forget_tickets(&self) {
-        if self.shared.strict && self.shared.policy(|policy| policy.secrets().is_none()) {
+        let Access { is_strict, is_open, .. } = self.shared.access;
+        let may_forget = |policy: &Policy| {
+            policy.secrets().is_some() || !is_strict && (is_open || policy.has_predicate())
+        };
+        if !self.shared.policy(may_forget) {
             tracing::error!(
-                "strict access refuses an open network; keeping the ticket requirements until the node has a secret and `forget_tickets` is called again"
+                "the network would become open; keeping the ticket requirements until the node has a secret and `forget_tickets` is called again"
             );
             return;
         }

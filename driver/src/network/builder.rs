@@ -3,7 +3,7 @@
 use std::{convert::identity, fmt, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
 use mosaik_proto::{
-    NetworkId,
+    NetworkId, PeerId,
     crypto::SecretKey,
     discovery::{Location, PeerEntry},
     ids::Tag,
@@ -37,8 +37,6 @@ use crate::{
 pub struct NetworkBuilder<L> {
     config: Outlined<Config>,
     launch: L,
-    /// True once `with_admission` has set a predicate.
-    has_admission: bool,
     /// What `with_env` has left for `build` to apply or refuse.
     environment: Option<Outlined<Environment>>,
 }
@@ -49,7 +47,6 @@ impl<L: Launch> NetworkBuilder<L> {
         Self {
             config: Outlined::new(Config::new(crate::telemetry::id_names::declare(network))),
             launch: L::default(),
-            has_admission: false,
             environment: None,
         }
     }
@@ -92,10 +89,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// port 4400, and its founders are a majority of those seeds, and at least 2. For a second node
     /// on the same host, set another port, or `MOSAIK_LISTEN=0` for a free one.
     ///
-    /// Every node reads `MOSAIK_SECRET`, `MOSAIK_SECRET_FILE`, `MOSAIK_STRICT`, `MOSAIK_INSPECTION`,
-    /// `MOSAIK_MDNS` and `MOSAIK_PORT_MAPPING`, also without this call. Unlike `mosaik serve`, a
-    /// node without a secret only warns that it is open, unless it is
-    /// [strict](Self::with_strict_access). Other settings, such as `MOSAIK_KEY` or a different
+    /// Every node reads `MOSAIK_SECRET`, `MOSAIK_SECRET_FILE`, `MOSAIK_OPEN_ACCESS`, `MOSAIK_STRICT`,
+    /// `MOSAIK_FOUNDERS`, `MOSAIK_INSPECTION`, `MOSAIK_MDNS` and `MOSAIK_PORT_MAPPING`, also without
+    /// this call. Other settings, such as `MOSAIK_KEY` or a different
     /// `MOSAIK_NETWORK`, are ignored with a warning.
     ///
     /// # Errors
@@ -122,13 +118,14 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Makes the network private: the node connects only to peers that prove the same secret.
+    /// Lets the node leave its host, and connect only to peers that prove the same secret.
     ///
     /// Both ends prove it before they send anything else, and the node's mDNS and DHT names derive
     /// from it. Generate one with `mosaik secret generate` or `openssl rand -hex 32`.
     /// [`build`](Self::build) fails with [`Error::Secret`] if it has fewer than 22 characters or is
-    /// a simple pattern, or if it is a key file. The [text](mosaik_proto::links::Secrets) may end
-    /// with a newline. Quotes, a comment or a `NAME=` prefix are part of the secret, and get a warning.
+    /// a simple pattern, if it is a key file, or if it looks like a mistake, such as a placeholder, or
+    /// text with quotes, a comment or a `NAME=` prefix. The [text](mosaik_proto::links::Secrets) may
+    /// end with a newline.
     ///
     /// Each call adds a secret, and two nodes connect if they have one in common. To rotate, give
     /// every node both secrets, and then only the new one: by restarts, through
@@ -137,7 +134,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// not depend on the secret.
     ///
     /// Default: the file that `MOSAIK_SECRET_FILE` names, or else the value of `MOSAIK_SECRET`. If
-    /// neither variable is set, the network is open.
+    /// neither variable is set, see [`with_open_access`](Self::with_open_access).
     ///
     /// This is unrelated to [`with_secret_key`](Self::with_secret_key), the identity of one node.
     ///
@@ -155,7 +152,7 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Like [`with_secret`](Self::with_secret), but reads the secrets from a file, one per line.
-    /// This replaces an earlier file, with a warning.
+    /// A node has one such file.
     ///
     /// [`build`](Self::build) fails with [`Error::SecretFile`] if the file is missing or invalid.
     /// The running node reads it again every second and applies changes. While it is invalid, the
@@ -163,18 +160,31 @@ impl<L: Launch> NetworkBuilder<L> {
     pub fn with_secret_file(mut self, path: impl Into<PathBuf>) -> Self {
         let earlier = self.config.secrets.file.replace(path.into());
         if earlier.is_some() && earlier != self.config.secrets.file {
-            warn_replaced("with_secret_file");
+            self.config.access.repeated = Some("with_secret_file");
         }
         self
     }
 
-    /// Makes mistakes in the access settings errors instead of warnings. Recommended in production.
+    /// Declares the network open: without a secret or tickets, the node admits **every host that knows
+    /// the network's name**, which can then read and write its data.
     ///
-    /// [`build`](Self::build) then fails with [`Error::OpenNetwork`] unless the node has a
+    /// By default, a node needs credentials to leave its host: a [secret](Self::with_secret), a
+    /// [ticket requirement](Self::require_ticket) or a [predicate](Self::with_admission). Without
+    /// them it binds loopback, and admits only processes of its own user that share its runtime
+    /// directory. [`build`](Self::build) then fails with [`Error::NoCredentials`] if a seed or an
+    /// address is not on loopback, if mDNS, the DHT or port mapping was requested, or if the data
+    /// directory has group members on other hosts.
+    ///
+    /// Credentials still apply to an open node. Default: off, unless the environment variable
+    /// `MOSAIK_OPEN_ACCESS` is `on`. Simulated hosts are open.
+    pub fn with_open_access(mut self) -> Self {
+        self.config.access.is_open = true;
+        self
+    }
+
+    /// Makes [`build`](Self::build) fail with [`Error::OpenNetwork`] unless the node has a
     /// [secret](Self::with_secret) or [requires tickets](Self::require_ticket), even on loopback.
-    /// It also fails if a secret has a [warning](mosaik_proto::links::Secrets::warnings), such as
-    /// for quotes or a trailing comment. The running node refuses a change of its secrets that has
-    /// such a warning or keeps none of the previous ones.
+    /// Neither a predicate nor [open access](Self::with_open_access) suffices.
     ///
     /// Default: off, unless the environment variable `MOSAIK_STRICT` is set to anything but `off`.
     ///
@@ -188,7 +198,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # }
     /// ```
     pub fn with_strict_access(mut self) -> Self {
-        self.config.strict = true;
+        self.config.access.is_strict = true;
         self
     }
 
@@ -228,13 +238,34 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Sets one or more local addresses to bind, replacing earlier ones. Default: a free port on
-    /// all interfaces.
+    /// all interfaces, or on loopback if the node has [no credentials](Self::with_open_access).
     ///
     /// With only loopback addresses, the node connects to no other host, not even through a relay,
     /// and uses no mDNS, port mapping or public DHT. A [TCP address](Self::with_tcp_address), an
     /// [external address](Self::with_external_addr) or a `tcp://` seed beyond loopback lifts that.
     pub fn with_addresses<V>(mut self, addrs: impl Addresses<V>) -> Self {
+        self.config.set_addrs(addrs.into_addresses());
+        self
+    }
+
+    /// Sets the addresses to bind by default. A node without credentials takes only their port.
+    #[doc(hidden)]
+    pub fn with_default_addresses<V>(mut self, addrs: impl Addresses<V>) -> Self {
         self.config.addrs = addrs.into_addresses();
+        self
+    }
+
+    /// Names a setting of the program that serves other hosts, so that the node needs credentials.
+    #[doc(hidden)]
+    pub fn with_exposed_setting(mut self, name: &'static str) -> Self {
+        self.config.access.leaves_host = Some(name);
+        self
+    }
+
+    /// Fills the deny list before the first connection. Unlike a predicate, it admits nobody.
+    #[doc(hidden)]
+    pub fn with_denied(mut self, peers: &[PeerId]) -> Self {
+        self.config.policy.denied().extend(peers);
         self
     }
 
@@ -362,7 +393,8 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Sets the default founders (initial members) for the groups and collections on this node; see
-    /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders).
+    /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders). Default: the
+    /// number in the environment variable `MOSAIK_FOUNDERS`, if that is set.
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
         self.config.founders = founders.into().0;
         self
@@ -500,16 +532,18 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Admits only peers whose entry satisfies this predicate; see
-    /// [`Admission::require`](super::admission::Admission::require). This replaces an earlier
-    /// predicate, with a warning.
+    /// [`Admission::require`](super::admission::Admission::require). If called repeatedly, every
+    /// predicate must hold.
+    ///
+    /// A predicate counts as credentials, so the node leaves its host. A peer chooses its own tags, so
+    /// test its id or its tickets, or also set a [secret](Self::with_secret).
     pub fn with_admission(
         mut self,
         test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static,
     ) -> Self {
-        if std::mem::replace(&mut self.has_admission, true) {
-            warn_replaced("with_admission");
-        }
-        self.config.policy.require(guard(test));
+        let earlier = self.config.policy.clone();
+        let test = guard(test);
+        self.config.policy.require(move |peer| earlier.admits(peer) && test(peer));
         self
     }
 
@@ -524,10 +558,12 @@ impl<L: Launch> NetworkBuilder<L> {
     /// of the environment variable `MOSAIK_INSPECTION` (`anybody`, `nobody`, or peer ids), or else
     /// [`Inspection::local`].
     /// Inspection costs nothing while it is not in use.
+    ///
+    /// [`build`](Self::build) fails if this replaces a setting that names peers or a ticket.
     pub fn with_inspection(mut self, inspection: Inspection) -> Self {
         let earlier = self.config.identity.inspection.replace(inspection);
         if earlier.is_some_and(|earlier| earlier.names_peers()) {
-            warn_replaced("with_inspection");
+            self.config.access.repeated = Some("with_inspection");
         }
         self
     }
@@ -541,12 +577,13 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Enables or disables discovery on the local network by multicast DNS. Default: enabled, once
-    /// the node searches for peers.
+    /// the node searches for peers, unless it has [no credentials](Self::with_open_access).
     ///
     /// This does not affect address books set with [`with_books`](Self::with_books). The
     /// environment variable `MOSAIK_MDNS=off` disables it for all nodes.
     pub fn with_mdns(mut self, wanted: bool) -> Self {
         self.config.peer_sources.mdns = wanted;
+        self.config.peer_sources.is_mdns_requested = wanted;
         self
     }
 
@@ -742,6 +779,11 @@ impl<L: Launch> NetworkBuilder<L> {
         if let Some(environment) = self.environment {
             finish(environment, &mut self.config)?;
         }
+        if !L::READS_ENVIRONMENT {
+            // Simulated hosts have no strangers, and no runtime directory.
+            self.config.secrets.ignore_env = true;
+            self.config.access.is_open = true;
+        }
         if self.config.identity.data_dir.is_some() {
             self.launch.prepare_data_dir();
         }
@@ -754,7 +796,8 @@ impl<L: Launch> NetworkBuilder<L> {
 
 impl<L: Launch> NetworkOn<L> {
     /// Starts a node with default settings; see [`NetworkBuilder::build`]. This takes milliseconds
-    /// and needs no network connectivity.
+    /// and needs no network connectivity. Unless the environment has a secret, only this user's
+    /// processes on this host can connect; see [`NetworkBuilder::with_open_access`].
     ///
     /// # Errors
     /// Returns [`Error::Bind`] if no socket can be bound.
@@ -811,10 +854,6 @@ fn prepare(
         }
         Ok(Outlined::new(config))
     })
-}
-
-fn warn_replaced(method: &str) {
-    tracing::warn!("`NetworkBuilder::{method}` replaces an earlier call, which has no effect");
 }
 
 impl<L> fmt::Debug for NetworkBuilder<L> {

@@ -17,10 +17,16 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::Background;
 
-use super::{inspect::Inspection, secrets::SecretSources};
+use super::{
+    access::{self, Access},
+    environment,
+    inspect::Inspection,
+    secrets::SecretSources,
+};
 use crate::{
     bootstrap::{
         address_book::Books,
+        saved_members,
         seed::{Name, ParseSeedError, Seed},
     },
     data_dir::DataDirectory,
@@ -38,6 +44,8 @@ pub struct Config {
     pub(crate) network: NetworkId,
     pub(crate) identity: Identity,
     pub(crate) addrs: BTreeSet<SocketAddr>,
+    /// True if the user has not chosen `addrs`, so that a private node may move them to loopback.
+    pub(crate) has_default_addrs: bool,
     pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
     pub(super) extras: DiscoveryExtras,
@@ -47,8 +55,7 @@ pub struct Config {
     pub(crate) peer_sources: BootstrapConfig,
     pub(crate) policy: Policy,
     pub(crate) secrets: SecretSources,
-    /// True if mistakes in the access settings are errors instead of warnings.
-    pub(crate) strict: bool,
+    pub(crate) access: Access,
     pub(crate) limits: LinkLimits,
     pub(crate) founders: Founders,
     pub(crate) member_options: MemberOptions,
@@ -79,6 +86,8 @@ pub(crate) struct BootstrapConfig {
     pub(crate) books: Option<Books>,
     /// True if the standard address books include mDNS on the local network.
     pub(crate) mdns: bool,
+    /// True if the program has enabled mDNS, rather than left the default.
+    pub(super) is_mdns_requested: bool,
     #[cfg(feature = "dht")]
     pub(crate) dht: Option<crate::bootstrap::address_book::Dht>,
     /// Whether port mapping is enabled; `None` if the program did not choose.
@@ -115,12 +124,17 @@ impl Config {
         udp.chain(self.reach.tcp.iter().copied().map(Address::Tcp))
     }
 
+    /// Replaces the UDP addresses with those that the user has chosen.
+    pub(crate) fn set_addrs(&mut self, addrs: BTreeSet<SocketAddr>) {
+        self.has_default_addrs = addrs.is_empty();
+        self.addrs = addrs;
+    }
+
     pub(super) fn add_tcp_address(&mut self, addr: SocketAddr) {
         self.reach.tcp.insert(addr);
     }
 
-    /// Creates the default configuration for a network: a new key, and a free port on all
-    /// interfaces.
+    /// Creates the default configuration for a network: a new key, and a free port.
     #[must_use]
     pub fn new(network: NetworkId) -> Self {
         Self {
@@ -134,6 +148,7 @@ impl Config {
                 inspection: None,
             },
             addrs: BTreeSet::new(),
+            has_default_addrs: true,
             reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
             extras: DiscoveryExtras::default(),
@@ -142,7 +157,7 @@ impl Config {
             peer_sources: BootstrapConfig { mdns: true, ..BootstrapConfig::default() },
             policy: Policy::everybody(),
             secrets: SecretSources::default(),
-            strict: false,
+            access: Access::default(),
             limits: LinkLimits::default(),
             founders: Founders::Anybody,
             member_options: MemberOptions::default(),
@@ -226,15 +241,15 @@ impl Config {
         self
     }
 
-    /// Ignores `MOSAIK_SECRET`, `MOSAIK_SECRET_FILE` and `MOSAIK_STRICT`, on which a simulation must
-    /// not depend.
+    /// Ignores the variables for access and the founders, on which a simulation must not depend.
     #[must_use]
     pub const fn without_env_secret(mut self) -> Self {
         self.secrets.ignore_env = true;
         self
     }
 
-    /// Finalizes the configuration: merges seeds and tags, and opens the data directory.
+    /// Finalizes the configuration: merges seeds and tags, decides on access, and opens the data
+    /// directory.
     pub(super) async fn finalize(mut self, background: &Background) -> Result<Self, Error> {
         let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
         let mut peers = Vec::new();
@@ -248,8 +263,19 @@ impl Config {
         if let Some(timeout) = self.groups.handshake_timeout {
             self.limits.handshake_timeout = timeout;
         }
+        environment::read_founders(&mut self)?;
+        access::settle(&mut self)?;
         let identity = &mut self.identity;
         if let Some(dir) = identity.data_dir.take() {
+            // This precedes the opening, which writes to the directory.
+            if self.access.is_private {
+                let dir = dir.clone();
+                let find = move || saved_members::find_remote(&dir);
+                if let Some(member) = background.run_and_wait(find).await {
+                    let cause = format!("its groups have a member on another host, {member}");
+                    return Err(Error::NoCredentials(cause));
+                }
+            }
             let given = identity.given.then(|| identity.key.clone());
             let (opened_dir, key) =
                 DataDirectory::open(dir, given, background).await.map_err(Error::from_data_dir)?;
@@ -271,10 +297,11 @@ impl Config {
 
 impl Config {
     /// Turns off everything that would reach the real host of a simulated node: environment
-    /// variables, mDNS, port mapping, the DHT and the metrics endpoint.
+    /// variables, the runtime directory, mDNS, port mapping, the DHT and the metrics endpoint.
     #[doc(hidden)]
     #[must_use]
     pub fn without_real_host(mut self) -> Self {
+        self.access.is_open = true;
         self.identity.inspection.get_or_insert_with(Inspection::nobody);
         let sources = &mut self.peer_sources;
         sources.mdns = false;

@@ -5,14 +5,15 @@ use std::net::IpAddr;
 use super::config::Config;
 use crate::bootstrap::address_book::Books;
 
-/// Confines a node that is bound to loopback, unless a setting asks for other hosts.
+/// Confines a private node, and one that is bound to loopback unless a setting asks for other hosts.
 pub(crate) fn apply(config: &mut Config) {
     let names = &config.peer_sources.names;
     let has_remote_tcp_seed = names.iter().any(|it| it.is_tcp() && !is_loopback_host(it.host()));
     let external = config.reach.external.iter().copied();
     let is_on_loopback =
         config.listen_addrs().chain(external).all(|it| is_loopback(it.socket().ip()));
-    if config.addrs.is_empty() || !is_on_loopback || has_remote_tcp_seed {
+    let leaves_host = config.addrs.is_empty() || !is_on_loopback || has_remote_tcp_seed;
+    if leaves_host && !config.access.is_private {
         return;
     }
     config.reach.is_confined = true;
@@ -28,10 +29,10 @@ pub(crate) fn apply(config: &mut Config) {
     }
 }
 
-fn is_loopback_host(host: &str) -> bool {
+pub(super) fn is_loopback_host(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(is_loopback)
 }
 
-const fn is_loopback(ip: IpAddr) -> bool {
+pub(crate) const fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
 }

@@ -35,7 +35,9 @@ pub enum Error {
     #[error("cannot use the network secret file {0}")]
     SecretFile(io::Error),
     /// `MOSAIK_SECRET` is set but invalid, or `MOSAIK_SECRET_FILE` is set but empty.
-    #[error("invalid MOSAIK_SECRET or MOSAIK_SECRET_FILE (unset both for an open network): {0}")]
+    #[error(
+        "invalid MOSAIK_SECRET or MOSAIK_SECRET_FILE (unset both for a node without a secret): {0}"
+    )]
     SecretVariable(SecretError),
     /// A variable that [`with_env`](crate::NetworkBuilder::with_env) reads is invalid, or is a
     /// restriction that the node would not apply. Nothing was created or changed.
@@ -44,12 +46,26 @@ pub enum Error {
     /// The node is [strict](crate::NetworkBuilder::with_strict_access), and requires neither a
     /// secret nor a ticket.
     #[error(
-        "the node did not start because strict access refuses an open network: set a network \
+        "the node did not start because strict access needs credentials: set a network \
          secret (`with_secret`, MOSAIK_SECRET or MOSAIK_SECRET_FILE), or require tickets"
     )]
     OpenNetwork,
-    /// A ticket validator for connections or inspection admits strangers, or may do so on a
-    /// [strict](crate::NetworkBuilder::with_strict_access) node.
+    /// The node would leave its host, for the given reason, but has no secret, requires no ticket,
+    /// has no admission predicate, and is not [open](crate::NetworkBuilder::with_open_access).
+    #[error(
+        "the node did not start, and nothing was changed: {0}, but a node without credentials stays \
+         on its host. Run `mosaik secret generate network.secret`, copy that file to every host, \
+         and set MOSAIK_SECRET_FILE=network.secret (`with_secret_file`). Or set \
+         MOSAIK_OPEN_ACCESS=on (`with_open_access`) to admit every host that knows the network's name"
+    )]
+    NoCredentials(String),
+    /// This method of the builder was called again, which would have discarded a restriction.
+    #[error(
+        "the node did not start because a second `{0}` would discard the restriction of the first; \
+         call it once"
+    )]
+    RepeatedRestriction(&'static str),
+    /// A ticket validator for connections or inspection admits strangers, or may do so.
     #[error("the node did not start because it refuses a ticket validator: {0}")]
     WeakValidator(mosaik_proto::tickets::Weakness),
     /// The memory budget, in bytes, is below the minimum.

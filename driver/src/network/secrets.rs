@@ -1,9 +1,7 @@
 //! The sources of a node's network secrets: the program, a file or the environment.
 
 use std::{
-    env,
-    fmt::Display,
-    io,
+    env, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -33,16 +31,21 @@ pub(crate) struct SecretSources {
 }
 
 impl SecretSources {
+    /// Returns true if the node will have a secret, or else fail to start.
+    pub(super) fn is_set(&self) -> bool {
+        let is_in_env = [VARIABLE, FILE_VARIABLE].iter().any(|name| env::var_os(name).is_some());
+        !self.given.is_empty() || self.file.is_some() || is_in_env && !self.ignore_env
+    }
+
     /// Returns the node's initial secrets. The environment is used only if the program set none.
-    pub(crate) fn load(&mut self, strict: bool) -> Result<Option<Secrets>, Error> {
+    pub(crate) fn load(&mut self) -> Result<Option<Secrets>, Error> {
         if self.given.is_empty() && self.file.is_none() {
             let file = variable(FILE_VARIABLE).filter(|_| !self.ignore_env);
             // An empty variable is an error, so that a failed substitution never opens a network.
             match (file, env::var_os(VARIABLE).filter(|_| !self.ignore_env)) {
                 (Some(file), _) if !file.is_empty() => self.file = Some(file.into()),
                 (_, Some(text)) => {
-                    let secrets = text.to_string_lossy().parse();
-                    let secrets = secrets.and_then(|it| review(it, strict, &VARIABLE));
+                    let secrets = text.to_string_lossy().parse().and_then(review);
                     return secrets.map(Some).map_err(Error::SecretVariable);
                 }
                 (Some(_), None) => return Err(Error::SecretVariable(SecretError::Empty)),
@@ -50,11 +53,11 @@ impl SecretSources {
             }
         }
         for given in &mut self.given {
-            *given = given.clone().and_then(|it| review(it, strict, &"`with_secret`"));
+            *given = given.clone().and_then(review);
         }
         if let Some(file) = &self.file {
             let stored = Secrets::load(file).map_err(Error::SecretFile)?;
-            let stored = review(stored, strict, &file.display()).map_err(|error| {
+            let stored = review(stored).map_err(|error| {
                 let text = format!("{}: {error}", file.display());
                 Error::SecretFile(io::Error::new(io::ErrorKind::InvalidData, text))
             })?;
@@ -102,12 +105,11 @@ impl SecretSources {
 
     /// Applies new content of the file, and returns the secrets that the node now has.
     fn apply(&self, shared: &Shared, stored: Secrets, file: &Path) -> Result<Secrets, String> {
-        let source = file.display();
-        let applied = review(stored, shared.strict, &source).and_then(|stored| {
+        let applied = review(stored).and_then(|stored| {
             let secrets = self.with_given(Some(stored))?;
-            replace(shared, &secrets, &source).map(|()| secrets)
+            replace(shared, &secrets).map(|()| secrets)
         });
-        applied.map_err(|error| format!("{source}: {error}"))
+        applied.map_err(|error| format!("{}: {error}", file.display()))
     }
 
     /// Returns the secrets of the file together with those that the program gave.
@@ -116,44 +118,26 @@ impl SecretSources {
     }
 }
 
-/// LINK-29, LINK-30: logs the lines that are probably mistakes, or refuses them if `strict`.
-pub(super) fn review(
-    secrets: Secrets,
-    strict: bool,
-    source: &dyn Display,
-) -> Result<Secrets, SecretError> {
-    for warning in secrets.warnings() {
-        if strict {
-            return Err(SecretError::Suspicious(*warning));
-        }
-        tracing::warn!("using the network secret in {source} as written, but {warning}");
+/// LINK-29: refuses secrets with a line that is probably a mistake.
+pub(super) fn review(secrets: Secrets) -> Result<Secrets, SecretError> {
+    match secrets.warnings().first() {
+        Some(warning) => Err(SecretError::Suspicious(*warning)),
+        None => Ok(secrets),
     }
-    Ok(secrets)
 }
 
-/// LINK-29, LINK-30: replaces the secrets of a running node.
-pub(super) fn replace(
-    shared: &Shared,
-    secrets: &Secrets,
-    source: &dyn Display,
-) -> Result<(), SecretError> {
-    let mut none_kept = false;
+/// LINK-29: replaces the secrets of a running node, unless that would keep none of its own.
+pub(super) fn replace(shared: &Shared, secrets: &Secrets) -> Result<(), SecretError> {
+    let mut result = Ok(());
     // The check and the change share one lock, because the program and the file can both change it.
     shared.change_policy(|policy| {
-        none_kept = policy.secrets().is_some_and(|before| before.is_disjoint(secrets));
-        if !(none_kept && shared.strict) {
+        if !policy.is_private() && policy.secrets().is_some_and(|it| it.is_disjoint(secrets)) {
+            result = Err(SecretError::NoneKept);
+        } else {
             policy.require_secret(secrets.clone());
         }
     });
-    if none_kept && shared.strict {
-        return Err(SecretError::NoneKept);
-    }
-    if none_kept {
-        tracing::warn!(
-            "the change in {source} keeps no previous network secret, so peers that lack a new one will be disconnected; to rotate, add the new secret on all nodes before removing the old one"
-        );
-    }
-    Ok(())
+    result
 }
 
 /// Merges parsed secrets into one set, or returns the first error.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     event_loop::start::start_with,
-    network::{Network, config::Config, error::Error},
+    network::{Network, access, config::Config, error::Error},
     runtime::{DynRuntime, Runtime},
     transport::quic::{
         SimulatedHost, Sockets, System,
@@ -47,8 +47,10 @@ pub fn start_simulated<R: Runtime>(
 pub(crate) fn start_on(
     runtime: DynRuntime,
     system: System,
-    config: Config,
+    mut config: Config,
 ) -> Result<Network, Error> {
+    // A configuration that no builder has made still has its addresses on all interfaces.
+    access::settle(&mut config)?;
     let (key, addrs) = (config.key(), config.addrs());
     let settings = Settings {
         congestion: config.congestion_control,

@@ -66,21 +66,15 @@ fn panicked(shared: Option<&Shared>) {
     }
 }
 
-/// TKT-07: logs the weakness of a validator once per node, and returns true if the node refuses it.
-fn review(weakness: &Weakness, shared: &Shared) -> bool {
-    let refused = weakness.is_refused(shared.strict);
+/// TKT-07: logs the weakness of a validator once per node.
+fn log_refusal(weakness: &Weakness, shared: &Shared) {
     let mut logged = shared.logged_weaknesses.lock().unwrap_or_else(PoisonError::into_inner);
     if logged.len() == LOGGED_WEAKNESSES {
         logged.clear();
     }
-    match logged.insert(weakness.to_string()) {
-        true if refused => {
-            tracing::error!("refused a ticket validator, which now rejects every peer: {weakness}");
-        }
-        true => tracing::warn!("a ticket validator may admit strangers: {weakness}"),
-        false => {}
+    if logged.insert(weakness.to_string()) {
+        tracing::error!("refused a ticket validator, which now rejects every peer: {weakness}");
     }
-    refused
 }
 
 /// Wraps a ticket validator so that a panic rejects the ticket. Every validator that a node uses is
@@ -96,7 +90,7 @@ pub(crate) struct Guarded<V> {
 
 impl<V: TicketValidator> Guarded<V> {
     pub(crate) fn new(inner: V, shared: &Arc<Shared>) -> Self {
-        let refused = inner.weakness().is_some_and(|weakness| review(&weakness, shared));
+        let refused = inner.weakness().inspect(|it| log_refusal(it, shared)).is_some();
         if let Some(input) = inner.expiring_input() {
             shared.metrics.expiring_inputs.add(input);
         }

@@ -10,6 +10,8 @@ pub const SECRET_CHARS_LEAST: usize = 22;
 pub const SECRET_UNPREDICTABLE_LEAST: usize = 12;
 /// How long a connection stays open after its ends have ceased to share a secret.
 pub const SECRET_GRACE: Duration = Duration::from_secs(5);
+/// How long a private node waits for its own secrets or the peer's to be read again.
+pub const SECRET_REREAD: Duration = Duration::from_secs(1);
 /// The maximum peers for which a mismatch is logged in one [`SECRET_WARNING_INTERVAL`].
 pub const SECRET_WARNINGS: usize = 16;
 /// The interval in which a mismatch with one peer is logged at most once.

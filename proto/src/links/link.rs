@@ -219,10 +219,17 @@ impl Link {
     }
 
     /// LINK-23: proves this node's new secrets, and checks the peer's proof against them.
-    pub(super) fn on_secrets_changed(&self, cx: &mut Cx<'_>) -> Verdict {
-        match (&self.phase, self.side) {
-            (Phase::Trial, _) | (Phase::AwaitProof, Side::Listener) => {}
-            (Phase::AwaitProof, Side::Dialer) => self.send_proof(Head::new(), cx),
+    pub(super) fn on_secrets_changed(&mut self, cx: &mut Cx<'_>) -> Verdict {
+        match self.phase {
+            Phase::Trial => {}
+            Phase::AwaitProof => {
+                if self.side == Side::Dialer {
+                    self.send_proof(Head::new(), cx);
+                }
+                if self.proof.is_some() {
+                    self.check_first_proof(cx)?;
+                }
+            }
             _ if self.proof.is_some() => {
                 self.send_proof(Head::new(), cx);
                 self.review_proof(cx)?;
@@ -319,16 +326,8 @@ impl Link {
         }
         let is_first = self.proof.replace(proof.into()).is_none();
         match self.phase {
+            Phase::AwaitProof => self.check_first_proof(cx),
             _ if !is_first => self.review_proof(cx),
-            Phase::AwaitProof if self.is_proven(cx) => {
-                self.phase = Phase::AwaitHello;
-                match (self.side, self.control) {
-                    (Side::Dialer, Some(control)) => cx.send_hello(control, Head::new()),
-                    _ => self.send_proof(Head::new(), cx),
-                }
-                Ok(())
-            }
-            Phase::AwaitProof => Err(Close::Refusal(self.id, CloseCode::SECRET_MISMATCH)),
             Phase::AwaitHello => Err(Close::Refusal(self.id, CloseCode::SECRET_UNEXPECTED)),
             Phase::Trial | Phase::AwaitReady(_) | Phase::Admitted(_) => {
                 Err(Close::Violation(self.id))
@@ -336,11 +335,32 @@ impl Link {
         }
     }
 
+    /// Continues the handshake if the peer has proven a secret.
+    fn check_first_proof(&mut self, cx: &mut Cx<'_>) -> Verdict {
+        let timer = Timer::Secret(self.id);
+        if self.is_proven(cx) {
+            cx.shared.timers.cancel(&timer);
+            self.phase = Phase::AwaitHello;
+            match (self.side, self.control) {
+                (Side::Dialer, Some(control)) => cx.send_hello(control, Head::new()),
+                _ => self.send_proof(Head::new(), cx),
+            }
+        } else if !cx.shared.policy.is_private() {
+            return Err(Close::Refusal(self.id, CloseCode::SECRET_MISMATCH));
+        } else if cx.shared.timers.at(&timer).is_none() {
+            // LINK-50: both ends are reading their directories again, and either may be outdated.
+            cx.start_timer(timer, limits::SECRET_REREAD);
+        }
+        Ok(())
+    }
+
     /// Closes a connection whose ends no longer share a secret. An admitted one gets a grace
     /// period, because the peer's next proof may be in flight.
     fn review_proof(&self, cx: &mut Cx<'_>) -> Verdict {
         let timer = Timer::Secret(self.id);
-        if cx.shared.policy.secrets().is_none() || self.is_proven(cx) {
+        let policy = &cx.shared.policy;
+        // A private node has verified the peer's user, which a new secret does not change.
+        if policy.secrets().is_none() || policy.is_private() || self.is_proven(cx) {
             cx.shared.timers.cancel(&timer);
         } else if !self.is_admitted() {
             return Err(Close::Refusal(self.id, CloseCode::SECRET_MISMATCH));

@@ -20,6 +20,8 @@ use crate::{
 #[derive(Clone, Default)]
 pub struct Policy {
     secrets: Option<Secrets>,
+    /// True if the secrets are those of the user's runtime directories.
+    is_private: bool,
     denied: BTreeSet<PeerId>,
     test: Option<Predicate>,
     validators: Vec<Arc<dyn TicketValidator>>,
@@ -38,6 +40,29 @@ impl Policy {
     /// channel binding that the transport reports with each connection.
     pub fn require_secret(&mut self, secrets: Secrets) {
         self.secrets = Some(secrets);
+        self.is_private = false;
+    }
+
+    /// Like [`require_secret`](Self::require_secret), for secrets that the driver reads again for each
+    /// new connection (LINK-50). A change of them revokes nothing.
+    #[doc(hidden)]
+    pub fn require_host_secrets(&mut self, secrets: Secrets) {
+        self.secrets = Some(secrets);
+        self.is_private = true;
+    }
+
+    /// Returns true if the node has no secret of its own, and admits only its user's processes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_private(&self) -> bool {
+        self.is_private
+    }
+
+    /// Returns true if the policy has a predicate.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_predicate(&self) -> bool {
+        self.test.is_some()
     }
 
     /// Returns the network secrets, or `None` if peers need none.

@@ -35,7 +35,8 @@ const KEYBOARD: &str = "qwertyuiopasdfghjklzxcvbnm";
 /// be one.
 ///
 /// Any one secret admits a peer, so key files and public keys are refused. Everything else on a line
-/// is part of its secret, including quotes and comments, which get [`warnings`](Self::warnings).
+/// is part of its secret. Quotes and comments get [`warnings`](Self::warnings), for which a node
+/// refuses the set.
 ///
 /// ```
 /// # mod mosaik { pub use mosaik_proto::links as network; }
@@ -99,12 +100,12 @@ pub enum SecretError {
          guesses this one would be admitted; write only the secrets, one per line"
     )]
     Document(usize),
-    /// The node is strict, and a line is probably a mistake.
-    #[error("strict access refuses the network secret: {0}")]
+    /// A line is probably a mistake.
+    #[error("the network secret is refused: {0}")]
     Suspicious(SecretWarning),
-    /// The node is strict, and the change would keep none of its secrets.
+    /// The change would keep none of the node's secrets.
     #[error(
-        "strict access refuses a change that keeps no previous network secret: add the new secret \
+        "a change that keeps no previous network secret is refused: add the new secret \
          first and then remove the old one, or restart the node"
     )]
     NoneKept,

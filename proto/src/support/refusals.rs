@@ -131,7 +131,9 @@ impl Refusal {
                 "give the peer a ticket that this node accepts (`mosaik ticket verify` checks one)"
             }
             (_, code) if code.is_about_secret() => {
-                "give both nodes the same secret (`with_secret`, MOSAIK_SECRET or MOSAIK_SECRET_FILE)"
+                "give both nodes the same secret (`with_secret`, MOSAIK_SECRET or MOSAIK_SECRET_FILE); \
+                 without one, a node admits only its own user's processes with the same runtime \
+                 directory (MOSAIK_RUNTIME_DIR), even over loopback"
             }
             (_, code) if code.is_about_layout() => {
                 "use the same type on both nodes, or give the changed version another name"

@@ -78,23 +78,16 @@ pub trait ExpiringInput: Send + Sync {
 }
 
 /// A flaw in the configuration of a [`TicketValidator`], with a text that names it and the remedy.
+/// Nodes refuse a validator that has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Weakness {
-    /// The validator may admit strangers. A node logs a warning, and a strict node refuses it.
+    /// The validator may admit strangers.
     #[error("{0}")]
     Risky(String),
-    /// The validator is known to admit strangers. Every node refuses it.
+    /// The validator is known to admit strangers.
     #[error("{0}")]
     Open(String),
-}
-
-impl Weakness {
-    /// Returns true if a node refuses a validator with this weakness.
-    #[must_use]
-    pub const fn is_refused(&self, strict: bool) -> bool {
-        strict || matches!(self, Self::Open(_))
-    }
 }
 
 macro_rules! forward {

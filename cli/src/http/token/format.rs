@@ -29,7 +29,7 @@ const AMBIGUOUS: &str = "the file's only word looks like a comment or a field, b
 
 const SHORT: &str = "a new token needs at least 16 characters, but a restart would take this word for \
                      one with all rights; replace it";
-const PLACEHOLDER: &str = "the token is a word that failed scripts leave, which --strict refuses; \
+const PLACEHOLDER: &str = "the token is a word that failed scripts leave; \
                            `openssl rand -hex 32` makes a good one";
 const DISABLED: &str = "only `#` begins a comment, and a restart would take this word for a token \
                         with all rights; remove it";

@@ -28,7 +28,7 @@
 //! process's single background thread ([`worker`]), which:
 //!
 //! - writes and removes files in batches;
-//! - checks every [`REFRESH_INTERVAL`] that our files still exist, recreates deleted files and directories,
+//! - checks every [`REFRESH_INTERVAL`] or [`LISTED_REFRESH_INTERVAL`] that our files still exist, recreates deleted files and directories,
 //!   and retries failed writes (full disk, no file descriptors);
 //! - scans the directory while there are subscriptions: every [`FAST_SCAN_INTERVAL`] while one of them is
 //!   younger than [`FAST_SCAN_PERIOD`], otherwise every [`SLOW_SCAN_INTERVAL`], and less often if there are many files. One scan serves all subscriptions. It
@@ -60,11 +60,13 @@ use mosaik_proto::{
 
 mod directories;
 mod file;
+mod secret;
 pub(crate) mod worker;
 
+pub use self::file::Admits;
 use self::{
     directories::Directories,
-    file::{Contents, LockedFile, Name, ReadOutcome},
+    file::{Contents, Details, LockedFile, Name, ReadOutcome},
     worker::Job,
 };
 use super::{
@@ -83,6 +85,9 @@ const READ_SPACING: Duration = Duration::from_micros(500);
 const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The interval at which our own files are checked and failed writes are retried.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// The same interval while a node searches for peers. A process that finds no record bootstraps its
+/// own groups after [`MEETING`](mosaik_proto::limits::MEETING), so a deleted one must return sooner.
+const LISTED_REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of files that one scan reads. Further files are ignored.
 const FILES_MAX: usize = 4096;
 /// The maximum number of times that one scan lists a directory whose files disappear meanwhile.
@@ -94,8 +99,8 @@ const ENTRIES_MAX: usize = 4 * FILES_MAX;
 #[derive(Clone)]
 pub struct HostBook {
     inner: Arc<Inner>,
-    /// The key of local inspection (INS-10) that the records published through this clone carry.
-    pub(super) inspection_key: Option<Digest>,
+    /// What the records that are published through this clone carry.
+    pub(super) details: Details,
 }
 
 struct Inner {
@@ -113,8 +118,8 @@ struct Requests {
     tokens: u64,
     /// The latest record of each changed publication, or `None` if it was withdrawn.
     changes: SortedMap<u64, Option<Record>>,
-    /// The network of each publication that specified one, and its key of local inspection.
-    networks: SortedMap<u64, (NetworkId, Option<Digest>)>,
+    /// The network of each publication that specified one, and its details.
+    networks: SortedMap<u64, (NetworkId, Details)>,
     subscriptions: SortedMap<u64, Arc<Subscription>>,
     /// True if a new subscription is waiting for its first scan.
     fresh: bool,
@@ -134,7 +139,7 @@ struct Files {
 struct Node {
     record: Record,
     network: Option<NetworkId>,
-    inspection_key: Option<Digest>,
+    details: Details,
     name: Name,
     /// The open file and its directory.
     locked_file: Option<(LockedFile, PathBuf)>,
@@ -191,7 +196,7 @@ impl HostBook {
         let (requests, files) = (Mutex::default(), Mutex::default());
         Self {
             inner: Arc::new(Inner { directories, netns, requests, files }),
-            inspection_key: None,
+            details: Details::default(),
         }
     }
 
@@ -220,12 +225,24 @@ impl HostBook {
     pub fn inspection_keys(&self) -> Vec<(NetworkId, PeerId, Digest)> {
         let mut keys = Vec::new();
         self.inner.read("", &SortedSet::new(), |contents, _| {
-            let Contents { record, network, inspection_key, .. } = contents;
-            keys.extend(
-                network.zip(inspection_key).map(|(network, key)| (network, record.peer, key)),
-            );
+            let Contents { record, network, details, .. } = contents;
+            let key = network.zip(details.inspection_key);
+            keys.extend(key.map(|(network, key)| (network, record.peer, key)));
         });
         keys
+    }
+
+    /// Returns whom each node of this network on this host admits. Blocks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admissions(&self, network: NetworkId) -> Vec<Admits> {
+        let mut all = Vec::new();
+        self.inner.read("", &SortedSet::new(), |contents, same_netns| {
+            if same_netns && contents.network == Some(network) {
+                all.push(contents.details.admits);
+            }
+        });
+        all
     }
 
     /// Returns the runtime directories that exist, and that only this user can change. Blocks.
@@ -279,7 +296,7 @@ impl AddressBook for HostBook {
         let token = {
             let requests = &mut *lock(&self.inner.requests);
             let token = requests.token();
-            requests.networks.insert(token, (network, self.inspection_key));
+            requests.networks.insert(token, (network, self.details));
             token
         };
         self.set(token, Some(record));
@@ -375,8 +392,9 @@ impl Inner {
     fn write(&self, node: &mut Node) -> io::Result<()> {
         let dir = self.directories.create_first()?;
         let (record, network, netns) = (node.record.clone(), node.network, self.netns.clone());
-        let inspection_key = node.inspection_key.filter(|_| directories::hides_files(dir));
-        let text = file::compose(&Contents { record, network, netns, inspection_key });
+        let inspection_key = node.details.inspection_key.filter(|_| directories::hides_files(dir));
+        let details = Details { inspection_key, ..node.details };
+        let text = file::compose(&Contents { record, network, netns, details });
         let name = node.name.successor();
         let locked_file = file::write(dir, &name, &text)?;
         let old_name = std::mem::replace(&mut node.name, name);
@@ -397,11 +415,11 @@ impl Inner {
             }
             (Some(record), None) => {
                 let name = Name::unique(record.peer);
-                let (network, key) = lock(&self.requests).networks.remove(&token).unzip();
+                let (network, details) = lock(&self.requests).networks.remove(&token).unzip();
                 let node = Node {
                     record,
                     network,
-                    inspection_key: key.flatten(),
+                    details: details.unwrap_or_default(),
                     name,
                     locked_file: None,
                     stale: true,
@@ -426,6 +444,10 @@ impl Inner {
                 first == Some(dir.as_path()) && locked_file.is_at(dir, &node.name)
             });
             node.stale |= !there;
+            if !there && node.locked_file.is_some() {
+                // Processes that have started meanwhile missed this node, so it has to find them.
+                files.read_at = None;
+            }
         }
     }
 }
@@ -489,6 +511,9 @@ impl Job for Inner {
         if retry {
             self.check(files);
             files.refresh_at = Some(now + REFRESH_INTERVAL);
+        }
+        if !subscriptions.is_empty() {
+            files.refresh_at = files.refresh_at.map(|at| at.min(now + LISTED_REFRESH_INTERVAL));
         }
         let touched: BTreeSet<_> = changes.keys().copied().collect();
         changes.into_iter().for_each(|(token, record)| self.change(files, token, record));

@@ -70,7 +70,8 @@ impl Reporter {
         report.pid = Some(process::id());
         env!("CARGO_PKG_VERSION").clone_into(&mut report.version);
         report.secrets = Some(self.shared.policy(|policy| {
-            policy.secrets().map(|it| it.fingerprints(&self.shared.network)).unwrap_or_default()
+            let own = policy.secrets().filter(|_| !policy.is_private());
+            own.map(|it| it.fingerprints(&self.shared.network)).unwrap_or_default()
         }));
         let mut reach = self.reach.status.read(Clone::clone);
         let catalog = self.shared.catalog();

@@ -11,7 +11,7 @@ use crate::limits;
 /// The length of a secret from `mosaik secret generate` or `openssl rand -hex 32`.
 const GENERATED_CHARS: usize = 64;
 
-/// A line that is used as a secret exactly as written, but is probably a mistake. The message has
+/// A line that is probably a mistake, so that nodes refuse it as a secret. The message has
 /// the line number and the likely cause, and none of the text, so it is safe to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} {cause}")]

@@ -7,6 +7,7 @@
 //! in <64 hexadecimal digits>               (the network, whether listed or not)
 //! netns net:[4026531833]                   (only on systems with network namespaces)
 //! inspect <64 hexadecimal digits>          (a secret; only with local inspection)
+//! admits user                              (or `without-secret`; absent if the node has a secret)
 //! addr 127.0.0.1:4433                      (up to ADDRS_MAX lines)
 //! ```
 //!
@@ -22,7 +23,7 @@ use std::{
     path::Path,
 };
 
-use mosaik_proto::{Digest, NetworkId, PeerId};
+use mosaik_proto::{Digest, NetworkId, PeerId, links::Policy};
 use mosaik_storage::internal::{AdvisoryLock as _, LockMode};
 
 use super::directories::{create_private, same_file};
@@ -105,8 +106,38 @@ pub(super) struct Contents {
     pub(super) network: Option<NetworkId>,
     /// The publisher's network namespace, on systems that have them.
     pub(super) netns: Option<String>,
+    pub(super) details: Details,
+}
+
+/// What a record tells the tools of its user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Details {
     /// The key with which a reader may inspect the node (INS-10).
-    pub(super) inspection_key: Option<Digest>,
+    pub(crate) inspection_key: Option<Digest>,
+    pub(crate) admits: Admits,
+}
+
+/// The proof that a node expected when it started, so that a client without a secret can match it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Admits {
+    /// That of the network's secret.
+    #[default]
+    WithSecret,
+    /// That of the runtime directory's secret.
+    User,
+    /// None: the node is open, or has other credentials.
+    WithoutSecret,
+}
+
+impl Admits {
+    pub(crate) const fn of(policy: &Policy) -> Self {
+        match policy.secrets() {
+            Some(_) if policy.is_private() => Self::User,
+            Some(_) => Self::WithSecret,
+            None => Self::WithoutSecret,
+        }
+    }
 }
 
 /// The result of reading a record file.
@@ -191,7 +222,7 @@ pub(super) fn write(dir: &Path, name: &Name, text: &str) -> io::Result<LockedFil
 }
 
 /// Formats the contents of a record file.
-pub(super) fn compose(Contents { record, network, netns, inspection_key }: &Contents) -> String {
+pub(super) fn compose(Contents { record, network, netns, details }: &Contents) -> String {
     let mut text = format!("{VERSION}\npeer {}\n", record.peer);
     let mut line = |word: &str, value: &dyn fmt::Display| {
         let _ = writeln!(text, "{word} {value}");
@@ -199,7 +230,12 @@ pub(super) fn compose(Contents { record, network, netns, inspection_key }: &Cont
     record.network.iter().for_each(|network| line("network", network));
     network.iter().for_each(|network| line("in", network));
     netns.iter().for_each(|netns| line("netns", netns));
-    inspection_key.iter().for_each(|key| line("inspect", key));
+    details.inspection_key.iter().for_each(|key| line("inspect", key));
+    match details.admits {
+        Admits::WithSecret => {}
+        Admits::User => line("admits", &"user"),
+        Admits::WithoutSecret => line("admits", &"without-secret"),
+    }
     record.addrs.iter().take(ADDRS_MAX).for_each(|addr| line("addr", addr));
     text
 }
@@ -217,7 +253,7 @@ fn parse_text(text: &str) -> Option<Contents> {
         return None;
     }
     let (mut peer, mut listed, mut network, mut netns) = (None, None, None, None);
-    let mut inspection_key = None;
+    let mut details = Details::default();
     let mut addrs = BTreeSet::new();
     for line in lines {
         match line.split_once(' ')? {
@@ -225,7 +261,9 @@ fn parse_text(text: &str) -> Option<Contents> {
             ("network", value) => listed = Some(NetworkId::from_bytes(hex(value)?)),
             ("in", value) => network = Some(NetworkId::from_bytes(hex(value)?)),
             ("netns", value) => netns = Some(value.to_owned()),
-            ("inspect", value) => inspection_key = hex(value).map(Digest::from_bytes),
+            ("inspect", value) => details.inspection_key = hex(value).map(Digest::from_bytes),
+            ("admits", "user") => details.admits = Admits::User,
+            ("admits", "without-secret") => details.admits = Admits::WithoutSecret,
             ("addr", value) => {
                 let addr: SocketAddr = value.parse().ok()?;
                 // Skip addresses that cannot be dialled.
@@ -237,7 +275,7 @@ fn parse_text(text: &str) -> Option<Contents> {
         }
     }
     let record = Record { peer: peer?, addrs, network: listed };
-    Some(Contents { record, network: listed.or(network), netns, inspection_key })
+    Some(Contents { record, network: listed.or(network), netns, details })
 }
 
 /// Parses exactly 64 hexadecimal digits.
@@ -268,7 +306,7 @@ mod tests {
                     record,
                     network,
                     netns: netns.map(str::to_owned),
-                    inspection_key: listed,
+                    details: Details { inspection_key: listed, admits: Admits::User },
                 };
                 assert_eq!(parse_text(&compose(&text)), Some(text));
             }
@@ -284,7 +322,8 @@ mod tests {
             network: Some(NetworkId::from_bytes([8; 32])),
         };
         let (network, netns) = (record.network, Some("net:[18446744073709551615]".to_owned()));
-        let text = compose(&Contents { record, network, netns, inspection_key: network });
+        let details = Details { inspection_key: network, admits: Admits::WithoutSecret };
+        let text = compose(&Contents { record, network, netns, details });
         assert!(text.len() as u64 <= SIZE_MAX, "{}", text.len());
         assert_eq!(parse_text(&text).unwrap().record.addrs.len(), ADDRS_MAX);
     }
