@@ -12,9 +12,7 @@ mod words;
 use std::{env, ffi::OsString};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use mosaik::__private::driver::values::{Empty, is_blank, repaired, switch, trimmed};
-
-use crate::restriction;
+use mosaik::__private::driver::values::{is_blank, repaired, switch, trimmed};
 
 const ROOT: &str = "MOSAIK";
 /// The commands that run as services. Each of their options has a variable.
@@ -22,8 +20,8 @@ const SERVERS: [&str; 3] = ["MOSAIK_SERVE", "MOSAIK_NODE", "MOSAIK_HTTP"];
 /// The network secret, which the library parses, and which must stay the same as in its programs.
 const SECRET: &str = "MOSAIK_SECRET";
 /// The variables that the library reads, and that belong to no option.
-const OF_LIBRARY: [&str; 4] =
-    [SECRET, "MOSAIK_RUNTIME_DIR", "MOSAIK_MALLOC_TRIM", "MOSAIK_SMOL_THREADS"];
+const OF_LIBRARY: [&str; 5] =
+    [SECRET, "MOSAIK_FOUNDERS", "MOSAIK_RUNTIME_DIR", "MOSAIK_MALLOC_TRIM", "MOSAIK_SMOL_THREADS"];
 
 /// The variables of all commands and of the library.
 pub(crate) struct Variables(Vec<Variable>);
@@ -124,11 +122,9 @@ pub(crate) fn bind(command: Command) -> Command {
 fn bind_option(option: Arg) -> Arg {
     let Some(value) = option.get_env().map(env::var_os) else { return option };
     let is_hidden = value.is_some_and(|value| {
-        if trimmed(&value).is_empty() {
-            // Service and container templates often define unused variables as empty.
-            return restriction::of(&option) != Some(Empty::Refused);
-        }
-        !is_switch(&option) && repaired(&value, is_list(&option)).is_some()
+        // Service and container templates often define unused variables as empty.
+        trimmed(&value).is_empty()
+            || !is_switch(&option) && repaired(&value, is_list(&option)).is_some()
     });
     if is_hidden {
         return option.env(None);

@@ -85,7 +85,7 @@ pub(crate) struct Arguments {
 pub(crate) struct Options {
     /// The file with the bearer token, or with lines of `name=NAME token=TOKEN read=NAMES
     /// write=NAMES`; created if missing, and reloaded [default: ~/.local/state/mosaik/http.token]
-    #[arg(long, value_name = "FILE", restriction = Empty::Warned)]
+    #[arg(long, value_name = "FILE", restriction = Empty::Refused)]
     token_file: Option<PathBuf>,
     /// Serve HTTPS with the certificate chain in this PEM file, which is reloaded
     #[arg(long, env = "MOSAIK_TLS_CERT", value_name = "FILE", restriction = Empty::Refused)]

@@ -6,12 +6,9 @@
 #[cfg(test)]
 mod tests;
 
-use clap::{Arg, ArgAction, Command};
+use clap::{Arg, Command};
 pub(crate) use mosaik::__private::driver::values::Empty;
 use mosaik::__private::driver::values::RESTRICTIONS;
-
-/// The id of `--strict`.
-pub(crate) const STRICT: &str = "strict";
 
 /// Marks an option where it is declared: `#[arg(restriction = Empty::Refused)]`.
 pub(crate) trait Restriction {
@@ -27,7 +24,7 @@ impl Restriction for Arg {
 /// Returns `None` unless the option is a restriction.
 pub(crate) fn of(option: &Arg) -> Option<Empty> {
     let found = option.get_value_terminator()?;
-    [Empty::Refused, Empty::Warned, Empty::Allowed].into_iter().find(|empty| found == mark(*empty))
+    [Empty::Refused, Empty::Allowed].into_iter().find(|empty| found == mark(*empty))
 }
 
 /// clap has no stable place for a program's own data. A value terminator with a NUL has no effect,
@@ -35,23 +32,13 @@ pub(crate) fn of(option: &Arg) -> Option<Empty> {
 const fn mark(empty: Empty) -> &'static str {
     match empty {
         Empty::Refused => "\0refused",
-        Empty::Warned => "\0warned",
         Empty::Allowed => "\0allowed",
     }
 }
 
-/// Adds the marks of the library, shows all marks in the help, and gives `--strict` to each command
-/// that has a use for it.
+/// Adds the marks of the library, and shows all marks in the help.
 pub(crate) fn complete(command: Command) -> Command {
-    let command =
-        command.mut_args(with_library_mark).mut_args(with_label).mut_subcommands(complete);
-    let may_warn = command.get_arguments().any(|option| of(option) == Some(Empty::Warned));
-    if !may_warn || command.get_arguments().any(|option| option.get_id() == STRICT) {
-        return command;
-    }
-    let strict = Arg::new(STRICT).long(STRICT).env("MOSAIK_STRICT").action(ArgAction::SetTrue);
-    let strict = strict.help("Refuse an empty restriction, instead of warning").help_heading(None);
-    command.arg(with_label(strict.restriction(Empty::Warned)))
+    command.mut_args(with_library_mark).mut_args(with_label).mut_subcommands(complete)
 }
 
 fn with_library_mark(option: Arg) -> Arg {

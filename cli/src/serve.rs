@@ -6,11 +6,12 @@
 mod audiences;
 
 use std::{
-    future::pending, net::SocketAddr, num::NonZeroUsize, pin::pin, process::ExitCode, thread,
+    env, future::pending, net::SocketAddr, num::NonZeroUsize, pin::pin, process::ExitCode, thread,
 };
 
 use clap::{Arg, Args, builder::Resettable};
 use mosaik::{
+    __private::driver::values::trimmed,
     Network, NetworkBuilder,
     collections::Store,
     json::{Api, Client, LIMITED_MEMBERS},
@@ -50,8 +51,8 @@ const WORKERS: usize = 4;
     ))
 )]
 pub(crate) struct Serve {
-    /// How many members must have joined before the first write: a majority of all [default: a
-    /// majority of --bootstrap and at least 2, or 1 without it]
+    /// How many members must have joined before the first write: a majority of all [default:
+    /// MOSAIK_FOUNDERS, or else a majority of --bootstrap and at least 2, or 1 without it]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     founders: Option<u8>,
     /// Manage the voters without an operator: a member that stops gives up its vote if three remain,
@@ -166,8 +167,13 @@ impl Serve {
     /// Adds the settings of this command to those of a node.
     fn configure(&self, builder: NetworkBuilder) -> NetworkBuilder {
         let seeds = input::seeds(&self.node.reach.bootstrap).len();
-        let founders = self.founders.map_or_else(|| input::default_founders(seeds), usize::from);
-        let mut builder = builder.with_data_dir(&self.node.data_dir).with_founders(founders);
+        let mut builder = builder.with_data_dir(&self.node.data_dir);
+        // Without founders, the library reads that variable.
+        let is_stated = env::var_os("MOSAIK_FOUNDERS").is_some_and(|it| !trimmed(&it).is_empty());
+        let default = (!is_stated).then(|| input::default_founders(seeds));
+        if let Some(founders) = self.founders.map(usize::from).or(default) {
+            builder = builder.with_founders(founders);
+        }
         if self.autopilot {
             builder = builder.with_autopilot();
         }

@@ -40,7 +40,7 @@ pub(crate) struct Put {
     #[arg(long, value_name = "JSON", allow_hyphen_values = true, value_parser = arguments::json)]
     priority: Option<String>,
     /// Only if there is no value yet
-    #[arg(long, conflicts_with = "Condition", restriction = Empty::Warned)]
+    #[arg(long, conflicts_with = "Condition", restriction = Empty::Refused)]
     if_absent: bool,
     #[command(flatten)]
     condition: Condition,
@@ -59,7 +59,7 @@ pub(crate) struct Del {
     #[arg(long, requires = "key", conflicts_with = "Condition")]
     prefix: bool,
     /// Remove at most this many of them
-    #[arg(long, value_name = "COUNT", requires = "prefix", restriction = Empty::Warned)]
+    #[arg(long, value_name = "COUNT", requires = "prefix", restriction = Empty::Refused)]
     limit: Option<u64>,
     #[command(flatten)]
     condition: Condition,
@@ -93,10 +93,10 @@ pub(crate) struct Touch {
 struct Condition {
     /// Only if this is the current value
     #[arg(long = "if", value_name = "JSON", allow_hyphen_values = true)]
-    #[arg(value_parser = arguments::json, restriction = Empty::Warned)]
+    #[arg(value_parser = arguments::json, restriction = Empty::Refused)]
     if_value: Option<String>,
     /// Only if the entry has this version
-    #[arg(long, value_name = "VERSION", restriction = Empty::Warned)]
+    #[arg(long, value_name = "VERSION", restriction = Empty::Refused)]
     if_version: Option<u64>,
 }
 

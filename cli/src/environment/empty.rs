@@ -1,30 +1,24 @@
 //! Finds the restrictions that are empty, as a template leaves them (CLI-02, CLI-03).
 
-use std::{env, ffi::OsString};
+use std::env;
 
 use clap::{Arg, parser::ValueSource};
 use mosaik::__private::driver::values::{is_void, trimmed};
 
 use super::{SECRET, Selected, Variables};
-use crate::restriction::{self, STRICT};
+use crate::restriction::{self, Empty};
 
 const SECRET_FILE: &str = "MOSAIK_SECRET_FILE";
 
 impl Variables {
     /// Warns of the empty restrictions of the running command, or refuses them.
     pub(crate) fn check_restrictions(&self, selected: &Selected<'_>) -> Result<(), String> {
-        // The library takes any value but `off` for `on`, and so a blank one too.
-        let is_blank = |value: OsString| !value.is_empty() && trimmed(&value).is_empty();
-        let is_strict = matches!(selected.matches.try_get_one(STRICT), Ok(Some(&true)))
-            || env::var_os("MOSAIK_STRICT").is_some_and(is_blank);
         let mut refusals = Vec::new();
         for option in selected.command.get_arguments() {
             let Some(empty) = restriction::of(option) else { continue };
             let Some(Found { cause, effect }) = self.find_empty(option, selected) else { continue };
-            if empty.is_refused(false) {
+            if empty == Empty::Refused {
                 refusals.push(cause);
-            } else if empty.is_refused(is_strict) {
-                refusals.push(format!("{cause}, which --strict refuses"));
             } else {
                 errln!("warning: {cause}{effect}; set a value, or remove it");
             }

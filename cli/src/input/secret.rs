@@ -14,14 +14,14 @@ use crate::restriction::{Empty, Restriction as _};
 #[derive(Args, Clone)]
 pub(crate) struct SecretOption {
     /// A file with the secret of a private network; or set MOSAIK_SECRET to the secret itself
-    #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE", restriction = Empty::Warned)]
+    #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE", restriction = Empty::Refused)]
     secret_file: Option<PathBuf>,
     /// Declare the network open: without a secret or tickets, every host that knows its name is admitted
     /// [default: without those, only this user's processes on this host]
     #[arg(long, env = "MOSAIK_OPEN_ACCESS")]
     open_access: bool,
     /// Refuse to run without a secret or tickets
-    #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Warned)]
+    #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Allowed)]
     strict: bool,
 }
 

@@ -13,7 +13,7 @@ use super::{check_generated, path, read, table};
 
 const PAGE: &str = "docs/reference/settings.md";
 /// The methods of the builder that a variable of `mosaik serve` stands for.
-const VARIABLES: [(&str, &str); 28] = [
+const VARIABLES: [(&str, &str); 29] = [
     ("require_ticket", "MOSAIK_REQUIRE_TICKET"),
     ("with_addresses", "MOSAIK_LISTEN"),
     ("with_announced_addresses", "MOSAIK_EXTERNAL_ADDR"),
@@ -30,6 +30,7 @@ const VARIABLES: [(&str, &str); 28] = [
     ("with_mdns", "MOSAIK_MDNS"),
     ("with_memory_limit", "MOSAIK_MEMORY_LIMIT"),
     ("with_network_id", "MOSAIK_NETWORK"),
+    ("with_open_access", "MOSAIK_OPEN_ACCESS"),
     ("with_port_mapping", "MOSAIK_PORT_MAPPING"),
     ("with_prometheus_addr", "MOSAIK_METRICS"),
     ("with_relay_mode", "MOSAIK_RELAY"),
@@ -45,8 +46,14 @@ const VARIABLES: [(&str, &str); 28] = [
 ];
 /// The defaults that a method's documentation does not state in one sentence.
 const DEFAULTS: [(&str, &str); 4] = [
-    ("with_addresses", "a free port on all interfaces; with `MOSAIK_BOOTSTRAP`, port 4400"),
-    ("with_founders", "1; with `MOSAIK_BOOTSTRAP`, a majority of the seeds and at least 2"),
+    (
+        "with_addresses",
+        "a free port, on loopback without credentials; with `MOSAIK_BOOTSTRAP`, port 4400",
+    ),
+    (
+        "with_founders",
+        "`MOSAIK_FOUNDERS`, or 1; with `MOSAIK_BOOTSTRAP`, a majority of the seeds and at least 2",
+    ),
     ("with_memory_limit", "the limit of the container, service or machine"),
     ("with_network_id", "the argument of `Network::builder`"),
 ];

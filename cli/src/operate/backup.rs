@@ -56,10 +56,10 @@ pub(crate) struct Restore {
     dir: Option<PathBuf>,
     /// Restore only this group, collection or store, after it was deleted; the others keep their data
     #[arg(short, long, value_name = "NAME", value_parser = input::name)]
-    #[arg(restriction = Empty::Warned)]
+    #[arg(restriction = Empty::Refused)]
     group: Option<String>,
     /// Only verify the backup and list its contents
-    #[arg(long, restriction = Empty::Warned)]
+    #[arg(long, restriction = Empty::Refused)]
     check: bool,
     /// Replace the groups in a directory that is not empty, and keep their files
     #[arg(long)]
@@ -69,7 +69,7 @@ pub(crate) struct Restore {
     reinsert: bool,
     /// Refuse a backup of any other network
     #[arg(short, long, env = "MOSAIK_NETWORK", value_name = "NAME", value_parser = input::name)]
-    #[arg(restriction = Empty::Warned)]
+    #[arg(restriction = Empty::Refused)]
     network: Option<String>,
     /// The id of the node, if the program supplies its key with `with_secret_key`
     #[arg(long)]

@@ -22,7 +22,7 @@ pub(crate) struct Delete {
     #[command(flatten)]
     target: Target,
     /// Delete only the collection of this name from the store that --group names
-    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Refused)]
     collection: Option<String>,
     #[command(flatten)]
     consent: Consent,

@@ -28,7 +28,7 @@ pub(crate) struct Remove {
     #[arg(value_name = "PEER", value_parser = input::name, required_unless_present_any = REMOTE)]
     second: Option<String>,
     /// Only this group or collection: its name, or a prefix of its id [default: all]
-    #[arg(short, long, value_parser = input::name, restriction = Empty::Warned)]
+    #[arg(short, long, value_parser = input::name, restriction = Empty::Refused)]
     group: Option<String>,
     #[command(flatten)]
     consent: Consent,

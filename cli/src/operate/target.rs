@@ -37,7 +37,7 @@ pub(super) struct AnyNode {
 #[derive(Args)]
 struct Scope {
     /// Only this group or collection: its name, or a prefix of its id [default: all]
-    #[arg(short, long, value_parser = input::name, restriction = Empty::Warned)]
+    #[arg(short, long, value_parser = input::name, restriction = Empty::Refused)]
     group: Option<String>,
     /// Timeout for each step that waits for the cluster
     #[arg(long, value_name = "DURATION", default_value = Target::TIMEOUT)]

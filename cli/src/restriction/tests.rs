@@ -9,7 +9,7 @@ use super::*;
 const HARMLESS: [&str; 10] = [
     // Grants and relaxations.
     "admins inspection allow-non-expiring never-expires leeway root insecure stale allow-stale yes \
-     replace reinsert",
+     replace reinsert open-access",
     // The identity that a process presents.
     "key ticket kid subject secret-encoding report-data MOSAIK_TICKET_ISSUE_PEER \
      MOSAIK_TICKET_ISSUE_ISSUER MOSAIK_TICKET_ISSUE_ALG MOSAIK_TICKET_KEYGEN_ALG \

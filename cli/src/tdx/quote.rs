@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
     network: Option<String>,
     /// How long the ticket is valid
     #[arg(long, value_name = "DURATION", default_value = "1d", requires = "peer")]
-    #[arg(restriction = Empty::Warned)]
+    #[arg(restriction = Empty::Refused)]
     lifetime: DurationArg,
     /// Write binary to this file instead of hex to standard output
     #[arg(long, value_name = "FILE")]

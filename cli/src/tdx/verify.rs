@@ -34,33 +34,33 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "TIME")]
     at: Option<Timestamp>,
     /// Requirements on the platform's TCB status and configuration
-    #[arg(long, default_value = "standard", ignore_case = true, restriction = Empty::Warned)]
+    #[arg(long, default_value = "standard", ignore_case = true, restriction = Empty::Refused)]
     policy: Preset,
     /// Reject collateral with a lower TCB evaluation data number
-    #[arg(long, value_name = "NUMBER", default_value_t = 0, restriction = Empty::Warned)]
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, restriction = Empty::Refused)]
     min_evaluation_number: u32,
     /// Expected MRTD (firmware)
-    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
+    #[arg(long, value_name = "HEX", restriction = Empty::Refused)]
     mrtd: Option<Measurement>,
     /// Expected RTMR0 (firmware configuration)
-    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
+    #[arg(long, value_name = "HEX", restriction = Empty::Refused)]
     rtmr0: Option<Measurement>,
     /// Expected RTMR1 (boot loader or kernel)
-    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
+    #[arg(long, value_name = "HEX", restriction = Empty::Refused)]
     rtmr1: Option<Measurement>,
     /// Expected RTMR2 (kernel command line and initial file system)
-    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
+    #[arg(long, value_name = "HEX", restriction = Empty::Refused)]
     rtmr2: Option<Measurement>,
     /// Expected RTMR3 (extended by the guest at run time)
-    #[arg(long, value_name = "HEX", restriction = Empty::Warned)]
+    #[arg(long, value_name = "HEX", restriction = Empty::Refused)]
     rtmr3: Option<Measurement>,
     #[command(flatten)]
     identity: Identity,
     /// The peer that the ticket must be bound to
-    #[arg(long, value_name = "ID", requires = "network", restriction = Empty::Warned)]
+    #[arg(long, value_name = "ID", requires = "network", restriction = Empty::Refused)]
     peer: Option<PeerId>,
     /// The network that the ticket must be bound to: its name or id
-    #[arg(long, value_name = "NAME", requires = "peer", restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", requires = "peer", restriction = Empty::Refused)]
     network: Option<String>,
     /// Trust this root certificate instead of Intel's; its private key can forge any quote
     #[arg(long, value_name = "FILE")]

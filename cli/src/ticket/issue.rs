@@ -37,22 +37,22 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
     /// An audience (`aud`) of the ticket; may be repeated
-    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", restriction = Empty::Refused)]
     audience: Vec<String>,
     /// A token id (`jti`), by which the ticket can be revoked
-    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", restriction = Empty::Refused)]
     id: Option<String>,
     /// How long the ticket is valid, such as 90s, 1h30m or 1w
-    #[arg(long, value_name = "DURATION", default_value = "1h", restriction = Empty::Warned)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", restriction = Empty::Refused)]
     expires_in: DurationArg,
     /// When the ticket expires: 2030-01-31, 2030-01-31T12:00:00Z or Unix seconds
-    #[arg(long, value_name = "TIME", conflicts_with = "expires_in", restriction = Empty::Warned)]
+    #[arg(long, value_name = "TIME", conflicts_with = "expires_in", restriction = Empty::Refused)]
     expires_at: Option<Timestamp>,
     /// Issue a non-expiring ticket, which validators reject unless they allow it
     #[arg(long, conflicts_with_all = ["expires_in", "expires_at"])]
     never_expires: bool,
     /// The time at which the ticket becomes valid
-    #[arg(long, value_name = "TIME", restriction = Empty::Warned)]
+    #[arg(long, value_name = "TIME", restriction = Empty::Refused)]
     not_before: Option<Timestamp>,
     /// The names that the peer may read on members with --rights, such as 'mails,config*' or '*'; may
     /// be repeated
@@ -63,7 +63,7 @@ pub(crate) struct Arguments {
     write: Vec<NameSet>,
     /// A custom claim; the value is JSON or a string; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
-    #[arg(restriction = Empty::Warned)]
+    #[arg(restriction = Empty::Refused)]
     claim: Vec<(String, String)>,
     /// Print a JSON object with the ticket, its id and its claims
     #[arg(long)]

@@ -11,15 +11,15 @@ use crate::{
 #[derive(Args)]
 pub(crate) struct Rules {
     /// The only accepted algorithm; required for secrets and for keys in hex or base64
-    #[arg(long, value_parser = input::algorithm, restriction = Empty::Warned)]
+    #[arg(long, value_parser = input::algorithm, restriction = Empty::Refused)]
     alg: Option<String>,
     /// A claim that tickets must have or list, such as realm_access.roles=reader; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = super::claim)]
-    #[arg(restriction = Empty::Warned)]
+    #[arg(restriction = Empty::Refused)]
     claim: Vec<(String, String)>,
     /// The claim that holds the peer's id; with aud or nonce, also identify the holder with --claim
     /// [default: sub]
-    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", value_parser = input::name, restriction = Empty::Refused)]
     peer_claim: Option<String>,
     /// Tolerated clock skew, up to 5m [default: 1m before `nbf`, none after `exp`]
     #[arg(long, value_name = "DURATION")]

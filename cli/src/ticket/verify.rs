@@ -25,13 +25,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE", required = true)]
     key: Vec<PathBuf>,
     /// The id of the peer that presents the ticket [default: accept any subject]
-    #[arg(long, value_name = "ID", restriction = Empty::Warned)]
+    #[arg(long, value_name = "ID", restriction = Empty::Refused)]
     peer: Option<PeerId>,
     /// An issuer that is accepted; may be repeated
-    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", restriction = Empty::Refused)]
     issuer: Vec<String>,
     /// An audience that is accepted; may be repeated
-    #[arg(long, value_name = "NAME", restriction = Empty::Warned)]
+    #[arg(long, value_name = "NAME", restriction = Empty::Refused)]
     audience: Vec<String>,
     #[command(flatten)]
     rules: super::Rules,
@@ -39,14 +39,11 @@ pub(crate) struct Arguments {
     #[arg(long)]
     allow_non_expiring: bool,
     /// Reject tickets whose remaining lifetime is longer than this
-    #[arg(long, value_name = "DURATION", restriction = Empty::Warned)]
+    #[arg(long, value_name = "DURATION", restriction = Empty::Refused)]
     max_lifetime: Option<DurationArg>,
     /// Refuse tickets that were issued longer ago than this
-    #[arg(long, value_name = "DURATION", restriction = Empty::Warned)]
+    #[arg(long, value_name = "DURATION", restriction = Empty::Refused)]
     max_age: Option<DurationArg>,
-    /// Refuse options that a strict node refuses, instead of warning
-    #[arg(long, env = "MOSAIK_STRICT", restriction = Empty::Warned)]
-    strict: bool,
     /// Verify as of this time instead of now
     #[arg(long, value_name = "TIME")]
     at: Option<Timestamp>,

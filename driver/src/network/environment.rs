@@ -16,9 +16,11 @@ use super::{config::Config, error::Error, failure_domain, inspect::Inspection};
 use crate::bootstrap::seed::{DEFAULT_PORT, Seeds as _};
 
 const PREFIX: &str = "MOSAIK_";
+const FOUNDERS: &str = "MOSAIK_FOUNDERS";
 /// The starts of the names that every node reads, or that concern only clients, the log, the HTTP
 /// gateway or Kubernetes. They are not reported as ignored.
-const READ_ELSEWHERE: [&str; 15] = [
+const READ_ELSEWHERE: [&str; 16] = [
+    "MOSAIK_OPEN_ACCESS",
     "MOSAIK_STRICT",
     "MOSAIK_MDNS",
     "MOSAIK_PORT",
@@ -77,7 +79,7 @@ impl Environment {
     /// Applies what depends on the final configuration, and accounts for all other variables.
     pub(super) fn finish(mut self, config: &mut Config) -> Result<(), Error> {
         self.apply_secrets(config);
-        self.refuse_restrictions(config);
+        self.refuse_restrictions();
         if !self.problems.is_empty() {
             return Err(Error::Environment(self.problems.join("; ")));
         }
@@ -108,12 +110,12 @@ impl Environment {
     }
 
     fn apply_addresses(&mut self, config: &mut Config, needs_known_port: bool) {
-        let mut udp = self.list("MOSAIK_LISTEN", values::listen);
-        if udp.is_empty() && config.addrs.is_empty() && needs_known_port {
-            udp.extend(values::listen(&DEFAULT_PORT.to_string()));
-        }
+        let udp = self.list("MOSAIK_LISTEN", values::listen);
         if !udp.is_empty() {
-            config.addrs = values::listen_addrs(&udp).into_iter().collect();
+            config.set_addrs(values::listen_addrs(&udp).into_iter().collect());
+        } else if config.addrs.is_empty() && needs_known_port {
+            let port = Vec::from_iter(values::listen(&DEFAULT_PORT.to_string()));
+            config.addrs = values::listen_addrs(&port).into_iter().collect();
         }
         let tcp = self.list("MOSAIK_LISTEN_TCP", values::listen);
         if !tcp.is_empty() {
@@ -122,7 +124,8 @@ impl Environment {
     }
 
     fn apply_membership(&mut self, config: &mut Config, seeds: usize) {
-        match self.value("MOSAIK_SERVE_FOUNDERS", values::founders) {
+        let of_every_node = self.value(FOUNDERS, values::founders);
+        match self.value("MOSAIK_SERVE_FOUNDERS", values::founders).or(of_every_node) {
             Some(count) => config.founders = Founders::Count(count.into()),
             None if seeds > 0 && config.founders == Founders::Anybody => {
                 config.founders = Founders::Count(values::default_founders(seeds));
@@ -160,6 +163,9 @@ impl Environment {
         #[cfg(feature = "prometheus")]
         {
             config.prometheus = Some(addr);
+            if !super::confinement::is_loopback(addr.ip()) {
+                config.access.leaves_host = Some("MOSAIK_METRICS");
+            }
         }
         #[cfg(not(feature = "prometheus"))]
         {
@@ -222,6 +228,18 @@ impl Environment {
     fn invalid(&mut self, name: &str, text: &str, cause: &str) {
         self.problems.push(format!("invalid value {text:?} for {name}: {cause}"));
     }
+}
+
+/// Every node reads its founders from the environment, but only if its program has set none.
+pub(super) fn read_founders(config: &mut Config) -> Result<(), Error> {
+    if config.secrets.ignore_env || config.founders != Founders::Anybody {
+        return Ok(());
+    }
+    let mut environment = Environment::of_process();
+    if let Some(count) = environment.value(FOUNDERS, values::founders) {
+        config.founders = Founders::Count(count.into());
+    }
+    environment.problems.pop().map_or(Ok(()), |problem| Err(Error::Environment(problem)))
 }
 
 /// Names the variables that choose the addresses, since port 4400 may be a default that nobody set.

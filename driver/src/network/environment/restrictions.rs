@@ -1,7 +1,7 @@
 //! Fails the start if a variable limits access in `mosaik serve`, and would not do so here.
 
 use super::{Environment, values};
-use crate::network::{access, config::Config};
+use crate::network::config::Config;
 
 /// A restriction of `mosaik serve` that needs code in a program. Those of the HTTP gateway are not
 /// listed, because the node has no gateway that they could protect.
@@ -20,21 +20,19 @@ pub struct Restriction {
 pub enum Empty {
     /// An error. This is the choice for every new restriction.
     Refused,
-    /// A warning, and an error on a strict node.
-    Warned,
-    /// A warning, also on a strict node. For a list of exclusions, which may well be empty.
+    /// A warning. For a list of exclusions, which may well be empty.
     Allowed,
 }
 
 /// The restrictions of a member. The CLI marks the options that have these variables.
 pub const RESTRICTIONS: [Restriction; 12] = [
     Restriction::new("MOSAIK_DENY", "Admission::deny", Empty::Allowed),
-    Restriction::new("MOSAIK_REQUIRE_TICKET", "NetworkBuilder::require_ticket", Empty::Warned),
-    Restriction::new("MOSAIK_ISSUER", "Jwt::allow_issuer", Empty::Warned),
-    Restriction::new("MOSAIK_AUDIENCE", "Jwt::allow_audience", Empty::Warned),
-    Restriction::new("MOSAIK_SERVE_ALG", "Jwt::with_key", Empty::Warned),
-    Restriction::new("MOSAIK_SERVE_CLAIM", "Jwt::require_claim", Empty::Warned),
-    Restriction::new("MOSAIK_SERVE_PEER_CLAIM", "Jwt::peer_claim", Empty::Warned),
+    Restriction::new("MOSAIK_REQUIRE_TICKET", "NetworkBuilder::require_ticket", Empty::Refused),
+    Restriction::new("MOSAIK_ISSUER", "Jwt::allow_issuer", Empty::Refused),
+    Restriction::new("MOSAIK_AUDIENCE", "Jwt::allow_audience", Empty::Refused),
+    Restriction::new("MOSAIK_SERVE_ALG", "Jwt::with_key", Empty::Refused),
+    Restriction::new("MOSAIK_SERVE_CLAIM", "Jwt::require_claim", Empty::Refused),
+    Restriction::new("MOSAIK_SERVE_PEER_CLAIM", "Jwt::peer_claim", Empty::Refused),
     Restriction::new("MOSAIK_MEMBERS", "CollectionConfig::require", Empty::Refused),
     Restriction::new("MOSAIK_SERVE_READERS", "Api::readers", Empty::Refused),
     Restriction::new("MOSAIK_SERVE_WRITERS", "Api::writers", Empty::Refused),
@@ -45,13 +43,6 @@ pub const RESTRICTIONS: [Restriction; 12] = [
 /// The restrictions that every node applies, if their names are exact.
 const OF_EVERY_NODE: [&str; 3] = ["MOSAIK_SECRET", "MOSAIK_SECRET_FILE", "MOSAIK_STRICT"];
 
-impl Empty {
-    /// Returns true if an empty value is an error.
-    pub fn is_refused(self, is_strict: bool) -> bool {
-        self == Self::Refused || self == Self::Warned && is_strict
-    }
-}
-
 impl Restriction {
     const fn new(variable: &'static str, method: &'static str, empty: Empty) -> Self {
         Self { variable, method, empty }
@@ -61,7 +52,11 @@ impl Restriction {
     fn is_default(&self, value: &str) -> bool {
         match self.variable {
             "MOSAIK_RIGHTS" => values::switch(value) == Ok(false),
-            _ => self.empty == Empty::Refused && value.eq_ignore_ascii_case("anybody"),
+            "MOSAIK_MEMBERS"
+            | "MOSAIK_SERVE_READERS"
+            | "MOSAIK_SERVE_WRITERS"
+            | "MOSAIK_SERVE_CREATORS" => value.eq_ignore_ascii_case("anybody"),
+            _ => false,
         }
     }
 }
@@ -89,7 +84,7 @@ impl Environment {
         ));
     }
 
-    pub(super) fn refuse_restrictions(&mut self, config: &Config) {
+    pub(super) fn refuse_restrictions(&mut self) {
         // A name with a byte-order mark or in lower case was still meant to restrict.
         self.variables.retain(|name, value| {
             let is_exact = *name == values::canonical(name);
@@ -112,7 +107,7 @@ impl Environment {
                         restriction.method
                     ));
                 }
-            } else if restriction.empty.is_refused(access::is_strict(config)) {
+            } else if restriction.empty == Empty::Refused {
                 self.problems.push(format!("{name} is empty. Remove it"));
             } else {
                 tracing::warn!("{name} is empty, and restricts nothing; remove it");

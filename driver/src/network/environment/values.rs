@@ -1,7 +1,7 @@
 //! Parsers for the settings that the environment and the CLI's options have in common.
 
 use std::{
-    net::{Ipv6Addr, SocketAddr, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::Path,
 };
 
@@ -121,10 +121,15 @@ pub fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
         .collect()
 }
 
-/// Parses the address at which metrics are served.
+/// Parses the address at which metrics are served. They have no authentication, so a bare port is on
+/// loopback.
 pub fn metrics_addr(text: &str) -> Result<SocketAddr, &'static str> {
-    let addr = listen_addr_or(text, METRICS_PORT).ok().filter(|addr| addr.port() != 0);
-    addr.ok_or("expected a port or an IP address, such as 9400 or 127.0.0.1:9400")
+    let text = &name(text)?;
+    let port = text.strip_prefix(':').unwrap_or(text).parse();
+    let addr = port.map(|port| (Ipv4Addr::LOCALHOST, port).into());
+    let addr = addr.or_else(|_| listen_addr_or(text, METRICS_PORT));
+    let addr = addr.ok().filter(|addr| addr.port() != 0);
+    addr.ok_or("expected a port or an IP address, such as 9400 or 0.0.0.0:9400")
 }
 
 /// Returns a majority of the members, given the number of seeds.

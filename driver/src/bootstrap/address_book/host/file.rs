@@ -382,7 +382,7 @@ mod tests {
         let path = dir.join(name.to_string());
         let text = |network| {
             let record = Record { peer: name.peer, addrs: BTreeSet::new(), network };
-            compose(&Contents { record, network, netns: None, inspection_key: None })
+            compose(&Contents { record, network, netns: None, details: Details::default() })
         };
         let first = write(&dir, &name, &text(None)).unwrap();
         let opened = File::open(&path).unwrap();
