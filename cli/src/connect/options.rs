@@ -200,8 +200,12 @@ impl Options {
     /// so it follows this user's nodes of the network, or else relies on its ticket.
     fn omits_proof(&self, network: NetworkId) -> bool {
         let local = HostBook::standard().admissions(network);
-        !local.contains(&Admits::User)
-            && (local.contains(&Admits::WithoutSecret) || !self.ticket.is_empty())
+        let has_ticket = !self.ticket.is_empty();
+        let names_nodes = !self.bootstrap.is_empty() || self.dht().is_some();
+        if local.contains(&Admits::User) {
+            return has_ticket && names_nodes;
+        }
+        has_ticket || local.contains(&Admits::WithoutSecret)
     }
 
     /// Where no node was found, and what to try.

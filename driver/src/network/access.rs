@@ -92,11 +92,12 @@ fn setting_for_other_hosts(config: &Config) -> Option<String> {
         return Some(format!("its address {addr} is not on loopback"));
     }
     let is_mdns_requested = sources.is_mdns_requested || is_switched_on("MOSAIK_MDNS");
+    let maps_port = sources.port_mapping.unwrap_or_else(|| is_switched_on("MOSAIK_PORT_MAPPING"));
     let enabled = [
         (sources.mdns && is_mdns_requested).then_some("mDNS"),
         #[cfg(feature = "dht")]
         sources.dht.as_ref().map(|_| "the DHT"),
-        (sources.port_mapping == Some(true)).then_some("port mapping"),
+        maps_port.then_some("port mapping"),
         config.access.leaves_host,
     ];
     enabled.into_iter().flatten().next().map(|setting| format!("{setting} reaches other hosts"))
@@ -104,6 +105,12 @@ fn setting_for_other_hosts(config: &Config) -> Option<String> {
 
 /// Loads the node's secrets, and says whom it admits without them.
 pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
+    let is_empty = env::var_os(STRICT_VARIABLE).is_some_and(|value| value.is_empty());
+    if is_empty && !config.secrets.ignore_env && !config.access.is_strict {
+        tracing::warn!(
+            "{STRICT_VARIABLE} is empty, so the node is not strict; set it to on or off"
+        );
+    }
     if let Some(secrets) = config.secrets.load()? {
         let fingerprints = secrets.fingerprints(&config.network).join(",");
         tracing::info!(count = secrets.count(), %fingerprints, "loaded the network secrets");
