@@ -53,7 +53,7 @@ pub enum Error {
     /// The node would leave its host, for the given reason, but has no secret, requires no ticket,
     /// has no admission predicate, and is not [open](crate::NetworkBuilder::with_open_access).
     #[error(
-        "the node did not start, and nothing was changed: {0}, but a node without credentials stays \
+        "the node did not start, and no data was changed: {0}, but a node without credentials stays \
          on its host. Run `mosaik secret generate network.secret`, copy that file to every host, \
          and set MOSAIK_SECRET_FILE=network.secret (`with_secret_file`). Or set \
          MOSAIK_OPEN_ACCESS=on (`with_open_access`) to admit every host that knows the network's name"

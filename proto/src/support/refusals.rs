@@ -63,7 +63,9 @@ impl Refusal {
             CloseCode::SECRET_REQUIRED => {
                 "the refusing node requires a network secret, and the other has none"
             }
-            CloseCode::SECRET_MISMATCH => "the nodes have different network secrets",
+            CloseCode::SECRET_MISMATCH => {
+                "the nodes have different network secrets, or one has none"
+            }
             CloseCode::SECRET_UNEXPECTED => {
                 "the refusing node has no network secret, and the other requires one"
             }
