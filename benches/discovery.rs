@@ -200,7 +200,8 @@ fn start(system: System, number: u16, events: Sender<Change>) -> Result<ChildGua
 /// Runs one mosaik node, which prints membership changes as Serf's log does.
 #[tokio::main(flavor = "current_thread")]
 async fn node(number: u16) -> Result<()> {
-    let builder = Network::builder("discovery bench").with_addresses(addr(number));
+    let builder =
+        Network::builder("discovery bench").with_open_access().with_addresses(addr(number));
     let builder = if number == 0 { builder } else { builder.with_bootstrap(addr(0).to_string()) };
     let network = builder.build().await?;
     let mut events = network.discovery().events();

@@ -79,7 +79,7 @@ async fn join(network: NetworkId, all: &mut Vec<Network>, count: usize) {
             Some(seed) => discovery.with_bootstrap(seed.clone()),
             None => discovery,
         };
-        Network::builder(network).with_discovery(discovery).build()
+        Network::builder(network).with_open_access().with_discovery(discovery).build()
     });
     all.extend(join_all(nodes).await.into_iter().map(|node| node.expect("the node starts")));
     let start = Instant::now();

@@ -3,17 +3,18 @@
 //!
 //! ```text
 //! cargo run --example bootstrap                            # the seed, on UDP port 4400
-//! cargo run --example bootstrap -- --join localhost:4400   # in other terminals, or on other hosts
+//! cargo run --example bootstrap -- --join localhost:4400   # in other terminals
 //! ```
 //!
 //! Only joining nodes need the seed. Connected nodes keep working without it.
 //!
-//! With the feature `dht`, nodes need no address: they find the seed in the Mainline DHT, by the
-//! network's name and secret. Give all hosts the same `MOSAIK_SECRET` (`mosaik secret generate`):
+//! For other hosts, give all of them the same `MOSAIK_SECRET_FILE` (`mosaik secret generate`), and
+//! the seed `--listen 0.0.0.0:4400`. With the feature `dht`, they then need no address: they find the
+//! seed in the Mainline DHT, by the network's name and secret.
 //!
 //! ```text
-//! cargo run --example bootstrap --features dht -- --dht public          # on a publicly reachable host
-//! cargo run --example bootstrap --features dht -- --dht public --join   # on other hosts
+//! cargo run --example bootstrap --features dht -- --dht public --listen 0.0.0.0:4400   # on a public host
+//! cargo run --example bootstrap --features dht -- --dht public --join                  # on other hosts
 //! ```
 
 use std::{net::SocketAddr, path::PathBuf, pin::pin};
@@ -37,8 +38,8 @@ struct Args {
     /// The name of the network to join
     #[arg(long, default_value = "bootstrap")]
     network: String,
-    /// The address on which the seed node listens
-    #[arg(long, default_value = "0.0.0.0:4400")]
+    /// The address on which the seed node listens; any but loopback needs a secret
+    #[arg(long, default_value = "127.0.0.1:4400")]
     listen: SocketAddr,
     /// The directory that stores the seed node's key, which determines its id
     #[arg(long, default_value = "data/bootstrap")]
@@ -57,8 +58,7 @@ async fn main() -> anyhow::Result<()> {
     };
     #[cfg(feature = "dht")]
     let builder = match args.dht.as_deref() {
-        // Strict access requires a secret, without which anyone who guesses the name could join.
-        Some("public") => builder.with_dht(mosaik::Dht::public()).with_strict_access(),
+        Some("public") => builder.with_dht(mosaik::Dht::public()),
         Some(node) => builder.with_dht(mosaik::Dht::at([node])),
         None => builder,
     };

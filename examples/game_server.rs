@@ -9,7 +9,7 @@
 //! ```
 //!
 //! All three vote on the map of scores, so any one can be killed and restarted. With `--no-threads`
-//! as its last argument, the game has a single thread.
+//! as its last argument, the game has a single thread. On several hosts, set `MOSAIK_SECRET_FILE` on all.
 
 use std::{net::SocketAddr, time::Duration};
 

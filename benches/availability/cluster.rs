@@ -159,6 +159,8 @@ impl Cluster {
         };
         command.current_dir(&self.dir).env("MOSAIK_MDNS", mdns).env("MOSAIK_PORT_MAPPING", "off");
         command.env("MOSAIK_RUNTIME_DIR", self.dir.join(format!("run{node}")));
+        // Processes with different runtime directories cannot connect as private nodes.
+        command.env("MOSAIK_OPEN_ACCESS", "on");
         command
     }
 }

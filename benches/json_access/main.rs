@@ -148,6 +148,8 @@ fn guest(program: &Path, dir: &Path, seeds: &[String], words: &[&str]) -> Comman
     command.args(words).args(["--network", member::NETWORK]);
     command.args(seeds.iter().flat_map(|seed| ["--bootstrap", seed]));
     command.env("MOSAIK_MDNS", "off").env("MOSAIK_RUNTIME_DIR", dir.join("guest.run"));
+    // Processes with different runtime directories cannot connect as private nodes.
+    command.env("MOSAIK_OPEN_ACCESS", "on");
     command
 }
 

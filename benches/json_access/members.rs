@@ -137,6 +137,8 @@ impl Members {
         command.args(words).env("MOSAIK_BOOTSTRAP", seeds.join(","));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         command.env("MOSAIK_RUNTIME_DIR", self.dir.join(format!("{host}.run")));
+        // Processes with different runtime directories cannot connect as private nodes.
+        command.env("MOSAIK_OPEN_ACCESS", "on");
         command
     }
 

@@ -57,6 +57,8 @@ impl Member {
         command.arg(role).arg(dir).args(seeds.iter().map(|seed| &seed.addr));
         command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
         command.env("MOSAIK_RUNTIME_DIR", dir.with_extension("run"));
+        // Processes with different runtime directories cannot connect as private nodes.
+        command.env("MOSAIK_OPEN_ACCESS", "on");
         let process = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let mut member = Self { process, addr: String::new() };
         member.addr = member.ask("addr")?;

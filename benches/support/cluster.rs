@@ -104,6 +104,8 @@ impl Cluster {
             command.arg("member").arg(&dir).args(self.members.iter().map(|seed| &seed.addr));
             command.env("MOSAIK_MDNS", "off").env("MOSAIK_PORT_MAPPING", "off");
             command.env("MOSAIK_RUNTIME_DIR", dir.with_extension("run"));
+            // Processes with different runtime directories cannot connect as private nodes.
+            command.env("MOSAIK_OPEN_ACCESS", "on");
             let process = ChildGuard::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
             let mut member = Member { number, process, addr: String::new() };
             member.addr = member.read_line()?;

@@ -8,8 +8,9 @@
 //! cargo run --example group-chat -- --nickname bob --color green
 //! ```
 //!
-//! On another host, pass the `--bootstrap` option that the first program prints. With
-//! `--data-dir data/alice`, alice keeps her identity and the history across restarts.
+//! For several hosts, set `MOSAIK_SECRET_FILE` on all (`mosaik secret generate`), and pass the
+//! `--bootstrap` option that the first program prints. With `--data-dir data/alice`, alice keeps her
+//! identity and the history across restarts.
 
 mod screen;
 

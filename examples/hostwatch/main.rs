@@ -1,7 +1,7 @@
 //! Monitors the load, memory and network traffic of every host that runs this program.
 //!
-//! Processes on one host find each other. A process on another host needs the address of one of
-//! them:
+//! Processes on one host find each other. For several hosts, set `MOSAIK_SECRET_FILE` on all
+//! (`mosaik secret generate`), and pass the address of one process to the others:
 //!
 //! ```text
 //! cargo run --example hostwatch -- --name alpha

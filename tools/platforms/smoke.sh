@@ -101,6 +101,9 @@ crash a
 
 step "Its backup starts a cluster of both platforms"
 expect '' "$native" restore a.backup x --yes
+# The platforms may have different runtime directories, so their nodes need a secret.
+"$native" secret generate network.secret
+export MOSAIK_SECRET_FILE=network.secret
 export MOSAIK_BOOTSTRAP=127.0.0.1:4401,127.0.0.1:4402,127.0.0.1:4403
 serve "$native" x --listen 127.0.0.1:4401
 await online "$native" x

@@ -82,6 +82,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let mut builder = Network::builder(options.network.as_str())
         .with_data_dir(options.dir)
+        .with_open_access()
         .with_addresses([(Ipv4Addr::LOCALHOST, 0).into()])
         .with_discovery(discovery::Config::builder().no_auto_bootstrap());
     if let Some(founders) = options.founders {

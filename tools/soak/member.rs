@@ -123,6 +123,7 @@ async fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let network = Network::builder(options.network.as_str())
         .with_secret_key(Digest::from(options.secret.as_str()))
+        .with_open_access()
         .with_addresses([SocketAddr::new(options.bind, 0)])
         .with_discovery(discovery::Config::builder().no_auto_bootstrap())
         .build()

@@ -34,6 +34,7 @@ pub(crate) fn node(end: &End) -> NetworkBuilder {
     #[cfg(feature = "aws-lc-rs")]
     let builder = builder.with_crypto_provider(rustls::crypto::aws_lc_rs::default_provider());
     builder
+        .with_open_access()
         .with_addresses([end.any_port()])
         .with_memory_budget(end.memory_budget)
         .with_congestion_control(end.congestion_control)
