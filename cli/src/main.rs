@@ -80,7 +80,7 @@ enum Command {
     Bench(bench::Arguments),
     /// Runs a seed node with a persistent identity that other nodes bootstrap from
     Node(Box<node::Arguments>),
-    /// Generates the shared secret of a private network
+    /// Generates the shared secret of a network
     #[command(subcommand)]
     Secret(keys::SecretCommand),
     /// Generates node keys and prints node ids

@@ -9,7 +9,7 @@
 //! | phase | meaning | ends with |
 //! |---|---|---|
 //! | (dialling) | the transport is connecting | `LinkUp`, `DialFailed` |
-//! | `AwaitProof` | private network only: waiting for the peer's proof of the secret | proof, timeout |
+//! | `AwaitProof` | only with secrets: waiting for the peer's proof of the secret | proof, timeout |
 //! | `AwaitHello` | connected, waiting for the peer's hello | hello, timeout |
 //! | `AwaitReady` | listener only: hello accepted and answered | `Ready` or any channel, timeout |
 //! | `Admitted` | usable by the other cores; both sides may open channels | closed, replaced, idle |
@@ -22,7 +22,7 @@
 //! ordered relative to each other, so the listener's first channel could overtake its hello
 //! (LINK-02).
 //!
-//! **Private networks** (LINK-21). If the policy has [`Secrets`], the dialler first sends `Proof`, a
+//! **Network secrets** (LINK-21). If the policy has [`Secrets`], the dialler first sends `Proof`, a
 //! MAC of the connection's channel binding, and the listener answers a valid one with its own.
 //! Neither sends its `Hello` before it has verified the other's proof.
 //!

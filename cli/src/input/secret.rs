@@ -13,7 +13,7 @@ use crate::restriction::{Empty, Restriction as _};
 // the node reads `MOSAIK_SECRET`.
 #[derive(Args, Clone)]
 pub(crate) struct SecretOption {
-    /// A file with the secret of a private network; or set MOSAIK_SECRET to the secret itself
+    /// A file with the network's secret; or set MOSAIK_SECRET to the secret itself
     #[arg(long, env = "MOSAIK_SECRET_FILE", value_name = "FILE", restriction = Empty::Refused)]
     secret_file: Option<PathBuf>,
     /// Declare the network open: without a secret or tickets, every host that knows its name is admitted

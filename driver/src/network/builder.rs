@@ -373,7 +373,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let seeds = ["a.example:4400", "b.example:4400"];
-    /// let network = mosaik::Network::builder("my-app").with_bootstrap(seeds).build().await?;
+    /// let builder = mosaik::Network::builder("my-app").with_secret_file("network.secret");
+    /// let network = builder.with_bootstrap(seeds).build().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -767,6 +768,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # async fn example<L: Launch>(builder: NetworkBuilder<L>) -> Result<(), Box<dyn std::error::Error>> {
     /// let network = builder
     ///     .with_data_dir("/var/lib/shop")
+    ///     .with_secret_file("network.secret")
     ///     .with_bootstrap("seed.example:4400")
     ///     .build()
     ///     .await?;

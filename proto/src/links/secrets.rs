@@ -1,4 +1,4 @@
-//! The shared secrets of a private network, and the keys and names that derive from them.
+//! The shared secrets of a network, and the keys and names that derive from them.
 
 mod key_formats;
 mod shape;
@@ -24,7 +24,7 @@ const FINGERPRINT_BYTES: usize = 2;
 /// The letters of a keyboard, row by row.
 const KEYBOARD: &str = "qwertyuiopasdfghjklzxcvbnm";
 
-/// The shared secrets of a private network: usually one, and two during a rotation.
+/// The shared secrets of a network: usually one, and two during a rotation.
 ///
 /// Two nodes connect if they have a secret in common. The order does not matter. A set is never
 /// empty, holds only derived keys, and prints nothing but its size.

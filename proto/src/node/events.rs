@@ -113,7 +113,7 @@ pub enum Event {
     // --- from the host ---
     /// The local entry was re-signed. This must be a node's first event.
     LocalEntry(SignedPeerEntry),
-    /// The application changed the admission policy. A node of a private network needs its policy
+    /// The application changed the admission policy. A node with secrets needs its policy
     /// before the first connection.
     Admission(links::Policy),
     /// The connection limits changed. They apply to new connections.

@@ -347,7 +347,7 @@ async fn consume(node: Node, mut consumer: Consumer<Item>, view: Arc<Mutex<View>
     }
 }
 
-/// A host with the wrong secret gets no peer record (`docs/reference/guarantees.md#private-networks`).
+/// A host with the wrong secret gets no peer record (`docs/reference/guarantees.md#network-secrets`).
 async fn watch_catalog(node: Node) {
     let network = node.network();
     let secrets = network.inspect().await.and_then(|report| report.secrets);
