@@ -23,6 +23,7 @@ mod operating;
 mod permissions;
 #[cfg(unix)]
 mod pipes;
+mod private_nodes;
 #[cfg(unix)]
 mod remote;
 #[cfg(unix)]

@@ -7,8 +7,8 @@ use mosaik_testkit::CommandOutput;
 use crate::host::Host;
 
 const VOID: [&str; 6] = ["", " \r", "\u{feff}", " , ", "\"\"", "''"];
-/// The restrictions whose empty variable has always been an error.
-const AUDIENCES: [&str; 4] = ["--members", "--readers", "--writers", "--creators"];
+/// The restrictions whose empty variable gets only a warning.
+const MAY_BE_EMPTY: [&str; 2] = ["--deny", "--strict"];
 
 struct Restriction {
     command: String,
@@ -64,7 +64,7 @@ fn is_refused(ran: &CommandOutput, flag: &str, variable: &str) -> bool {
 
 /// CLI-02, CLI-03, CLI-11
 #[test]
-fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
+fn an_empty_restriction_stops_its_command() {
     let host = Host::new();
     let mut restrictions = BTreeMap::new();
     find_restrictions(&host, "", &mut restrictions);
@@ -73,16 +73,12 @@ fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
         assert!(restrictions.contains_key(&format!("MOSAIK_{known}")), "{known}");
     }
     for (variable, Restriction { command, flag, takes_json, reads_variable }) in &restrictions {
-        // The variable of `--strict` has no effect beside the option.
-        let strict = if flag == "--strict" { "MOSAIK_STRICT=on" } else { "--strict" };
         for value in VOID.into_iter().filter(|value| !(*takes_json && *value == "\"\"")) {
-            let mut run = host.command(&format!("{command} {strict}"));
-            let ran = CommandOutput::of(run.arg(format!("{flag}={value}")));
+            let ran = CommandOutput::of(host.command(command).arg(format!("{flag}={value}")));
             assert!(is_refused(&ran, flag, variable), "{command} {flag}={value:?}: {ran:?}");
             let denies_nobody = flag == "--deny" && VOID[..3].contains(&value);
             if flag != "--strict" && !denies_nobody {
-                let mut run = host.command(&format!("{command} MOSAIK_STRICT=on"));
-                let ran = CommandOutput::of(run.env(variable, value));
+                let ran = CommandOutput::of(host.command(command).env(variable, value));
                 assert!(is_refused(&ran, flag, variable), "{variable}={value:?}: {ran:?}");
             }
         }
@@ -90,7 +86,7 @@ fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
         let ran =
             CommandOutput::of(host.command(&format!("{command} --unknown")).env(variable, ""));
         if ran.err.contains(&format!("warning: {variable} is empty")) {
-            assert!(*reads_variable && !AUDIENCES.contains(&flag.as_str()), "{variable}");
+            assert!(*reads_variable && MAY_BE_EMPTY.contains(&flag.as_str()), "{variable}");
         } else {
             let ran = CommandOutput::of(host.command(command).env(variable, ""));
             assert!(is_refused(&ran, flag, variable), "{variable}: {ran:?}");
@@ -101,22 +97,17 @@ fn every_restriction_but_the_deny_list_stops_a_strict_command_if_it_is_empty() {
 
 /// CLI-03, CLI-04
 #[tokio::test]
-async fn a_member_with_an_empty_claim_warns_and_logs_its_rules_unless_it_is_strict() {
+async fn a_member_refuses_an_empty_claim_and_logs_its_rules() {
     let host = Host::new();
     host.run("ticket keygen issuer.pem").await;
     let serve = "serve data --require-ticket issuer.pem --issuer a\u{1b} MOSAIK_SERVE_CLAIM=";
-    host.assert_refused(&format!("{serve} --strict"), "MOSAIK_SERVE_CLAIM is empty").await;
+    host.assert_refused(serve, "MOSAIK_SERVE_CLAIM is empty").await;
     assert!(!host.0.join("data").exists());
 
-    let member = host.start(serve);
-    member.wait_for_line("This is");
-    member.wait_for_log("warning: MOSAIK_SERVE_CLAIM is empty, so --claim is not set");
-    member.wait_for_log(r#"ticket_required=true issuer_keys="issuer.pem" issuers=["a\u{1b}"]"#);
-    member.wait_for_log("claims=[]");
-    drop(member);
-
     // The option replaces the variable.
-    let member = host.start(&format!("{serve} --strict --claim env=production"));
+    let member = host.start(&format!("{serve} --claim env=production"));
+    member.wait_for_line("This is");
+    member.wait_for_log(r#"ticket_required=true issuer_keys="issuer.pem" issuers=["a\u{1b}"]"#);
     member.wait_for_log(r#"claims=["env=production"]"#);
     assert!(!member.log().contains("is empty"));
 }

@@ -233,17 +233,12 @@ fn a_required_claim_matches_json_or_its_text() {
 fn a_chosen_peer_claim_needs_a_claim_that_identifies_the_holder() {
     let (dir, google) = (TempDir::new(), "https://accounts.google.com");
     run_ok(&dir, "keygen key", "");
-    for (issuer, options, expected) in [
-        ("own", "", 0),
-        ("own", "--strict", 2),
-        (google, "", 1),
-        (google, &format!("--issuer {google}"), 2),
-    ] {
+    for (issuer, options) in [("own", ""), (google, ""), (google, &format!("--issuer {google}"))] {
         let issue = format!("issue --key key --subject 7 --issuer {issuer} --audience {PEER}");
         let ticket = format!("Bearer {}", run_ok(&dir, &issue, ""));
         let verify = format!("verify --key key --peer-claim aud {options}");
         let (code, _, err) = run(&dir, &verify, &ticket);
-        assert!(code == expected && err.contains("identifies the holder"), "{verify}: {err}");
+        assert!(code == 2 && err.contains("identifies the holder"), "{verify}: {err}");
         run_ok(&dir, &format!("{verify} --claim sub=7"), &ticket);
     }
 }

@@ -90,6 +90,8 @@ impl Namespaces {
     fn command(name: &str, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", name]).arg(program);
+        // Like simulated hosts, these have no strangers.
+        command.env("MOSAIK_OPEN_ACCESS", "on");
         command
     }
 

@@ -158,7 +158,9 @@ impl Node {
             Loss::AllowList => allows_all.store(false, Relaxed),
             Loss::Denied => self.network.admission().deny(loser.peer()),
             Loss::RemovedSecret => {
-                self.network.admission().set_secrets([NEW_SECRET]).expect("a valid secret");
+                for secrets in [&[OLD_SECRET, NEW_SECRET][..], &[NEW_SECRET]] {
+                    self.network.admission().set_secrets(secrets).expect("a step of a rotation");
+                }
             }
         }
     }

@@ -134,7 +134,7 @@ async fn a_stranger_that_is_dialled_gets_the_record_unless_there_is_a_secret() -
         let builder = Network::builder(id).with_discovery(no_auto_bootstrap());
         let pass = Pass::new("parties");
         let builder = match setting {
-            Setting::Open => builder,
+            Setting::Open => builder.with_open_access(),
             Setting::Secret => builder.with_secret(OLD_SECRET),
             Setting::Tickets => builder.require_ticket(pass),
         };

@@ -1,4 +1,4 @@
-//! Tests how secrets are read as people save them, and what strict access refuses.
+//! Tests how secrets are read as people save them, and which of them a node refuses.
 
 use std::{env, process::Command};
 
@@ -222,11 +222,12 @@ async fn link_30_a_strict_node_is_never_open() {
     let strict = || builder().with_strict_access();
     assert!(matches!(strict().build().await, Err(Error::OpenNetwork)));
     assert!(matches!(strict().with_admission(|_| true).build().await, Err(Error::OpenNetwork)));
+    assert!(matches!(strict().with_open_access().build().await, Err(Error::OpenNetwork)));
 
     let node = strict().require_ticket(Pass::new("pass")).build().await.expect("tickets suffice");
     assert!(node.admission().is_strict());
     node.admission().forget_tickets();
-    let stranger = builder().build().await.expect("an open node");
+    let stranger = builder().with_open_access().build().await.expect("an open node");
     assert!(soon(stranger.discovery().sync_with(node.local().addr())).await.is_err());
 }
 
@@ -247,18 +248,17 @@ async fn link_30_the_variable_makes_any_program_strict() {
 }
 
 #[tokio::test]
-async fn link_30_a_strict_node_refuses_what_others_warn_about() {
+async fn link_29_a_node_refuses_likely_mistakes() {
     let (dir, quoted) = (TempDir::new(), format!("\"{NEW}\""));
-    let strict = || builder().with_strict_access();
-    let error = strict().with_secret(OLD).with_secret(&quoted).build().await.expect_err("quotes");
+    let error = builder().with_secret(OLD).with_secret(&quoted).build().await.expect_err("quotes");
     assert!(matches!(error, Error::Secret(SecretError::Suspicious(_))), "{error}");
     dir.write("secret", format!("{OLD}\n{quoted}"));
-    let error = strict().with_secret_file(dir.join("secret")).build().await.expect_err("quotes");
+    let error = builder().with_secret_file(dir.join("secret")).build().await.expect_err("quotes");
     assert!(error.to_string().contains("line 2 has quotes"), "{error}");
     assert!(std::error::Error::source(&error).is_none(), "the message is not repeated");
 
     dir.write("secret", OLD);
-    let node = strict().with_secret_file(dir.join("secret")).build().await.expect("a node");
+    let node = builder().with_secret_file(dir.join("secret")).build().await.expect("a node");
     let path = dir.join("secret").display().to_string();
     let is_refused = |cause: &str| {
         let is_line =
@@ -302,21 +302,21 @@ async fn the_log_names_mistakes_and_the_secrets_in_use() {
     assert!(logged(OLD));
     replace(&both);
     eventually(|| logged(&both)).await;
-    assert_eq!(log::lines("keeps no previous") + log::lines("as written"), 0);
+    assert_eq!(log::lines("failed to reload"), 0);
 
     std::fs::remove_file(dir.join("secret")).expect("removed");
     eventually(|| log::lines("failed to reload") == 1).await;
     assert_eq!(held(&node).await, fingerprints(&both));
 
-    let joined = format!("{OLD}{NEW}");
-    replace(&joined);
-    eventually(|| logged(&joined)).await;
-    assert_eq!((log::lines("keeps no previous"), log::lines("line 1 looks like two")), (1, 1));
+    replace(&format!("{OLD}{NEW}"));
+    eventually(|| log::lines("line 1 looks like two") == 1).await;
+    assert_eq!(held(&node).await, fingerprints(&both));
 
     let named = format!("SECRET={NEW}");
-    node.admission().set_secrets([&named]).expect("only a warning");
-    assert!(logged(&named) && log::lines("keeps no previous") == 2);
-    let _other = builder().with_secret(&named).build().await.expect("only a warning");
-    assert_eq!(log::lines("line 1 starts with a name"), 2);
+    let changed = node.admission().set_secrets([&named]).expect_err("a name").to_string();
+    let started = builder().with_secret(&named).build().await.expect_err("a name").to_string();
+    for error in [changed, started] {
+        assert!(error.contains("line 1 starts with a name") && !shows_a_secret(&error), "{error}");
+    }
     assert!(!shows_a_secret(&log::warnings()));
 }

@@ -16,10 +16,8 @@ fn weak() -> Jwt {
     Jwt::with_key(KEY).peer_claim("aud")
 }
 
-fn builder(network: NetworkId, strict: bool) -> NetworkBuilder {
-    let builder = Network::builder(network).with_secret(network.to_string());
-    let builder = builder.with_discovery(no_auto_bootstrap());
-    if strict { builder.with_strict_access() } else { builder }
+fn builder(network: NetworkId) -> NetworkBuilder {
+    Network::builder(network).with_secret(network.to_string()).with_discovery(no_auto_bootstrap())
 }
 
 #[tokio::test]
@@ -31,13 +29,12 @@ async fn a_node_does_not_start_with_a_validator_that_it_refuses() {
         |it, jwt| it.with_inspection(Inspection::with_ticket(jwt)),
     ];
     for place in places {
-        for (jwt, strict, starts) in [
-            (weak(), false, true),
-            (weak(), true, false),
-            (google(), false, false),
-            (google().require_claim("email", "a@example.org"), true, true),
+        for (jwt, starts) in [
+            (weak(), false),
+            (google(), false),
+            (google().require_claim("email", "a@example.org"), true),
         ] {
-            match soon(place(builder(NetworkId::random(), strict), jwt).build()).await {
+            match soon(place(builder(NetworkId::random()), jwt).build()).await {
                 Ok(_) => assert!(starts),
                 Err(error) => {
                     assert!(!starts && matches!(error, Error::WeakValidator(_)), "{error}")
@@ -48,26 +45,27 @@ async fn a_node_does_not_start_with_a_validator_that_it_refuses() {
 }
 
 #[tokio::test]
-async fn a_weak_validator_admits_nobody_on_a_strict_node() -> anyhow::Result<()> {
+async fn a_weak_validator_admits_nobody() -> anyhow::Result<()> {
     let id = NetworkId::random();
-    let (strict, lax) = (builder(id, true).build().await?, builder(id, false).build().await?);
-    for node in [&strict, &lax] {
+    let (guarded, peer) = (builder(id).build().await?, builder(id).build().await?);
+    for node in [&guarded, &peer] {
         let me = node.local().id();
         let issuer = JwtTicketBuilder::new(KEY).subject("anyone").audience(me.to_string());
         node.discovery().add_ticket(issuer.expires_in(Duration::hours(1)).build(&me))?;
     }
-    discover_all([&strict, &lax]).await;
+    discover_all([&guarded, &peer]).await;
 
-    let allowed = lax.streams().producer::<u8>().require_ticket(weak()).build()?;
-    let _admitted = strict.streams().consume::<u8>();
+    let identifying = weak().require_claim("sub", "anyone");
+    let allowed = peer.streams().producer::<u8>().require_ticket(identifying).build()?;
+    let _admitted = guarded.streams().consume::<u8>();
     soon(allowed.when().subscribed()).await;
 
     let _producer =
-        strict.streams().producer::<u8>().with_stream_id("out").require_ticket(weak()).build()?;
-    let _refused = lax.streams().consumer::<u8>().with_stream_id("out").build();
-    eventually_async(async || lax.why("out").await.to_string().contains(Refusal::Unnamed.text()))
+        guarded.streams().producer::<u8>().with_stream_id("out").require_ticket(weak()).build()?;
+    let _refused = peer.streams().consumer::<u8>().with_stream_id("out").build();
+    eventually_async(async || peer.why("out").await.to_string().contains(Refusal::Unnamed.text()))
         .await;
-    let group = strict.groups().with_key(GroupKey::random()).require_ticket(weak()).join();
-    assert!(group.config().authorize_peer(&lax.discovery().me()).is_err());
+    let group = guarded.groups().with_key(GroupKey::random()).require_ticket(weak()).join();
+    assert!(group.config().authorize_peer(&peer.discovery().me()).is_err());
     Ok(())
 }

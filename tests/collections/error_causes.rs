@@ -93,7 +93,11 @@ fn a_client_without_seeds_is_told_that_the_only_peer_refuses_it() {
 fn a_refused_voter_is_advised_to_recover_only_once_its_peers_are_gone() {
     let mut nodes = modelled(3);
     let [(a, map), (b, _on_b), (c, _on_c)] = nodes.voters(|it| it.with_secret(SECRET));
-    let set_secret = |secret| a.network.admission().set_secrets([secret]).expect("a secret");
+    let set_secret = |secret| {
+        for secrets in [&[SECRET, OTHER_SECRET][..], &[secret]] {
+            a.network.admission().set_secrets(secrets).expect("a step of a rotation");
+        }
+    };
     let is_refused = || matches!(blocked(&map), Some(Blocked::Refused { .. }));
     set_secret(OTHER_SECRET);
     nodes.wait_until(is_refused);

@@ -22,7 +22,10 @@ fn outside(host: u8) -> SocketAddr {
 }
 
 fn on_loopback() -> NetworkBuilder {
-    Network::builder("loopback").with_books(Books::isolated()).with_addresses(([127, 0, 0, 1], 0))
+    Network::builder("loopback")
+        .with_open_access()
+        .with_books(Books::isolated())
+        .with_addresses(([127, 0, 0, 1], 0))
 }
 
 /// Starts a node on loopback, whose local seed relays for a remote node that accepts TCP. Returns

@@ -10,6 +10,7 @@ mod link_cleanup;
 mod loopback;
 mod manual_entries;
 mod peer_search;
+mod private_nodes;
 mod relay;
 mod round_trips;
 mod secrets;

@@ -81,6 +81,7 @@ async fn settings_that_cannot_work_are_refused() {
     );
     for addr in ["0.0.0.0:4400", "192.0.2.1:0"] {
         let built = Network::builder("nowhere")
+            .with_open_access()
             .with_external_addr(addr.parse().expect("an address"))
             .build()
             .await;

@@ -27,8 +27,10 @@ const PROOF: u8 = 3;
 function!(Price = u64 -> u64, "price");
 stream!(Jobs = u64, "jobs");
 
+/// Returns the builder of a node with these secrets, which is open if there are none.
 fn builder(id: NetworkId, secrets: &[&str]) -> NetworkBuilder {
     let builder = Network::builder(id)
+        .with_open_access()
         .with_discovery(no_auto_bootstrap())
         .with_addresses(([127, 0, 0, 1], 0));
     // On a busy machine, a timeout must not replace the refusal that a test expects.
@@ -327,7 +329,7 @@ async fn only_an_exposed_open_node_warns_and_no_output_has_the_secret() {
     }
     log::record(tracing::Level::TRACE);
     let (id, pass) = (NetworkId::random(), crate::common::Pass::new("pass"));
-    let exposed = || Network::builder(id).with_discovery(no_auto_bootstrap());
+    let exposed = || Network::builder(id).with_open_access().with_discovery(no_auto_bootstrap());
     let mut shown = format!("{:?}", exposed().with_secret(OLD).with_secret("hunter2"));
     let (a, b) = (start(exposed().with_secret(OLD)).await, start(builder(id, &[OLD, NEW])).await);
     let _others = (start(exposed().require_ticket(pass)).await, start(builder(id, &[])).await);

@@ -2,10 +2,15 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use mosaik::{Bytes, Wait, embed::Threads};
-use mosaik_testkit::alone::in_own_namespace;
+use mosaik::{
+    Bytes, Wait,
+    discovery::EndpointAddr,
+    driver::book::Books,
+    embed::{Driver, Threads},
+};
+use mosaik_testkit::{alone::in_own_namespace, blocking::eventually};
 
-use super::own_loop::{OwnLoop, TokioPeer};
+use super::own_loop::{BUDGET, OwnLoop, TokioPeer};
 
 /// Lets a node on tokio dial the loop at `ip`, and the loop dial a second one there. Each must
 /// receive an item.
@@ -68,4 +73,31 @@ fn datagrams_that_are_not_for_the_node_are_ignored() {
         own.driver.receive("[::1]:9".parse().unwrap(), &vec![0xc0; length]);
     }
     own.finish(network.discovery().sync_with(peer.network.local().addr())).unwrap();
+}
+
+/// LINK-30: each datagram arrives from another host first, and then from this one. The test has no
+/// sockets, so nothing is sent to these addresses.
+#[test]
+fn a_private_node_on_all_interfaces_does_not_answer_another_host() {
+    let [bound, local, remote] =
+        ["0.0.0.0:1", "127.0.0.1:2", "192.0.2.1:2"].map(|addr| addr.parse::<SocketAddr>().unwrap());
+    for (is_open, answered) in [(true, remote), (false, local)] {
+        let [mut listener, mut dialler] = [bound, local].map(|it| Driver::new(it, Threads::None));
+        let builder = listener.builder("embed").with_books(Books::isolated());
+        let builder = if is_open { builder.with_open_access() } else { builder };
+        let node = builder.build().wait().unwrap();
+        let seed = EndpointAddr::new(node.local().id(), [SocketAddr::new(local.ip(), 1)]);
+        let peer = dialler.builder("embed").with_books(Books::isolated()).with_bootstrap(seed);
+        let _peer = peer.build().wait().unwrap();
+        let answer = eventually(|| {
+            dialler.run(BUDGET);
+            while let Some(packet) = dialler.poll_transmit() {
+                listener.receive(remote, &packet.data);
+                listener.receive(local, &packet.data);
+            }
+            listener.run(BUDGET);
+            listener.poll_transmit()
+        });
+        assert_eq!(answer.to, answered);
+    }
 }

@@ -21,8 +21,11 @@ fn assert_refused(builder: NetworkBuilder, text: &str) {
 fn features_that_need_threads_are_refused_without_them() {
     let own = OwnLoop::new(Threads::None);
     let dir = TempDir::new();
-    assert_refused(own.builder().with_mdns(true), "mDNS needs a thread");
-    assert_refused(own.builder().with_port_mapping(true), "port mapping needs a thread");
+    assert_refused(own.builder().with_open_access().with_mdns(true), "mDNS needs a thread");
+    assert_refused(
+        own.builder().with_open_access().with_port_mapping(true),
+        "port mapping needs a thread",
+    );
     assert_refused(own.builder().with_books(Books::with_host_dir(dir.path())), "address book");
     #[cfg(feature = "prometheus")]
     assert_refused(own.builder().with_prometheus_addr(own.addr()), "Prometheus");

@@ -53,8 +53,12 @@ async fn vote(launch: impl Launch, args: &[String], told: impl Future<Output = (
     told.await;
 }
 
+/// The node is open, because the two voters may have different runtime directories.
 fn on_loopback<L: Launch>(launch: L, name: &str) -> NetworkBuilder<L> {
-    NetworkBuilder::new(name).with_runtime(launch).with_addresses(([127, 0, 0, 1], 0))
+    NetworkBuilder::new(name)
+        .with_runtime(launch)
+        .with_open_access()
+        .with_addresses(([127, 0, 0, 1], 0))
 }
 
 /// A voter in this process, and one in another.

@@ -16,13 +16,14 @@ use mosaik::{
 use mosaik_testkit::{alone::in_own_process, eventually, size::pick, soon};
 
 use crate::{
-    common::{Data2, no_auto_bootstrap, node},
+    common::{Data2, no_auto_bootstrap},
     hostile::peers::{
         Hostile, Victim, counted,
         entries::{Fields, item, signed, wall},
         memory,
         peer::{Pipe, Raw},
         report,
+        victim::open_node,
     },
 };
 
@@ -194,6 +195,7 @@ async fn replays_change_nothing() -> anyhow::Result<()> {
     let key = SecretKey::generate();
     let start = || {
         let builder = Network::builder(network)
+            .with_open_access()
             .with_discovery(no_auto_bootstrap())
             .with_secret_key(key.clone());
         soon(builder.build())
@@ -301,7 +303,7 @@ async fn ten_thousand_invented_peers() -> anyhow::Result<()> {
     println!("a death was noticed {gone:?} after it, {:?} after the flood", died - start);
 
     // A real producer of that stream is found among the invented ones.
-    let real = node(network, no_auto_bootstrap()).await;
+    let real = open_node(network).await;
     let producer = real.streams().producer::<Data2>().with_stream_id(stream).build()?;
     soon(sync_until_done(&real, &victim.node)).await?;
     soon(producer.send(Data2(1))).await?;

@@ -16,7 +16,7 @@ use mosaik::{
 use mosaik_testkit::{alone::in_own_process, eventually, size::pick, soon, timeout};
 
 use crate::{
-    common::{Data2, no_auto_bootstrap, node},
+    common::Data2,
     hostile::peers::{
         Hostile, Victim, counted,
         counts::refused,
@@ -24,6 +24,7 @@ use crate::{
         memory,
         peer::{accept, announced, subscribe},
         report,
+        victim::open_node,
         victim::patient,
     },
 };
@@ -105,7 +106,7 @@ async fn fill_the_links(links: usize, crowd: usize) {
     assert!((links - 1 - links / 50..links).contains(&alive), "{alive} of {links}");
     assert!(busy >= (crowd - links) / 2, "{busy} were refused");
     assert_eq!(refused(&victim.node, "busy"), busy as u64);
-    let friend = node(*victim.node.network_id(), no_auto_bootstrap()).await;
+    let friend = open_node(*victim.node.network_id()).await;
     victim.node.discovery().dial(friend.local().addr()).await;
     let linked = || victim.node.discovery().catalog().rtt(&friend.local().id()).is_some();
     eventually(linked).await;

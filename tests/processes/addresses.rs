@@ -37,8 +37,8 @@ async fn announced_addresses_follow_the_interfaces() {
         return;
     }
     let outside: SocketAddr = "192.0.2.7:4433".parse().expect("an address");
-    let node = Network::builder("lease").with_announced_addresses(outside).build().await;
-    let node = node.expect("a node");
+    let node = Network::builder("lease").with_open_access().with_announced_addresses(outside);
+    let node = node.build().await.expect("a node");
     let told = |ip: &str| node.local().addr().addrs.iter().any(|addr| addr.ip().to_string() == ip);
     assert!(told("127.0.0.1") && !told("10.77.0.1"));
     ip("addr add 10.77.0.1/24 dev a0");
@@ -77,16 +77,20 @@ async fn an_address_with_a_scope_is_dialled() {
     }
     let at = link_local(9_000).await;
     let any = BTreeSet::from([SocketAddr::from((Ipv6Addr::UNSPECIFIED, 9_000))]);
-    let listener =
-        Network::builder("scope").with_addresses(any).with_discovery(no_auto_bootstrap());
+    let listener = Network::builder("scope")
+        .with_open_access()
+        .with_addresses(any)
+        .with_discovery(no_auto_bootstrap());
     let listener = listener.build().await.expect("a node");
     // One dialler uses every interface; the other's socket is itself bound to an address with a
     // scope.
     let mut own = at;
     own.set_port(0);
     for from in [BTreeSet::new(), BTreeSet::from([own])] {
-        let dialler =
-            Network::builder("scope").with_addresses(from).with_discovery(no_auto_bootstrap());
+        let dialler = Network::builder("scope")
+            .with_open_access()
+            .with_addresses(from)
+            .with_discovery(no_auto_bootstrap());
         let dialler = dialler.build().await.expect("a node");
         let met = soon(dialler.discovery().sync_with((listener.local().id(), at))).await;
         assert_eq!(met, Ok(()), "dialled {at}");

@@ -21,6 +21,7 @@ mod nat_traversal;
 mod offline;
 mod orders;
 mod own_loop_guide;
+mod private_nodes;
 mod readme;
 mod restart;
 mod soak;

@@ -46,7 +46,12 @@ async fn nodes_meet_through_a_dht() -> anyhow::Result<()> {
     let localhost = std::net::Ipv4Addr::LOCALHOST;
     let dht = driver::book::mainline::Testnet::builder(3).bind_address(localhost).build()?;
     let id = NetworkId::random();
-    let node = || isolated(id).with_addresses((localhost, 0)).with_dht(Dht::at(&dht.bootstrap));
+    let node = || {
+        isolated(id)
+            .with_open_access()
+            .with_addresses((localhost, 0))
+            .with_dht(Dht::at(&dht.bootstrap))
+    };
     let (a, b) = (start(node()).await, start(node()).await);
     assert_delivers(&a, &b).await;
     Ok(())

@@ -134,11 +134,11 @@ fn commands_work_when_all_shared_keys_are_taken_or_damaged() {
 #[test]
 fn no_key_is_kept_in_a_runtime_directory_that_others_can_write_to() {
     let host = Host::new();
-    let service = Service::start(&host, "a");
+    let service = Service::start_open(&host, "a");
     let shared = host.0.join("shared");
     fs::create_dir(&shared).unwrap();
     fs::set_permissions(&shared, Permissions::from_mode(0o777)).unwrap();
-    let mut command = host.cli(&format!("call guests -n shop -b {}", service.seed));
+    let mut command = host.cli(&format!("call guests --open-access -n shop -b {}", service.seed));
     command.env("MOSAIK_RUNTIME_DIR", &shared).env("TMPDIR", host.0.path());
     assert_eq!(CommandOutput::of(&mut command).success(), "1");
     assert_eq!(fs::read_dir(&shared).unwrap().count(), 0);
@@ -147,9 +147,10 @@ fn no_key_is_kept_in_a_runtime_directory_that_others_can_write_to() {
 #[test]
 fn keys_are_reused_without_a_usable_home() {
     let host = Host::new();
-    let service = Service::start(&host, "a");
+    let service = Service::start_open(&host, "a");
     let guests = |home: Option<&str>| {
-        let mut command = host.cli(&format!("call guests -n shop -b {}", service.seed));
+        let mut command =
+            host.cli(&format!("call guests --open-access -n shop -b {}", service.seed));
         command.env_remove("MOSAIK_RUNTIME_DIR").env("TMPDIR", host.0.path());
         CommandOutput::of(command.envs(home.map(|home| ("HOME", host.0.join(home))))).success()
     };

@@ -26,7 +26,7 @@ fn an_unused_variable_gets_a_warning_with_the_nearest_name() {
         ("node", "MOSAIK_SECERT", "MOSAIK_SECRET"),
         ("http", "MOSAIK_TOKEN_FILE", "MOSAIK_HTTP_TOKEN_FILE"),
         ("put", "MOSAIK_NETWROK", "MOSAIK_NETWORK"),
-        ("ticket verify", "MOSAIK_STRCT", "MOSAIK_STRICT"),
+        ("get", "MOSAIK_STRCT", "MOSAIK_STRICT"),
     ] {
         let warnings = warnings(command, &[(unused, "confidential")]);
         let [warning] = &warnings[..] else { panic!("{unused}: {warnings:?}") };

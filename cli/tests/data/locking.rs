@@ -206,10 +206,10 @@ fn a_nested_command_with_the_same_key_is_refused_at_once() {
 #[test]
 fn a_copy_of_the_key_on_another_host_waits_behind_the_holder() {
     let [host, other] = [Host::new(), Host::new()];
-    let service = Service::start(&host, "a");
+    let service = Service::start_open(&host, "a");
     let app = host.ok("key generate app.key");
     fs::copy(host.0.join("app.key"), other.0.join("app.key")).unwrap();
-    let client = format!("--key app.key -n shop -b {}", service.seed);
+    let client = format!("--key app.key --open-access -n shop -b {}", service.seed);
     let options = format!("{client} --ttl 1h");
     let mut holder = Process::start("holder", &mut lock(&host, &options, "echo held; cat"));
     holder.next_line();

@@ -40,7 +40,17 @@ impl Service {
     /// Starts a service with the data directory `name`, and waits until it serves all names. It
     /// joins the other services of `host`.
     pub(crate) fn start(host: &Host, name: &str) -> Self {
+        Self::with_env(host, name, &[])
+    }
+
+    /// Starts a service for clients that have another runtime directory, and pass `--open-access`.
+    pub(crate) fn start_open(host: &Host, name: &str) -> Self {
+        Self::with_env(host, name, &[("MOSAIK_OPEN_ACCESS", "on")])
+    }
+
+    fn with_env(host: &Host, name: &str, variables: &[(&str, &str)]) -> Self {
         let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
+        command.envs(variables.iter().copied());
         command.args(["--exact", "data::service::process", "--ignored", "--nocapture"]);
         command.env("APP_DATA", host.0.join(name)).env("APP_BOOK", host.0.join("book"));
         let process = Process::start(name, &mut command);

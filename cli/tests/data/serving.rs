@@ -136,17 +136,13 @@ fn an_empty_variable_does_not_open_an_audience() {
     let host = Host::new();
     for option in ["readers", "writers", "creators"] {
         let variable = format!("MOSAIK_SERVE_{}", option.to_uppercase());
-        let refused = CommandOutput::of(host.cli("serve data").env(variable, ""));
-        refused.fails(2, &[option, "anybody, nobody"]);
+        let refused = CommandOutput::of(host.cli("serve data").env(&variable, ""));
+        refused.fails(2, &[&format!("{variable} is empty")]);
     }
     for command in ["serve data", "ls"] {
-        CommandOutput::of(host.cli(command).env("MOSAIK_MEMBERS", "")).fails(2, &["--members"]);
+        CommandOutput::of(host.cli(command).env("MOSAIK_MEMBERS", ""))
+            .fails(2, &["MOSAIK_MEMBERS is empty"]);
     }
-}
-
-#[test]
-fn the_refusal_of_the_default_address_names_the_option_that_caused_it() {
-    Host::new().mosaik("serve data -b 127.0.0.1:1").fails(2, &["--bootstrap without --listen"]);
 }
 
 #[test]

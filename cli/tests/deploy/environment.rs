@@ -29,7 +29,7 @@ fn node_07_no_restriction_of_serve_is_ignored() {
     for variable in variables {
         let expected = match variable {
             "MOSAIK_SECRET_FILE" => "cannot use the network secret file".into(),
-            "MOSAIK_STRICT" => "strict access refuses an open network".into(),
+            "MOSAIK_STRICT" => "strict access needs credentials".into(),
             _ => format!("{variable} is set, but this program does not apply it"),
         };
         let home = TempDir::new();

@@ -78,7 +78,7 @@ fn nothing_leaves_loopback_without_a_secret_or_tickets() {
         "--listen 127.0.0.1 --listen [::]:4400",
         "--listen-tcp 4400",
         "--http 0.0.0.0:4480",
-        "--metrics 9400",
+        "--metrics 0.0.0.0:9400",
         "--bootstrap a,b,c",
         "--bootstrap tcp://b:4400 --listen 127.0.0.1",
         &format!("--external-addr {}:4400", host.addr),
@@ -87,8 +87,7 @@ fn nothing_leaves_loopback_without_a_secret_or_tickets() {
     ];
     for options in options {
         let ran = CommandOutput::of(&mut host.command(&format!("mosaik serve data {options}")));
-        let option = options.split(' ').next().expect("an option");
-        ran.fails(2, &[option, "needs a secret or tickets"]);
+        ran.fails(2, &["without credentials stays on its host", "mosaik secret generate"]);
     }
     let empty = "MOSAIK_SECRET= mosaik serve other --listen 4400";
     CommandOutput::of(&mut host.command(empty)).fails(2, &["secret"]);

@@ -111,9 +111,9 @@ async fn a_failed_requirement_shows_the_tags_of_the_refused_node() {
 #[tokio::test]
 async fn ins_10_a_client_without_the_directory_sees_a_node_without_inspection() {
     let (host, elsewhere) = (Host::new(), Host::new());
-    let node = builder(&host).with_tags("matcher").build().await.unwrap();
+    let node = builder(&host).with_open_access().with_tags("matcher").build().await.unwrap();
     assert!(node.discovery().me().functions().is_empty());
-    let top = format!("top --once -n shop -b {}", address(&node));
+    let top = format!("top --once --open-access -n shop -b {}", address(&node));
     let (outside, _) = tokio::join!(
         elsewhere.expect_output(&top, 3, &["no-report"]),
         host.expect_output(&top, 0, &["matcher"]),

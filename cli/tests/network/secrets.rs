@@ -53,7 +53,9 @@ async fn commands_take_the_secret_from_a_file_or_the_environment() {
 
     let why = format!("why till -n shop -b {addr}");
     host.expect_output(&format!("{why} --secret-file secret MOSAIK_SECRET={other}"), 0, &[]).await;
-    host.expect_output(&why, 3, &["secret mismatch", "requires a network secret"]).await;
+    host.expect_output(&why, 3, &["secret mismatch", "--secret-file"]).await;
+    let open = format!("{why} --open-access");
+    host.expect_output(&open, 3, &["secret mismatch", "requires a network secret"]).await;
     let top = format!("top --once --json -n shop -b {addr} MOSAIK_SECRET={other}");
     let ran = host.expect_output(&top, 3, &[r#""cause":"secret""#, "different network"]).await;
     assert!(!ran.out.contains("till") && !ran.out.contains(&other));
@@ -88,10 +90,10 @@ async fn every_command_refuses_key_files_and_takes_the_strict_option() {
     for command in [NODE, "top -n shop --once", "why x -n shop", "bench"] {
         for (setting, text) in [
             ("--secret-file key.pem", "line 1 is key armour"),
-            ("--strict", "refuses an open network"),
-            ("MOSAIK_STRICT=on", "refuses an open network"),
-            ("--strict --secret-file named", "line 2 starts with a name"),
-            (&format!("--strict MOSAIK_SECRET=\"{secret}\""), "line 1 has quotes"),
+            ("--strict", "needs credentials"),
+            ("MOSAIK_STRICT=on", "needs credentials"),
+            ("--secret-file named", "line 2 starts with a name"),
+            (&format!("MOSAIK_SECRET=\"{secret}\""), "line 1 has quotes"),
             // The file takes precedence over the variable.
             (&format!("MOSAIK_SECRET_FILE=key.pem MOSAIK_SECRET={secret}"), "key armour"),
         ] {
@@ -101,7 +103,7 @@ async fn every_command_refuses_key_files_and_takes_the_strict_option() {
         }
     }
     let ran = host.run("why x -n shop --timeout 1ms --secret-file named MOSAIK_STRICT=off").await;
-    assert!(ran.code == 3 && ran.err.contains("line 2 starts with a name"), "{ran:?}");
+    assert!(ran.code == 2 && ran.err.contains("line 2 starts with a name"), "{ran:?}");
     // A client of a network that requires tickets has no secret.
     host.0.write("jwt", host.run("ticket issue --key key.pem --subject a").await.out);
     assert_eq!(host.run("why x -n shop --timeout 1ms --strict --ticket jwt").await.code, 3);
@@ -161,14 +163,17 @@ async fn the_metrics_count_each_kind_of_mismatch() {
     for (setting, dialler, reason) in [
         (private.as_str(), Some(&other), "secret_mismatch"),
         (private.as_str(), None, "secret_required"),
-        ("", Some(&other), "secret_unexpected"),
+        ("--open-access", Some(&other), "secret_unexpected"),
+        ("", Some(&other), "secret_mismatch"),
     ] {
         let host = Host::new();
         let addr = reserved_addr();
         let seed = host.start(&format!("{NODE} --metrics {addr} {setting}"));
         let started = next_json(&seed, |_| true);
-        let builder =
-            host.builder("till").with_bootstrap(started["bootstrap"][0].as_str().unwrap());
+        let builder = host
+            .builder("till")
+            .with_open_access()
+            .with_bootstrap(started["bootstrap"][0].as_str().unwrap());
         let builder = dialler.into_iter().fold(builder, mosaik::NetworkBuilder::with_secret);
         let _till: Network = builder.build().await.unwrap();
         let is_counted = || {

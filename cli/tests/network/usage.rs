@@ -75,7 +75,8 @@ async fn a_node_reloads_the_key_that_it_requires() {
     let started = next_json(&node, |_| true);
     let seed = started["bootstrap"][0].as_str().unwrap();
     host.0.write("secret", secret);
-    let peer: Network = host.builder("peer").with_bootstrap(seed).build().await.unwrap();
+    let peer = host.builder("peer").with_open_access().with_bootstrap(seed);
+    let peer: Network = peer.build().await.unwrap();
     let id = peer.local().id();
     let issuer = JwtTicketBuilder::new(Hs256::secret(secret).unwrap()).subject("pod");
     let issuer = issuer.claim("node", id.to_string()).expires_in(mosaik_testkit::long_timeout());
@@ -85,16 +86,14 @@ async fn a_node_reloads_the_key_that_it_requires() {
 
 /// TKT-07
 #[tokio::test]
-async fn a_node_warns_of_a_weak_peer_claim_or_refuses_it() {
+async fn a_node_refuses_a_weak_peer_claim() {
     let host = Host::new();
     host.run("ticket keygen key").await;
     let node = format!("{NODE} --require-ticket key --peer-claim aud");
-    for more in ["--strict", "MOSAIK_STRICT=on", "--issuer https://gitlab.com"] {
+    for more in ["", "MOSAIK_STRICT=off", "--issuer https://gitlab.com"] {
         host.assert_refused(&format!("{node} {more}"), "identifies the holder").await;
     }
-    let node = host.start(&node);
-    node.wait_for_line("started");
-    node.wait_for_log("may admit strangers");
+    host.start(&format!("{node} --claim sub=7")).wait_for_line("started");
 }
 
 #[tokio::test]
@@ -154,7 +153,7 @@ async fn a_busy_port_has_an_exit_code_that_the_service_retries() {
 #[tokio::test]
 async fn errors_of_tcp_addresses_name_their_option() {
     let (host, taken) = (Host::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let node = "node -n shop -l 127.0.0.1:0";
+    let node = "node -n shop -l 127.0.0.1:0 --open-access";
     let ran = soon(host.run(&format!("{node} --listen-tcp {}", taken.local_addr().unwrap()))).await;
     assert!(ran.code == 4 && ran.err.contains("address with --listen-tcp"), "{ran:?}");
     let ran = soon(host.run(&format!("{node} --external-addr tcp://192.0.2.7:443"))).await;
@@ -178,7 +177,7 @@ async fn variables_list_issuers_audiences_and_claims() {
     let lists = format!("MOSAIK_ISSUER=i,j MOSAIK_AUDIENCE=a,b MOSAIK_NODE_CLAIM={claims}");
     let node = host.start(&format!("{NODE} --require-ticket key {lists}"));
     let started = next_json(&node, |_| true);
-    let peer = host.builder("peer").with_secret_key(peer_key);
+    let peer = host.builder("peer").with_open_access().with_secret_key(peer_key);
     let peer: Network =
         peer.with_bootstrap(started["bootstrap"][0].as_str().unwrap()).build().await.unwrap();
     peer.discovery().add_ticket(mosaik::tickets::Jwt::ticket(&jwt)).unwrap();

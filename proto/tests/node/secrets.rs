@@ -27,6 +27,8 @@ const OPEN: &str = "";
 const PROOF: u8 = 3;
 const DELAY: Duration = Duration::from_millis(10);
 const SECOND: Duration = Duration::from_secs(1);
+/// How long a private node holds a proof that does not match.
+const SECRET_REREAD: Duration = SECOND;
 
 /// The nodes `a` and `b`, with every action that they have emitted.
 struct Pair {
@@ -59,6 +61,23 @@ impl Pair {
             policy.require_secret(secrets.parse().unwrap());
         }
         self.step(node, Event::Admission(policy));
+    }
+
+    /// Gives a node the secrets of its runtime directories.
+    fn set_private(&mut self, node: usize, secrets: &str) {
+        let mut policy = Policy::everybody();
+        policy.require_host_secrets(secrets.parse().unwrap());
+        self.step(node, Event::Admission(policy));
+    }
+
+    /// Lets the private node `a` dial the private node `b`, until the first proof has arrived.
+    fn private(secrets: [&str; 2]) -> Self {
+        let mut pair = Self::new(secrets);
+        pair.set_private(0, secrets[0]);
+        pair.set_private(1, secrets[1]);
+        pair.step(0, pair.nodes.dial(1));
+        pair.run_for(10 * DELAY);
+        pair
     }
 
     fn step(&mut self, node: usize, event: Event) {
@@ -270,4 +289,46 @@ fn link_23_the_first_secret_closes_open_links_at_once() {
     pair.set(0, NEW);
     pair.run_for(2 * limits::REDIAL_MAX);
     assert!(pair.is_linked());
+}
+
+#[test]
+fn link_50_a_private_node_holds_a_proof_until_either_end_has_new_secrets() {
+    for outdated in [0, 1] {
+        let mut pair = Pair::private([OLD, NEW]);
+        assert_eq!(pair.kinds(), [(0, PROOF)], "the listener has sent nothing");
+        pair.set_private(outdated, BOTH);
+        pair.run_for(2 * SECRET_REREAD);
+        assert!(pair.is_linked() && pair.closed().is_empty(), "{outdated}: {:?}", pair.closed());
+    }
+}
+
+#[test]
+fn link_50_a_private_node_refuses_a_proof_that_stays_wrong() {
+    let mut pair = Pair::private([OLD, NEW]);
+    pair.run_for(SECRET_REREAD / 2);
+    // Further proofs do not extend the wait.
+    pair.set_private(0, "Ru5Dw8Hs2Ya7Pc4Lg9Nb1Xk6");
+    pair.run_for(3 * DELAY);
+    assert!(pair.closed().is_empty());
+    pair.run_for(SECRET_REREAD / 2);
+    assert!(pair.closed().contains(&CloseCode::SECRET_MISMATCH));
+    assert!(pair.kinds().iter().all(|sent| *sent == (0, PROOF)));
+}
+
+#[test]
+fn link_50_new_host_secrets_close_no_admitted_link() {
+    let mut pair = Pair::private([OLD, OLD]);
+    assert!(pair.is_linked());
+    pair.set_private(1, NEW);
+    pair.run_for(2 * limits::SECRET_GRACE);
+    assert!(pair.is_linked() && pair.closed().is_empty());
+}
+
+#[test]
+fn link_50_a_node_with_a_secret_of_its_own_refuses_at_once() {
+    let mut pair = Pair::new([OLD, NEW]);
+    pair.set_private(0, OLD);
+    pair.step(0, pair.nodes.dial(1));
+    pair.run_for(10 * DELAY);
+    assert!(pair.closed().contains(&CloseCode::SECRET_MISMATCH));
 }

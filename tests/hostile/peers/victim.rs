@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::counts;
-use crate::common::{Data2, discover_all, no_auto_bootstrap, node};
+use crate::common::{Data2, discover_all, no_auto_bootstrap};
 
 /// Limits how many attack tests run at once. Each saturates a processor, which could make another
 /// fail spuriously.
@@ -35,6 +35,12 @@ pub(crate) fn hasty() -> LinkLimits {
 /// Returns link limits with the longest handshake timeout.
 pub(crate) fn patient() -> LinkLimits {
     LinkLimits { handshake_timeout: limits::HANDSHAKE_TIMEOUT_MOST, ..LinkLimits::default() }
+}
+
+/// Starts a node that asks for no proof of a secret, so that an attack gets past the handshake.
+pub(crate) async fn open_node(id: NetworkId) -> Network {
+    let builder = Network::builder(id).with_open_access().with_discovery(no_auto_bootstrap());
+    soon(builder.build()).await.expect("a node")
 }
 
 /// A node, and an honest peer that gets items from it all the time.
@@ -58,8 +64,8 @@ impl Victim {
         counts::install();
         let attack = ATTACKS.acquire().await.expect("never closed");
         let id = NetworkId::random();
-        let node_ = node(id, no_auto_bootstrap()).await;
-        let honest = node(id, no_auto_bootstrap()).await;
+        let node_ = open_node(id).await;
+        let honest = open_node(id).await;
         discover_all([&node_, &honest]).await;
         let producer = node_.streams().produce::<Data2>();
         let mut consumer = honest.streams().consume::<Data2>();

@@ -104,26 +104,24 @@ fn json_61_a_short_word_becomes_a_token_only_if_the_server_has_started_with_one(
         host.replace("http.token", token);
         Server::start(&host, "")
     });
-    host.replace("http.token", "null\n");
+    host.replace("http.token", "brief\n");
     servers[0].running.wait_for_log("a new token needs at least 16 characters");
-    assert_eq!([OLD, "null"].map(|token| is_valid(&servers[0], token)), [false, false]);
-    eventually(|| is_valid(&servers[1], "null"));
+    assert_eq!([OLD, "brief"].map(|token| is_valid(&servers[0], token)), [false, false]);
+    eventually(|| is_valid(&servers[1], "brief"));
 }
 
 #[test]
-fn json_60_strict_refuses_the_words_of_failed_scripts() {
+fn json_60_the_words_of_failed_scripts_are_refused() {
     let host = Host::new();
-    host.ok("secret generate network.secret");
-    let options = "--strict --secret-file network.secret";
     for word in ["null", "undefined", "None"] {
         host.replace("http.token", &format!("{word}\n"));
         for command in ["http -n shop -l 0", "serve data --http 0"] {
-            let line = format!("{command} --token-file http.token {options}");
-            host.mosaik(&line).fails(2, &["--strict refuses"]);
+            let line = format!("{command} --token-file http.token");
+            host.mosaik(&line).fails(2, &["a word that failed scripts leave"]);
         }
     }
     host.replace("http.token", "short");
-    let server = Server::start(&host, options);
+    let server = Server::start(&host, "");
     reloaded(&server, || host.replace("http.token", "null"));
     assert!(!is_valid(&server, "null"));
 }

@@ -138,10 +138,8 @@ fn node_07_a_restriction_that_is_not_applied_fails_the_start() {
     assert!(configured(&[("MOSAIK_RIGHTS", "off"), ("MOSAIK_SERVE_READERS", "anybody")]).is_ok());
 
     assert!(configured(&[("MOSAIK_MEMBERS", "")]).is_err());
-    let empty = [("MOSAIK_REQUIRE_TICKET", "")];
-    assert!(configured(&empty).is_ok());
-    assert!(between(|_| (), &empty, |config| config.strict = true).is_err());
-    assert!(between(|_| (), &[("MOSAIK_DENY", "")], |config| config.strict = true).is_ok());
+    assert!(configured(&[("MOSAIK_REQUIRE_TICKET", "")]).is_err());
+    assert!(configured(&[("MOSAIK_DENY", "")]).is_ok());
 }
 
 #[test]
