@@ -17,7 +17,7 @@ fn a_node_finds_the_seed_through_the_dht() {
         command
     };
     let books = [RuntimeDir::new(), RuntimeDir::new()];
-    let seed = books[0].start("seed", &mut command(1));
+    let seed = books[0].start("seed", command(1).args(["--listen", "0.0.0.0:4400"]));
     let node = books[1].start("node", command(2).arg("--join"));
     node.wait_for_line(&seed.next_line().replace("this is", "discovered"));
 }

@@ -103,7 +103,8 @@ fn a_readers_ticket_makes_no_member_and_the_issuer_can_be_replaced() {
     let member = start(&members);
     host.ok(&format!("create map stock {user} {members}"));
     host.ok(&format!(r#"put stock pears '"confidential"' {user} {members}"#));
-    stop(intrude(&host, "--ticket outsider.jwt"));
+    // Without open access, the outsider would not even connect.
+    stop(intrude(&host, "--ticket outsider.jwt --open-access"));
     stop(member);
 
     let members = issue("second.key");
