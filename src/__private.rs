@@ -14,8 +14,3 @@ pub use crate::{
     function_traits::id_of_types,
     watched_file::poller::{Contents, FilePoller, Unreadable, read_up_to},
 };
-
-/// Logs a warning of generated code, whose crate may not depend on `tracing`.
-pub fn warn(text: &str) {
-    tracing::warn!(target: "mosaik::declare", "{text}");
-}

@@ -408,7 +408,7 @@ macro_rules! unique_id {
 /// | `criteria`, `backoff`, `replay` | the consumer | – | the consumer |
 ///
 /// A declaration for one side ignores the other side's keys. If that drops a requirement, such as
-/// `producer require` in a `producer` declaration, the compiler and the log warn.
+/// `producer require` in a `producer` declaration, it does not compile.
 ///
 /// ```
 /// use mosaik::prelude::*;
@@ -464,7 +464,7 @@ macro_rules! stream {
 /// | `max_concurrent`, `keyed_timeout` | the handler | the handler | – |
 ///
 /// A declaration for one side ignores the other side's keys. If that drops a requirement, such as
-/// `handler require` in a `handler` declaration, the compiler and the log warn.
+/// `handler require` in a `handler` declaration, it does not compile.
 #[macro_export]
 macro_rules! function {
     ($($t:tt)*) => {

@@ -2,27 +2,23 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use mosaik_driver::groups::{FoundersArg, GroupBuilder};
+use mosaik_driver::{groups::FoundersArg, internal::Check};
 use mosaik_proto::{
     discovery::PeerInfo,
     ids::StoreId,
-    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 
 use crate::types::bare_name;
 
-type AddPredicate = Arc<dyn for<'g> Fn(GroupBuilder<'g>) -> GroupBuilder<'g> + Send + Sync>;
-
 /// Options for opening a collection: founders, voting, access control and names.
 ///
-/// The handles of a node share one replica, which keeps the requirements of the first. Further
-/// requirements of a later handle have no effect, and log a warning.
+/// The handles of a node share one replica, which keeps the requirements of the first. A later handle
+/// may have the same requirements, or fewer. One with others is refused: it reads nothing, and its writes
+/// fail with [`Rejection::OtherRequirements`](mosaik_proto::groups::Rejection::OtherRequirements).
 #[derive(Clone, Default)]
 pub struct CollectionConfig {
-    pub(crate) require: Option<Predicate>,
-    /// The parts of `require`. Each keeps its own type, by which a group tells predicates apart.
-    pub(crate) predicates: Vec<AddPredicate>,
+    pub(crate) checks: Vec<Check>,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) zone: Option<Zone>,
     pub(crate) founders: Option<FoundersArg>,
@@ -105,10 +101,7 @@ impl CollectionConfig {
     /// The predicate is evaluated again once a second, and must not block. If it panics, the peer is refused.
     #[must_use]
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        let shared = Arc::new(test);
-        let test = move |peer: &PeerInfo| shared(peer);
-        self.require = Some(self.require.unwrap_or_else(Predicate::everybody).and(test.clone()));
-        self.predicates.push(Arc::new(move |builder| builder.require(test.clone())));
+        self.checks.push(Check::new(test));
         self
     }
 
@@ -120,27 +113,11 @@ impl CollectionConfig {
         self
     }
 
-    /// Opens the collection in a zone, so that only members of the zone can discover or join it. This
-    /// replaces an earlier zone, with a warning.
+    /// Opens the collection in a zone, so that only members of the zone can discover or join it. After
+    /// several calls, it is in the last zone, and the tickets of all are required.
     #[must_use]
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        if let Some(earlier) = self.zone.replace(zone.clone())
-            && earlier.signature() != zone.signature()
-        {
-            tracing::warn!(%earlier, %zone, "`CollectionConfig::in_zone` replaces an earlier zone, which has no effect");
-        }
-        self
-    }
-
-    /// Takes the predicate and the validators of `other`, where this configuration has none.
-    pub(crate) fn or_requirements_of(mut self, other: Self) -> Self {
-        if self.require.is_none() {
-            self.require = other.require;
-            self.predicates = other.predicates;
-        }
-        if self.validators.is_empty() {
-            self.validators = other.validators;
-        }
+        self.zone = Some(zone.clone().within(self.zone.as_ref()));
         self
     }
 }
@@ -148,7 +125,7 @@ impl CollectionConfig {
 impl fmt::Debug for CollectionConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CollectionConfig")
-            .field("require", &self.require)
+            .field("require", &self.checks.len())
             .field("tickets", &self.validators.len())
             .field("zone", &self.zone)
             .field("founders", &self.founders)

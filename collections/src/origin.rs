@@ -58,7 +58,7 @@ impl Origin {
     fn builder(&self) -> GroupBuilder<'_> {
         let config = self.config.clone();
         let builder = self.groups.with_key(GroupKey::from_secret(self.id));
-        let builder = config.predicates.iter().fold(builder, |builder, add| add(builder));
+        let builder = config.checks.into_iter().fold(builder, GroupBuilder::require_check);
         let builder = config.validators.into_iter().fold(builder, GroupBuilder::require_ticket);
         let builder = config.zone.iter().fold(builder, GroupBuilder::in_zone);
         let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);

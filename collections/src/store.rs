@@ -10,10 +10,10 @@ use std::{
 use mosaik_driver::{
     Network,
     groups::{Admin, Group, GroupFuture, SyncError},
+    internal::Check,
 };
 use mosaik_proto::{
     ids::{GroupId, StoreId},
-    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 
@@ -325,11 +325,14 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         self.group.id()
     }
 
-    fn open(network: &Network, store: StoreId, config: CollectionConfig) -> Self {
+    fn open(network: &Network, store: StoreId, mut config: CollectionConfig) -> Self {
         let group = Origin::new(network, store, config.clone(), IS_WRITER).join_store();
         // JSON-34: topics have the store's requirements, whichever handle serves them.
-        let first = group.read(|machine| machine.handles().config.get().cloned());
-        let config = config.or_requirements_of(first.unwrap_or_default());
+        if let Some(first) = group.read(|machine| machine.handles().config.get().cloned()) {
+            config.checks.retain(|own| !first.checks.iter().any(|it| it.is_same(own)));
+            config.checks.extend(first.checks);
+            (config.validators, config.zone) = (first.validators, first.zone);
+        }
         let origin = Origin::new(network, store, config, IS_WRITER);
         let when = When::new(group.when());
         Self { origin, group, when, bindings: Arc::default() }
@@ -337,11 +340,11 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
 }
 
 impl<const IS_WRITER: bool> Store<IS_WRITER> {
-    /// Returns the predicate that the other members must satisfy.
+    /// Returns the predicates that the other members must satisfy.
     #[doc(hidden)]
     #[must_use]
-    pub fn member_predicate(&self) -> Option<&Predicate> {
-        self.origin.config.require.as_ref()
+    pub fn member_checks(&self) -> &[Check] {
+        &self.origin.config.checks
     }
 
     /// Returns the validators of the other members' tickets, including those of the zone.

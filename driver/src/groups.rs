@@ -47,7 +47,6 @@ mod defaults;
 mod diskless_voters;
 mod error;
 pub(crate) mod group;
-mod guards;
 mod join;
 pub(crate) mod loop_handler;
 pub(crate) mod maintenance;

@@ -28,6 +28,7 @@ pub use crate::{
     network::readiness::NetworkDraining,
     panic_scope::PanicScope,
     quic::start::start_simulated,
+    shared::guards::Check,
     sync::{
         budget::Budget,
         watch::{Watched, lock},

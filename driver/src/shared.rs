@@ -7,6 +7,7 @@ pub(crate) mod control_demand;
 pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]
 pub(crate) mod event_tap;
+pub(crate) mod guards;
 pub(crate) mod layouts;
 pub(crate) mod lock_claims;
 pub(crate) mod one_or_many;

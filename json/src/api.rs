@@ -25,7 +25,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use self::{keeper::Keeper, publisher::Publisher};
 use crate::{
     access::{Access, Policy},
-    audience::{Audience, warn_replaced_zone},
+    audience::Audience,
     memory::Buffers,
     resource::{Context, Resource, names::Names},
     server::OPEN_STREAMS,
@@ -37,7 +37,7 @@ use crate::{
 ///
 /// Nobody has access until [`readers`](Self::readers) and [`writers`](Self::writers) say so. Serve
 /// the same names on several nodes for failover, and several `Api`s on one node for different
-/// audiences. Setting an audience or the zone again replaces it, with a warning.
+/// audiences. An audience that names peers or a ticket can only be narrowed by a later call.
 ///
 /// Refusals and destructive operations are logged under the `tracing` target `mosaik::audit`.
 ///
@@ -64,6 +64,8 @@ pub struct Api {
     zone: Option<Zone>,
     resources: Vec<(String, Resource)>,
     store: Option<Store>,
+    /// A method whose later call would drop the restriction of an earlier one.
+    repeated: Option<&'static str>,
 }
 
 /// Why an [`Api`] cannot be served. None of its names is served then.
@@ -85,6 +87,12 @@ pub enum ServeError {
          and the consumers of each an id with `with_stream_id`"
     )]
     SameStream(String, String),
+    /// This method was called twice, and the second call would drop the restriction of the first.
+    #[error("a second call of `Api::{0}` would drop the first one's restriction; call it once")]
+    Repeated(&'static str),
+    /// The `Api` has creators, but no store in which they could create names.
+    #[error("`Api::creators` has no effect without `with_store`; add a store, or remove the call")]
+    NoStore,
 }
 
 impl Api {
@@ -96,29 +104,33 @@ impl Api {
             zone: None,
             resources: Vec::new(),
             store: None,
+            repeated: None,
         }
     }
 
     /// Sets who may read: `get`, `list`, `watch`, `ttl`, `stats`, `dead_letters`, `jobs`, `read`, `lag` and `tail`.
     pub fn readers(mut self, audience: Audience) -> Self {
-        self.policy.readers.warn_replaced("Api::readers");
-        self.policy.readers = audience;
+        if !self.policy.readers.narrow(audience) {
+            self.repeated = Some("readers");
+        }
         self
     }
 
     /// Sets who may use all other operations. It does not include the reads, but the results of
     /// conditions, `pop`, `take` and `add` reveal data too.
     pub fn writers(mut self, audience: Audience) -> Self {
-        self.policy.writers.warn_replaced("Api::writers");
-        self.policy.writers = audience;
+        if !self.policy.writers.narrow(audience) {
+            self.repeated = Some("writers");
+        }
         self
     }
 
     /// Sets who may create names in the [store](Self::with_store), and drop them with their data.
     /// It includes neither reads nor writes.
     pub fn creators(mut self, audience: Audience) -> Self {
-        self.policy.creators.warn_replaced("Api::creators");
-        self.policy.creators = audience;
+        if !self.policy.creators.narrow(audience) {
+            self.repeated = Some("creators");
+        }
         self
     }
 
@@ -147,16 +159,16 @@ impl Api {
     /// ```
     pub fn rights(mut self, validator: impl TicketValidator) -> Self {
         if self.policy.rights.replace(Arc::new(validator)).is_some() {
-            tracing::warn!("`Api::rights` replaces an earlier validator, which has no effect");
+            self.repeated = Some("rights");
         }
         self
     }
 
     /// Hides the names from peers outside the zone. Clients need its tickets besides being in an
-    /// audience, and use [`Client::in_zone`](crate::Client::in_zone).
+    /// audience, and use [`Client::in_zone`](crate::Client::in_zone). After several calls, the names are
+    /// in the last zone, and the tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        warn_replaced_zone("Api::in_zone", self.zone.as_ref(), zone);
-        self.zone = Some(zone.clone());
+        self.zone = Some(zone.clone().within(self.zone.as_ref()));
         self
     }
 
@@ -223,11 +235,15 @@ impl Api {
     ///
     /// # Errors
     /// [`ServeError`] if a name is invalid or used twice, two names are one stream, or there are too many.
+    /// Also if a restriction was replaced, or there are creators but no store.
     pub fn serve(self) -> Result<impl Future<Output = ()> + Send + 'static, ServeError> {
         self.check_names()?;
-        let Self { network, policy, zone, resources, store } = self;
+        let Self { network, policy, zone, resources, store, repeated } = self;
+        if let Some(method) = repeated {
+            return Err(ServeError::Repeated(method));
+        }
         if store.is_none() && !policy.creators.is_nobody() {
-            tracing::warn!("`Api::creators` has no effect without `with_store`");
+            return Err(ServeError::NoStore);
         }
         let is_open = policy.lets_anybody_write() && zone.is_none();
         let can_refuse = policy.can_refuse(store.is_some());

@@ -8,9 +8,7 @@ use mosaik_driver::{
 };
 use mosaik_operator::internal::remote::Administrators;
 use mosaik_proto::{
-    PeerId,
-    discovery::PeerEntry,
-    tickets::{TicketValidator, Zone},
+    PeerId, discovery::PeerEntry, internal::validators::applies_all, tickets::TicketValidator,
     time::UnixMillis,
 };
 
@@ -51,10 +49,14 @@ impl Audience {
         Self(Rule::Ticket(Arc::new(validator)))
     }
 
-    /// Warns that the builder method `method` discards this audience, if it names any peers.
-    pub(crate) fn warn_replaced(&self, method: &str) {
-        if matches!(self.0, Rule::Peers(_) | Rule::Ticket(_)) {
-            tracing::warn!(earlier = ?self, "`{method}` replaces an earlier audience, which has no effect");
+    /// Replaces this audience. Returns false if that may admit a peer that it had excluded by name or
+    /// by ticket: the program could mean both audiences or either one.
+    pub(crate) fn narrow(&mut self, new: Self) -> bool {
+        match (std::mem::replace(self, new).0, &self.0) {
+            (Rule::Nobody | Rule::Anybody, _) | (_, Rule::Nobody) => true,
+            (Rule::Peers(old), Rule::Peers(new)) => new.is_subset(&old),
+            (Rule::Ticket(old), Rule::Ticket(new)) => applies_all(slice::from_ref(new), &[old]),
+            _ => false,
         }
     }
 
@@ -130,13 +132,6 @@ impl Audience {
                 peer.validate_ticket(&**validator).is_ok_and(|until| !until.is_expired())
             }
         }
-    }
-}
-
-/// Warns if the builder method `method` discards another zone.
-pub(crate) fn warn_replaced_zone(method: &str, earlier: Option<&Zone>, zone: &Zone) {
-    if let Some(earlier) = earlier.filter(|earlier| earlier.signature() != zone.signature()) {
-        tracing::warn!(%earlier, %zone, "`{method}` replaces an earlier zone, which has no effect");
     }
 }
 

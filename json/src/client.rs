@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     arguments::Arguments,
-    audience::{Audience, warn_replaced_zone},
+    audience::Audience,
     error::{Error, ErrorKind, Result},
     operations::{Class, Kind, Verb},
     surrogates::LoneSurrogate,
@@ -104,21 +104,28 @@ impl Client {
 
     /// Uses only these nodes. Otherwise any peer of the network can serve a name, and so see this
     /// client's writes and forge its reads. The clients of `mosaik serve --members` must call this.
+    ///
+    /// A later call can only narrow the members. Otherwise the client uses no node, and logs an error.
     #[must_use]
-    pub fn with_members(mut self, members: Audience) -> Self {
-        if let Some(earlier) = &self.router.scope.members {
-            earlier.warn_replaced("Client::with_members");
+    pub fn with_members(mut self, audience: Audience) -> Self {
+        let mut members = self.router.scope.members.clone().unwrap_or(Audience::anybody());
+        if members.is_nobody() || !members.narrow(audience) {
+            tracing::error!(
+                "this client uses no node: `with_members` was called twice; call it once"
+            );
+            members = Audience::nobody();
         }
         let scope = Scope { members: Some(members), ..self.router.scope.clone() };
         self.router = Arc::new(Router::new(scope));
         self
     }
 
-    /// Uses the `Api`s that are [in this zone](crate::Api::in_zone), and no others.
+    /// Uses the `Api`s that are [in this zone](crate::Api::in_zone), and no others. After several calls,
+    /// they must be in the last zone, and have the tickets of all.
     #[must_use]
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        warn_replaced_zone("Client::in_zone", self.router.scope.zone.as_ref(), zone);
-        let scope = Scope { zone: Some(zone.clone()), ..self.router.scope.clone() };
+        let zone = zone.clone().within(self.router.scope.zone.as_ref());
+        let scope = Scope { zone: Some(zone), ..self.router.scope.clone() };
         self.router = Arc::new(Router::new(scope));
         self
     }

@@ -102,13 +102,11 @@ fn implementation(
     let online = online_constructor(facade, &open_online, &opens, &quote!(Self::#handle));
 
     let id = stream_id(declaration);
-    let warnings = ignored_requirements(declaration)
-        .map(|entry| ignored::warning(facade, name, side.word(), &entry.key));
-    let warnings = quote!(#(#warnings)*);
+    let errors =
+        ignored_requirements(declaration).map(|it| ignored::error(name, side.word(), &it.key));
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
     let build = quote!(#builder.build());
-    let worker = (side == Side::Consumer)
-        .then(|| worker(facade, declaration, &network, &quote!(#warnings #builder)));
+    let worker = (side == Side::Consumer).then(|| worker(facade, declaration, &network, &builder));
     let build = match side {
         Side::Producer => quote! {
             match #build {
@@ -126,7 +124,7 @@ fn implementation(
             type #handle = #facade::streams::#handle<#datum>;
 
             fn #open(#network: &#facade::__private::NetworkHandle) -> Self::#handle {
-                #warnings
+                #(#errors)*
                 #build
             }
 

@@ -271,13 +271,13 @@ fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
     quote!(#facade::functions::FunctionDef::<#request, #result, #error>::with_function_id(#id))
 }
 
-/// Generates a warning for each requirement that only the side which is not generated would check.
-fn warnings(facade: &CratePath, declared: &Function) -> TokenStream {
+/// Generates an error for each requirement that only the side which is not generated would check.
+fn unchecked(declared: &Function) -> TokenStream {
     let Some(only) = declared.mode else { return TokenStream::new() };
     let dropped = declared.calls.iter().filter(|call| call.side != only);
     dropped
         .filter_map(|call| call.sole_check.as_ref())
-        .map(|key| ignored::warning(facade, &declared.name, only.word(), key))
+        .map(|key| ignored::error(&declared.name, only.word(), key))
         .collect()
 }
 
@@ -287,7 +287,7 @@ fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
     let (parameters, arguments, where_clause) = generics.split_for_impl();
     let calls = declared.calls.iter().filter(|call| call.side == Side::Handler);
     let calls = calls.map(|call| &call.tokens);
-    let warnings = warnings(facade, declared);
+    let errors = unchecked(declared);
     // The locals are hygienic: expressions of the caller cannot see them.
     let network = Ident::new("network", Span::mixed_site());
     let definition = definition(facade, declared);
@@ -301,7 +301,7 @@ fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
             fn handler_builder(
                 #network: &#facade::__private::NetworkHandle,
             ) -> #facade::functions::handler::Builder<'_, #request, #result, #error> {
-                #warnings
+                #errors
                 #network.functions().handler_of(#definition) #(#calls)*
             }
         }
@@ -314,7 +314,7 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
     let (parameters, arguments, where_clause) = generics.split_for_impl();
     let calls = declared.calls.iter().filter(|call| call.side == Side::Caller);
     let calls = calls.map(|call| &call.tokens);
-    let warnings = warnings(facade, declared);
+    let errors = unchecked(declared);
     let network = Ident::new("network", Span::mixed_site());
     let opens = quote!(<Self as #facade::functions::FunctionCaller>::caller);
     let online =
@@ -326,7 +326,7 @@ fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
             type Caller = #facade::functions::Caller<#request, #result, #error>;
 
             fn caller(#network: &#facade::__private::NetworkHandle) -> Self::Caller {
-                #warnings
+                #errors
                 #network.functions().caller_of(#definition) #(#calls)* .build()
             }
 

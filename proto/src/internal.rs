@@ -105,6 +105,11 @@ pub mod tcp {
     pub use crate::tcp::*;
 }
 
+/// What nodes and validators know of each other.
+pub mod validators {
+    pub use crate::tickets::validator::applies_all;
+}
+
 /// What validators need that expires.
 pub mod expiring {
     pub use crate::tickets::validator::ExpiringInput;

@@ -80,3 +80,25 @@ fn an_error_type_that_cannot_be_sent_asks_for_a_string() {
     let errors = errors("struct Own; function!(Half = u8 -> Result<u8, Own>);");
     assert!(errors.contains("`Own` cannot be sent") && errors.contains("`String`"), "{errors}");
 }
+
+/// TKT-25
+#[test]
+fn a_declaration_for_one_side_refuses_a_requirement_that_it_cannot_check() {
+    for (side, key, declaration) in [
+        ("producer", "require", "stream!(producer A = u8, producer require: x);"),
+        ("consumer", "require_ticket", "stream!(consumer A = u8, consumer require_ticket: x);"),
+        (
+            "handler",
+            "require_ticket",
+            "function!(handler A = u8 -> u8, handler require_ticket: x);",
+        ),
+        ("caller", "require", "function!(caller A = u8 -> u8, caller require: x);"),
+    ] {
+        let errors = errors(declaration);
+        assert!(errors.contains(&format!("`{side} {key}` has no effect in `A`")), "{errors}");
+        assert!(errors.contains("aborting due to 1 previous error"), "{errors}");
+    }
+    let checked = "stream!(producer A = u8, consumer require: |_| true, require: |_| true);
+        function!(handler B = u8 -> u8, caller require: |_| true, require: |_| true);";
+    assert_eq!(errors(checked), "");
+}

@@ -9,7 +9,6 @@ mod function_types;
 mod functions;
 mod glob_imports;
 mod ids;
-mod ignored_guards;
 mod node_defaults;
 mod prelude;
 mod runtimes;

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
-    claims::Claims,
+    claims::{Claims, elements},
     clock::{Span, limit, now},
     field_hasher::FieldHasher,
     holder,
@@ -74,7 +74,7 @@ pub struct Jwt {
     class: TicketClass,
     keys: Keys,
     rules: Rules,
-    revocations: Option<Revocations>,
+    revocations: Vec<Revocations>,
     checked: Arc<Mutex<SignatureCache>>,
 }
 
@@ -135,7 +135,7 @@ impl Jwt {
             class: Self::CLASS,
             keys,
             rules: Rules::default(),
-            revocations: None,
+            revocations: Vec::new(),
             checked: Arc::new(Mutex::new(checked)),
         }
     }
@@ -180,9 +180,12 @@ impl Jwt {
     /// **Such a ticket is a bearer token that every peer can read.** Tickets are published in their
     /// owner's peer record, so any peer can copy this one. It is safe only in a network that
     /// untrusted nodes cannot join.
+    ///
+    /// A node refuses a validator with two different subjects or [peer claims](Self::peer_claim).
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
-        set_rule("require_subject", &mut self.rules.subject, subject.into());
+        let conflict = set_rule("require_subject", &mut self.rules.subject, subject.into());
+        self.rules.contradiction = self.rules.contradiction.or(conflict);
         self
     }
 
@@ -215,7 +218,8 @@ impl Jwt {
     #[doc(alias("bind_peer", "bind_by"))]
     #[must_use]
     pub fn peer_claim(mut self, name: impl Into<String>) -> Self {
-        set_rule("peer_claim", &mut self.rules.peer_claim, name.into());
+        let conflict = set_rule("peer_claim", &mut self.rules.peer_claim, name.into());
+        self.rules.contradiction = self.rules.contradiction.or(conflict);
         self
     }
 
@@ -224,7 +228,7 @@ impl Jwt {
     /// space-separated lists.
     ///
     /// Dots select a nested claim, as in `realm_access.roles`. A claim whose own name contains dots
-    /// takes precedence. A second call with the same `name` replaces the first, with a warning.
+    /// takes precedence. After a second call with the same `name`, the claim must contain both values.
     ///
     /// # Panics
     /// Panics if `value` cannot be serialized as JSON.
@@ -233,12 +237,8 @@ impl Jwt {
         let mut value = serde_json::to_value(value).expect("a claim must be serializable as JSON");
         value.sort_all_objects();
         let name = name.into();
-        if self.rules.claims.get(&name).is_some_and(|earlier| *earlier != value) {
-            tracing::warn!(
-                claim = name,
-                "`Jwt::require_claim` replaces an earlier value, which has no effect; to require \
-                 both, pass a list"
-            );
+        if let Some(earlier) = self.rules.claims.get(&name).filter(|earlier| **earlier != value) {
+            value = [elements(earlier), elements(&value)].concat().into();
         }
         self.rules.literals.remove(&name);
         self.rules.claims.insert(name, value);
@@ -254,8 +254,11 @@ impl Jwt {
             Ok(Value::String(unquoted)) => self.require_claim(name, unquoted),
             // A float would round a long id, and match its neighbours.
             Ok(value) if !(value.is_f64() && text.bytes().all(|c| c.is_ascii_digit())) => {
-                let mut validator = self.require_claim(name, value);
-                validator.rules.literals.insert(name.into(), text.into());
+                let mut validator = self.require_claim(name, &value);
+                // The text alone would satisfy the rule, so it must not bypass an earlier value.
+                if validator.rules.claims.get(name) == Some(&value) {
+                    validator.rules.literals.insert(name.into(), text.into());
+                }
                 validator
             }
             _ => self.require_claim(name, text),
@@ -270,18 +273,20 @@ impl Jwt {
         self
     }
 
-    /// Rejects tickets whose remaining lifetime exceeds `longest` by a second or more.
+    /// Rejects tickets whose remaining lifetime exceeds `longest` by a second or more. Of several
+    /// limits, the shortest applies.
     #[must_use]
     pub fn max_lifetime(mut self, longest: impl Span) -> Self {
-        self.rules.max_lifetime = Some(limit(longest));
+        self.rules.max_lifetime = self.rules.max_lifetime.into_iter().chain([limit(longest)]).min();
         self
     }
 
     /// Rejects tickets that were issued (`iat`) more than `oldest` ago, or that have no `iat`.
-    /// Connections and subscriptions that rely on a ticket are closed when it reaches that age.
+    /// Connections and subscriptions that rely on a ticket are closed when it reaches that age. Of
+    /// several limits, the shortest applies.
     #[must_use]
     pub fn max_age(mut self, oldest: impl Span) -> Self {
-        self.rules.max_age = Some(limit(oldest));
+        self.rules.max_age = self.rules.max_age.into_iter().chain([limit(oldest)]).min();
         self
     }
 
@@ -298,13 +303,11 @@ impl Jwt {
     /// The maximum [`leeway`](Self::leeway): five minutes.
     pub const MAX_LEEWAY: std::time::Duration = std::time::Duration::from_secs(300);
 
-    /// Rejects the tickets in `revocations`, including those that are revoked later.
+    /// Rejects the tickets in `revocations`, including those that are revoked later. If called
+    /// repeatedly, all lists apply.
     #[must_use]
     pub fn revocations(mut self, revocations: &Revocations) -> Self {
-        let earlier = self.revocations.replace(revocations.clone());
-        if earlier.is_some_and(|earlier| !earlier.is_same(revocations)) {
-            tracing::warn!("`Jwt::revocations` replaces an earlier list, which has no effect");
-        }
+        self.revocations.push(revocations.clone());
         self
     }
 
@@ -441,7 +444,7 @@ impl Jwt {
         if let Some(detail) = issuer.and_then(|it| holder::admits_strangers(&self.rules, it)) {
             return Err(Rejection::new(Refusal::Issuer, detail));
         }
-        if let Some(revocations) = &self.revocations {
+        for revocations in &self.revocations {
             let bound = self.rules.peer_claim.as_ref().map(|_| peer);
             let revoked = |refusal| Rejection::new(refusal, "it is on the revocation list");
             revocations.check(&signed.claims, &signed.ids, bound).map_err(revoked)?;
@@ -478,12 +481,10 @@ impl Keys {
     }
 }
 
-/// Sets a rule that has one value, and warns if that discards another.
-fn set_rule(method: &str, rule: &mut Option<String>, value: String) {
-    if let Some(earlier) = rule.as_ref().filter(|earlier| **earlier != value) {
-        tracing::warn!(%earlier, "`Jwt::{method}` replaces an earlier value, which has no effect");
-    }
-    *rule = Some(value);
+/// Sets a rule that has one value. Returns the contradiction, if it had another.
+fn set_rule(method: &str, rule: &mut Option<String>, value: String) -> Option<String> {
+    let earlier = rule.replace(value.clone()).filter(|earlier| *earlier != value)?;
+    Some(format!("`Jwt::{method}` was given both {earlier:?} and {value:?}; call it once"))
 }
 
 impl TicketValidator for Jwt {
@@ -525,11 +526,19 @@ impl TicketValidator for Jwt {
     }
 
     fn revocable(&self) -> bool {
-        self.revocations.is_some() || matches!(self.keys, Keys::Live(_))
+        !self.revocations.is_empty() || matches!(self.keys, Keys::Live(_))
     }
 
     fn weakness(&self) -> Option<Weakness> {
-        holder::weakness(&self.rules)
+        self.rules
+            .contradiction
+            .clone()
+            .map(Weakness::Open)
+            .or_else(|| holder::weakness(&self.rules))
+    }
+
+    fn local_rules(&self) -> Vec<UniqueId> {
+        self.revocations.iter().map(Revocations::id).collect()
     }
 }
 

@@ -84,9 +84,9 @@ impl Revocations {
         Self::default()
     }
 
-    /// Returns true if both are handles of one list.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+    /// Identifies the list among those that exist in this process.
+    pub(crate) fn id(&self) -> UniqueId {
+        UniqueId::from_u64(Arc::as_ptr(&self.0).addr() as u64)
     }
 
     /// Adds a revocation. If there are several [`Revocation::Before`], the latest time applies.

@@ -33,6 +33,8 @@ pub(crate) struct Rules {
     pub(crate) claims: BTreeMap<String, Value>,
     /// The required claims that may also be this string.
     pub(crate) literals: BTreeMap<String, Value>,
+    /// Says which rule was given two values, of which no ticket can have both.
+    pub(crate) contradiction: Option<String>,
     pub(crate) endless: bool,
     pub(crate) max_lifetime: Option<Duration>,
     pub(crate) max_age: Option<Duration>,
@@ -50,6 +52,9 @@ impl Rules {
         let mismatch = |refusal, name, expected: String| {
             Err(Rejection::mismatch(refusal, name, expected, claims.value(name)))
         };
+        if let Some(why) = &self.contradiction {
+            return Err(Rejection::new(Refusal::Claim, why.clone()));
+        }
         let issuer = claims.issuer();
         if !self.issuers.is_empty() && !issuer.is_some_and(|name| self.issuers.contains(name)) {
             return mismatch(Refusal::Issuer, "iss", any_of(&self.issuers));
@@ -130,6 +135,7 @@ impl Rules {
         self.audiences.iter().for_each(|name| _ = fields.text("audience", name));
         self.subject.iter().for_each(|name| _ = fields.text("subject", name));
         self.peer_claim.iter().for_each(|name| _ = fields.text("peer claim", name));
+        self.contradiction.iter().for_each(|why| _ = fields.text("contradiction", why));
         for (name, value) in &self.claims {
             fields.text("claim", name).text("value", &value.to_string());
         }

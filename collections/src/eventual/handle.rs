@@ -67,9 +67,9 @@ impl Handle {
         types: Types,
         is_writer: bool,
     ) -> Self {
-        let CollectionConfig { require, validators, zone, name, renames, max_bytes, .. } = config;
+        let CollectionConfig { checks, validators, zone, name, renames, max_bytes, .. } = config;
         let (key, types) = (GroupKey::from_secret(id), Arc::new(types.renamed(&renames)));
-        let options = Options { key, types, name, require, validators, zone, max_bytes, is_writer };
+        let options = Options { key, types, name, checks, validators, zone, max_bytes, is_writer };
         let replica = network.eventual().open(options);
         Self { when: When(replica.observer()), replica }
     }

@@ -19,7 +19,7 @@ use mosaik_proto::{
         journal::ChangeSize,
     },
     limits,
-    tickets::{TicketValidator, Zone},
+    tickets::Zone,
 };
 use mosaik_storage::internal::{Background, Replaced, Reserved, Space, StateMark};
 
@@ -32,7 +32,7 @@ use crate::{
     data_dir::{copies::Copies, schema::Versioned},
     journal::SharedJournal,
     repair::{Registration, Repairs},
-    shared::Shared,
+    shared::{Shared, guards::Checks},
     storage::LogStore,
     sync::{
         budget::Budget,
@@ -64,8 +64,6 @@ pub(super) struct Member {
     leases: Mutex<Leases>,
     /// EVT-46: true if the core may keep the replica without a lease.
     may_stay: bool,
-    /// True once the requirements of a later handle were reported as ignored.
-    has_warned: AtomicBool,
 }
 
 /// The settings with which a collection was opened.
@@ -73,6 +71,7 @@ pub(super) struct Member {
 pub(super) struct Settings {
     pub(super) id: GroupId,
     pub(super) config: Config,
+    pub(super) checks: Checks,
     pub(super) name: Option<String>,
     pub(super) types: Arc<dyn Versioned>,
     pub(super) zone: Option<Zone>,
@@ -150,27 +149,6 @@ impl Member {
             durable_wanted: AtomicUsize::new(0),
             has_writer: AtomicBool::new(false),
             leases: Mutex::new(Leases { count: 1, usage: ReplicaUse::Open }),
-            has_warned: AtomicBool::new(false),
-        }
-    }
-
-    /// Warns once if a later handle has requirements that this member may lack. Predicates cannot be
-    /// compared, so each one counts.
-    pub(super) fn warn_of_ignored(
-        &self,
-        has_predicate: bool,
-        validators: &[Arc<dyn TicketValidator>],
-    ) {
-        let applied: Vec<_> =
-            self.settings.config.validators.iter().map(|it| it.signature()).collect();
-        let is_ignored =
-            has_predicate || validators.iter().any(|it| !applied.contains(&it.signature()));
-        if is_ignored && !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                collection = self.title(),
-                "the collection is already open on this node, so `require` and `require_ticket` of \
-                 this handle have no effect; set them on the first handle, and clone it"
-            );
         }
     }
 

@@ -12,9 +12,8 @@ use mosaik_proto::{
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     inspect::{Cause, Membership, Role, Topic},
-    internal::sorted::SortedMap,
+    internal::{sorted::SortedMap, validators::applies_all},
     limits,
-    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 
@@ -36,7 +35,8 @@ use crate::{
     },
     shared::{
         Lifecycle, Shared,
-        catch_panics::{Guarded, guarded, guarded_zone},
+        catch_panics::{Guarded, guarded_zone},
+        guards::{Check, Checks},
         zones::ZoneResource,
     },
     storage::LogStore,
@@ -44,7 +44,8 @@ use crate::{
     telemetry::id_names::NAME_BYTES,
 };
 
-/// The settings of [`Registry::open`]. They are ignored if the collection is already open.
+/// The settings of [`Registry::open`]. If the collection is already open, the handle is refused unless
+/// its requirements apply (TKT-24), and the other settings are ignored.
 pub struct Options {
     /// The shared secret of the members.
     pub key: GroupKey,
@@ -52,8 +53,8 @@ pub struct Options {
     pub types: Arc<dyn Versioned>,
     /// The name for logs and reports.
     pub name: Option<String>,
-    /// The predicate that peers must satisfy.
-    pub require: Option<Predicate>,
+    /// The predicates that peers must satisfy.
+    pub checks: Vec<Check>,
     /// The validators that must all accept a peer's tickets.
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// The zone in which the collection is advertised.
@@ -93,7 +94,6 @@ impl Registry {
 
     /// Opens a collection, or returns another handle of it if it is open.
     pub fn open(&self, options: Options) -> Replica {
-        let has_predicate = options.require.is_some();
         let is_writer = options.is_writer;
         let (settings, log) = self.configure(options);
         let (id, shared) = (settings.id, &self.shared);
@@ -111,9 +111,17 @@ impl Registry {
             if mismatch.is_none() {
                 // Validators are code of the application, so they run without the lock.
                 drop(open);
-                lease.0.on_handle(is_writer);
-                lease.0.warn_of_ignored(has_predicate, &settings.config.validators);
-                return Replica::new(Arc::new(lease));
+                let applied = &lease.0.settings;
+                if applies_all(&applied.config.validators, &settings.config.validators)
+                    && applied.checks.adopt(&settings.checks, shared)
+                {
+                    lease.0.on_handle(is_writer);
+                    return Replica::new(Arc::new(lease));
+                }
+                let (member, why) =
+                    (Member::new(settings, None, shared), Rejection::OtherRequirements);
+                member.refuse(Blocked::Fenced(why.to_string()), Failure::Refused(why));
+                return Replica::new(Arc::new(Lease(Arc::new(member))));
             }
         }
         let member = Arc::new(Member::new(settings, log, shared));
@@ -168,12 +176,11 @@ impl Registry {
         });
         config.durable = log.is_some();
         config.max_bytes = options.max_bytes.unwrap_or(config.max_bytes);
-        if let Some(predicate) = options.require {
-            config.require = Predicate::new(guarded(shared, move |peer| predicate.accepts(peer)));
-        }
+        let checks = Checks::new(options.checks);
+        config.require = checks.predicate(shared);
         config.validators = validators;
         config.schema = types.can_change().then(|| Arc::clone(types.schema()));
-        (Settings { id, config, name, types, zone }, log)
+        (Settings { id, config, checks, name, types, zone }, log)
     }
 
     /// Lists a collection in this node's discovery record, or in its zone.

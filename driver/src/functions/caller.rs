@@ -440,7 +440,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// Places the function in a zone: only handlers with the zone's tickets are called, and only
     /// zone members learn that the function exists. It is distinct from a function with the same id
-    /// outside the zone. A later call replaces the zone.
+    /// outside the zone. After several calls, it is in the last zone, and the
+    /// tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.requirements.in_zone(zone);
         self
@@ -518,7 +519,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     #[must_use]
     pub fn build(self) -> Caller<Req, Res, E> {
         let layouts = function_layouts::<Req, Res, E>(&self.function);
-        let Resolved { id: function, demands, zone } = self.requirements.resolve(self.function);
+        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(self.function);
         let Self { online_when, timeout, hedge, .. } = self;
         let registry = Arc::clone(self.registry);
         let state = registry.open(function, (demands, self.ranking), zone.as_ref(), |id| {

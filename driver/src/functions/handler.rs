@@ -142,7 +142,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 
     /// Places the function in a zone: only callers with the zone's tickets are accepted, and only
     /// zone members learn that the function exists. It is distinct from a function with the same id
-    /// outside the zone. A later call replaces the zone.
+    /// outside the zone. After several calls, it is in the last zone, and the
+    /// tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.requirements.in_zone(zone);
         self
@@ -225,7 +226,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
         let function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
         let layouts = function_layouts::<Req, Res, E>(&function);
-        let Resolved { id: function, demands, zone } = self.requirements.resolve(function);
+        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(function);
         let reported = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function, reported);
         let clock = self.registry.shared.clock.clone();

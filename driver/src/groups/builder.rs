@@ -20,7 +20,10 @@ use super::{
     state_machine::StateMachine,
 };
 use crate::{
-    shared::catch_panics::{Guarded, guarded, set_zone},
+    shared::{
+        catch_panics::{Guarded, guarded_zone},
+        guards::Check,
+    },
     storage::{LogStore, Wal},
 };
 
@@ -186,13 +189,14 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// Only connects to members for which `predicate` returns true. If called repeatedly, all
     /// predicates must pass. The predicate must not block; if it panics, the peer is rejected.
     /// It is evaluated again once a second, and a member that fails it is disconnected.
-    pub fn require(
-        mut self,
-        predicate: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        self.options.predicate_types.push(predicate.type_id());
-        self.options.require =
-            self.options.require.and(guarded(&self.groups.registry.shared, predicate));
+    pub fn require(self, predicate: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
+        self.require_check(Check::new(predicate))
+    }
+
+    /// Like [`require`](Self::require), for a predicate that several joins share.
+    #[doc(hidden)]
+    pub fn require_check(mut self, check: Check) -> Self {
+        self.options.checks.push(check);
         self
     }
 
@@ -209,9 +213,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     ///
     /// The zone's tickets are required in addition to those of
     /// [`require_ticket`](Self::require_ticket). The group is distinct from a group with the same
-    /// key outside the zone. A later call replaces an earlier one.
+    /// key outside the zone. After several calls, it is in the last zone, and the
+    /// tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
-        set_zone(&mut self.options.zone, zone, &self.groups.registry.shared);
+        let zone = guarded_zone(zone, &self.groups.registry.shared);
+        self.options.zone = Some(zone.within(self.options.zone.as_ref()));
         self
     }
 
@@ -234,7 +240,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     ///
     /// If this node is already in the group, this returns another handle of the same member, and
     /// the state machine, storage and other settings of this builder are dropped. A warning is
-    /// logged if that drops a requirement or the founders.
+    /// logged if that drops the founders. If the member lacks one of this builder's requirements, the
+    /// handle is closed from the start: see
+    /// [`Rejection::OtherRequirements`](super::Rejection::OtherRequirements).
     ///
     /// If the node is in [`limits::GROUPS`] groups or its discovery record is full, the handle is
     /// closed from the start: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).

@@ -1,6 +1,6 @@
 //! The read-only configuration of a member, as [`Group::config`](super::Group::config) returns it.
 
-use std::{any::TypeId, fmt, path::PathBuf, sync::Arc};
+use std::{fmt, path::PathBuf, sync::Arc};
 
 use mosaik_proto::{
     Short,
@@ -14,7 +14,7 @@ use mosaik_proto::{
 };
 
 use super::persist::command_layouts::CommandLayouts;
-use crate::runtime::clock::Clock;
+use crate::{runtime::clock::Clock, shared::guards::Checks};
 
 /// The configuration with which this node joined a group.
 #[derive(Clone)]
@@ -38,8 +38,7 @@ pub struct GroupConfig {
     /// The member gives up its vote whenever it leaves.
     pub(crate) retires_on_leave: bool,
     pub(crate) timing: ConsensusConfig,
-    /// The types of the `require` predicates, which is all that closures can be compared by.
-    pub(crate) predicate_types: Vec<TypeId>,
+    pub(crate) checks: Checks,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) is_zoned: bool,
     pub(crate) max_voters: usize,

@@ -7,13 +7,12 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{ConsensusConfig, GroupConfig, GroupKey},
+    groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey, Rejection},
     ids::GroupId,
     inspect::Topic,
-    internal::{Housekeeping, LayoutHistory},
+    internal::{Housekeeping, LayoutHistory, validators::applies_all},
     limits,
     raft::Founders,
-    streams::Predicate,
     tickets::{TicketValidator, Zone},
 };
 use mosaik_storage::internal::Owner;
@@ -26,15 +25,15 @@ use super::{
         runner::Runner,
     },
     config,
-    guards::Guards,
     member::{LocalMember, Start, handle_counts::Access},
     persist::{command_layouts::CommandLayouts, legacy_id::LegacyId, store_dir::StoreDir},
-    registry::Registry,
+    registry::{Registry, refuse},
     state_machine::{LeadershipPreference, StateMachine},
 };
 use crate::{
     data_dir::store_label::{About, Label, StoreKind},
     datum::layout_of,
+    shared::guards::{Check, Checks},
     storage::{LogStore, Wal},
 };
 
@@ -50,8 +49,7 @@ pub(super) struct JoinOptions {
     pub(super) non_voting: bool,
     pub(super) retires_on_leave: bool,
     pub(super) replaces_layout: bool,
-    pub(super) require: Predicate,
-    pub(super) predicate_types: Vec<TypeId>,
+    pub(super) checks: Vec<Check>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
     pub(super) zone: Option<Zone>,
     /// The log size in bytes that triggers a snapshot, and the size that is kept after compaction.
@@ -71,8 +69,7 @@ impl JoinOptions {
             non_voting: false,
             retires_on_leave: false,
             replaces_layout: false,
-            require: Predicate::everybody(),
-            predicate_types: Vec::new(),
+            checks: Vec::new(),
             validators: Vec::new(),
             zone: None,
             log_bytes: registry.log_bytes.unwrap_or(default_log_bytes),
@@ -93,7 +90,6 @@ impl JoinOptions {
         }
         let state = new.lock.read();
         let machine = &state.machine;
-        let sync = machine.state_sync();
         let id = self.key.group_of(&machine.signature());
         let preference = machine.leadership_preference();
         drop(state);
@@ -102,10 +98,11 @@ impl JoinOptions {
             _ if self.non_voting => Access::Write,
             _ => Access::Vote,
         };
-        let guards = Guards {
-            predicate_types: self.predicate_types.clone(),
-            validators: self.validators.clone(),
-            founders: self.founders.clone(),
+        let (checks, validators) = (Checks::new(self.checks.clone()), self.validators.clone());
+        let (key, name, founders) = (self.key, self.name.clone(), self.founders.clone());
+        let serves = |member: &LocalMember| {
+            applies_all(&member.settings.validators, &validators)
+                && member.settings.checks.adopt(&checks, &registry.shared)
         };
         // A kept replica is in memory, so adopting it would acknowledge writes that are not stored.
         if !matches!(self.store, StorageChoice::NodeDataDir | StorageChoice::Memory)
@@ -113,16 +110,32 @@ impl JoinOptions {
         {
             member.give_way();
         }
-        let lock_type = (*new.typed_lock).type_id();
-        let member = registry.join(id, access, lock_type, || {
-            #[cfg(feature = "conformance")]
-            let this = self.with_simulated_store(registry, &id);
-            #[cfg(not(feature = "conformance"))]
-            let this = self;
-            this.start(registry, id, &new, sync, preference)
-        });
-        guards.warn_if_ignored(&member.settings);
-        (member, access)
+        if registry.find(&id).is_none_or(|member| serves(&member) || member.give_way_if_spare()) {
+            let member = registry.join(id, access, (*new.typed_lock).type_id(), || {
+                #[cfg(feature = "conformance")]
+                let this = self.with_simulated_store(registry, &id);
+                #[cfg(not(feature = "conformance"))]
+                let this = self;
+                this.start(registry, id, &new, preference)
+            });
+            if founders.is_some_and(|it| it != member.settings.founders) {
+                let group = member.settings.title();
+                tracing::warn!(%group, "`with_founders` has no effect; set it where the group is first opened");
+            }
+            // Another thread may have started the member meanwhile.
+            if serves(&member) {
+                return (member, access);
+            }
+            member.leave(access);
+        }
+        // TKT-24: the handle gets a member of its own, which is empty and never starts.
+        let options = Self { name, store: StorageChoice::Memory, ..Self::new(key, registry) };
+        let member =
+            LocalMember::new(options.start(registry, id, &new, preference), &registry.shared);
+        member.adopt(access);
+        let why = Rejection::OtherRequirements;
+        refuse(&member, Blocked::Fenced(why.to_string()), why);
+        (Arc::new(member), access)
     }
 
     /// Uses the simulator's storage if there is one and the application chose no other.
@@ -159,11 +172,12 @@ impl JoinOptions {
         registry: &Registry,
         id: GroupId,
         new: &NewMachine,
-        sync: Box<dyn ErasedSync>,
         preference: LeadershipPreference,
     ) -> Start {
         let state = new.lock.read();
         let machine = &state.machine;
+        let sync = machine.state_sync();
+        let checks = Checks::new(self.checks.clone());
         let former = self.former(machine, &*sync);
         let about = self.about(registry);
         let types = machine.versioned();
@@ -190,7 +204,7 @@ impl JoinOptions {
             timing,
             max_voters: self.max_voters,
             founders: founders.clone(),
-            require: self.require,
+            require: checks.predicate(shared),
             validators: self.validators.clone(),
             ..GroupConfig::new(id, *self.key.secret())
         };
@@ -203,7 +217,7 @@ impl JoinOptions {
             entry_counter: machine.entry_counter(),
             key: self.key,
             timing: self.timing,
-            predicate_types: self.predicate_types,
+            checks,
             validators: self.validators,
             is_zoned: self.zone.is_some(),
             max_voters: self.max_voters,

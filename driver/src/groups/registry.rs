@@ -139,7 +139,7 @@ impl Registry {
         if !has_room {
             // A member that is not advertised would bootstrap alone and never replicate.
             drop(groups);
-            refuse(&member);
+            refuse(&member, Blocked::TooManyGroups, Rejection::TooManyGroups);
             return member;
         }
         // If a previous member is still leaving, the event loop starts this one afterwards.
@@ -386,11 +386,10 @@ fn unlist(groups: &SortedMap<GroupId, Arc<LocalMember>>, member: &LocalMember, s
     }
 }
 
-/// Closes a group for which the node has no room.
-fn refuse(member: &LocalMember) {
-    let why = Blocked::TooManyGroups;
+/// Closes a member that has not started, and never will.
+pub(super) fn refuse(member: &LocalMember, why: Blocked, rejection: Rejection) {
     tracing::error!(group = %member.settings.title(), "{why}");
     member.published.view.change(|view| Arc::make_mut(&mut view.status).blocked = Some(why));
-    member.callers.commands.refuse(Rejection::TooManyGroups);
+    member.callers.commands.refuse(rejection);
     member.shut_down();
 }

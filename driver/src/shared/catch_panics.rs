@@ -50,15 +50,6 @@ pub(crate) fn guarded_zone(zone: &Zone, shared: &Arc<Shared>) -> Zone {
     })
 }
 
-/// Sets the zone of a builder, and warns if that discards the requirements of another.
-pub(crate) fn set_zone(setting: &mut Option<Zone>, zone: &Zone, shared: &Arc<Shared>) {
-    if let Some(earlier) = setting.replace(guarded_zone(zone, shared))
-        && earlier.signature() != zone.signature()
-    {
-        tracing::warn!(%earlier, %zone, "a second `in_zone` replaces the first, which has no effect");
-    }
-}
-
 fn panicked(shared: Option<&Shared>) {
     tracing::error!("a predicate or ticket validator panicked; the peer is rejected");
     if let Some(shared) = shared {
@@ -145,5 +136,9 @@ impl<V: TicketValidator> TicketValidator for Guarded<V> {
 
     fn weakness(&self) -> Option<Weakness> {
         self.inner.weakness()
+    }
+
+    fn local_rules(&self) -> Vec<UniqueId> {
+        self.inner.local_rules()
     }
 }

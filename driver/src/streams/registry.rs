@@ -94,7 +94,8 @@ impl Registry {
         // This runs the type's `Deserialize`, so it comes before the lock.
         let mark = item.of_stream(&config.stream).map(|of| of.mark);
         let mut producers = lock(&self.producers);
-        if let Some(state) = producers.get(&config.stream) {
+        let is_refused = options.is_refused;
+        if let Some(state) = producers.get(&config.stream).filter(|_| !is_refused) {
             assert!(
                 state.datum == item.id,
                 "this node already produces the stream {} with a different item type",
@@ -104,7 +105,7 @@ impl Registry {
                 return (Arc::clone(state), false);
             }
         }
-        assert!(producers.len() < limits::STREAMS, "too many producers on one node");
+        assert!(is_refused || producers.len() < limits::STREAMS, "too many producers on one node");
         let stream = config.stream;
         let metrics = shared.metrics.stream(&stream, true);
         let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
@@ -116,9 +117,14 @@ impl Registry {
         let inbox = Arc::clone(&shared.inbox);
         let state = ProducerState::new(id, item.id, config, buffer, subscriptions, sinks, inbox);
         let state = Arc::new(state.with_options(options));
-        let this: Weak<ProducerState> = Arc::downgrade(&state);
-        state.subscriptions.begin(this, &state.config.online_when);
+        state
+            .subscriptions
+            .begin(Arc::<ProducerState>::downgrade(&state), &state.config.online_when);
         state.try_add_handle();
+        if is_refused {
+            state.end();
+            return (state, false);
+        }
         state.note_credentials(shared.entry_version());
         producers.insert(stream, Arc::clone(&state));
         if shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {

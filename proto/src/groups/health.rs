@@ -183,7 +183,7 @@ pub enum Blocked {
         linked: Vec<PeerId>,
     },
     /// The state machine failed, diverged from the other replicas, or cannot be reset after its log
-    /// was discarded. Rejoin the group.
+    /// was discarded. Rejoin the group. A handle that was refused when it was opened has this cause too.
     #[error("the state machine has stopped serving requests: {0}")]
     Fenced(String),
     /// Storage is currently unusable and is retried until it works. If it has never been opened,

@@ -82,4 +82,9 @@ pub enum Rejection {
         "no memory left for more data on this node or on another member; remove entries or raise the memory limit"
     )]
     MemoryFull,
+    /// This handle has a `require`, `require_ticket` or zone that the node's open member lacks.
+    #[error(
+        "this node already has the group or collection open without this handle's `require` or `require_ticket`; give the first handle the same requirements, or clone that handle"
+    )]
+    OtherRequirements,
 }

@@ -4,6 +4,7 @@ use alloc::{
     boxed::Box,
     string::String,
     sync::{Arc, Weak},
+    vec::Vec,
 };
 use core::cmp;
 
@@ -69,6 +70,27 @@ pub trait TicketValidator: Send + Sync + 'static {
     fn expiring_input(&self) -> Option<Weak<dyn ExpiringInput>> {
         None
     }
+
+    /// Identifies the restrictions that [`signature`](Self::signature) omits. The ids mean nothing
+    /// outside this process.
+    #[doc(hidden)]
+    fn local_rules(&self) -> Vec<UniqueId> {
+        Vec::new()
+    }
+}
+
+/// Returns true if each of the `wanted` validators is among those `applied`, so that it would reject
+/// no further peer.
+pub fn applies_all(
+    applied: &[Arc<dyn TicketValidator>],
+    wanted: &[Arc<dyn TicketValidator>],
+) -> bool {
+    wanted.iter().all(|wanted| {
+        let (signature, rules) = (wanted.signature(), wanted.local_rules());
+        let mut alike =
+            applied.iter().filter(|it| Arc::ptr_eq(it, wanted) || it.signature() == signature);
+        alike.any(|it| rules.iter().all(|rule| it.local_rules().contains(rule)))
+    })
 }
 
 /// An input of validators that expires, such as TDX collateral.
@@ -85,7 +107,7 @@ pub enum Weakness {
     /// The validator may admit strangers.
     #[error("{0}")]
     Risky(String),
-    /// The validator is known to admit strangers.
+    /// The validator is known to admit strangers, or its rules contradict each other.
     #[error("{0}")]
     Open(String),
 }
@@ -118,6 +140,9 @@ macro_rules! forward {
             }
             fn expiring_input(&self) -> Option<Weak<dyn ExpiringInput>> {
                 (**self).expiring_input()
+            }
+            fn local_rules(&self) -> Vec<UniqueId> {
+                (**self).local_rules()
             }
         }
     };

@@ -1,9 +1,9 @@
 //! Trust zones: named sets of peers whose membership is proved by tickets.
 
 use alloc::{string::ToString, sync::Arc, vec::Vec};
-use core::fmt;
+use core::{fmt, slice};
 
-use super::{Refusal, TicketValidator, Verdict, judge_all};
+use super::{Refusal, TicketValidator, Verdict, judge_all, validator::applies_all};
 use crate::{discovery::PeerEntry, ids::UniqueId, time::UnixMillis};
 
 /// A trust zone: a name, and the validators for the tickets that its members must present.
@@ -36,6 +36,18 @@ impl Zone {
     #[must_use]
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(Arc::new(validator));
+        self
+    }
+
+    /// TKT-25: also requires the tickets of the zone that a builder was given before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(mut self, earlier: Option<&Self>) -> Self {
+        for validator in earlier.into_iter().flat_map(Self::validators) {
+            if !applies_all(&self.validators, slice::from_ref(validator)) {
+                self.validators.push(Arc::clone(validator));
+            }
+        }
         self
     }
 

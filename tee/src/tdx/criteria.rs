@@ -35,7 +35,8 @@ macro_rules! rtmr_methods {
 pub(super) use rtmr_methods;
 
 /// The values that a trust domain's registers and other identity fields must have. The rest may hold
-/// any value.
+/// any value. Criteria that require two different values of one field match nothing, and a node refuses
+/// their validator.
 ///
 /// ```
 /// # mod mosaik { pub use mosaik_tee::tdx; }
@@ -54,17 +55,24 @@ pub struct MeasurementsCriteria {
     mrtd: Option<Measurement>,
     rtmr: [Option<Measurement>; 4],
     identity: [Option<Measurement>; Field::COUNT],
+    /// True if a field was required to have two different values.
+    pub(super) is_contradictory: bool,
 }
 
 impl MeasurementsCriteria {
     /// Creates criteria with no requirements.
     pub const fn new() -> Self {
-        Self { mrtd: None, rtmr: [None; 4], identity: [None; Field::COUNT] }
+        Self {
+            mrtd: None,
+            rtmr: [None; 4],
+            identity: [None; Field::COUNT],
+            is_contradictory: false,
+        }
     }
 
     /// Requires MRTD, which measures the firmware, to equal `measurement`.
     pub fn require_mrtd(mut self, measurement: impl IntoMeasurement) -> Self {
-        require(&mut self.mrtd, measurement.into_measurement());
+        self.is_contradictory |= conflicts(&mut self.mrtd, measurement.into_measurement());
         self
     }
 
@@ -75,7 +83,7 @@ impl MeasurementsCriteria {
     /// # Panics
     /// Panics if `index` is greater than 3.
     pub fn require_rtmr(mut self, index: usize, measurement: impl IntoMeasurement) -> Self {
-        require(&mut self.rtmr[index], measurement.into_measurement());
+        self.is_contradictory |= conflicts(&mut self.rtmr[index], measurement.into_measurement());
         self
     }
 
@@ -141,6 +149,9 @@ impl MeasurementsCriteria {
     #[must_use]
     pub fn mismatch(&self, found: &Measurements) -> Option<&'static str> {
         const NAMES: [&str; 4] = ["RTMR0", "RTMR1", "RTMR2", "RTMR3"];
+        if self.is_contradictory {
+            return Some("a field with two required values");
+        }
         if self.mrtd.is_some_and(|wanted| wanted != found.mrtd()) {
             return Some("MRTD");
         }
@@ -167,6 +178,7 @@ impl MeasurementsCriteria {
                 bytes.extend(value.as_bytes());
             }
         }
+        bytes.extend(self.is_contradictory.then_some(u8::MAX));
         Digest::hash(&bytes)
     }
 
@@ -181,20 +193,14 @@ impl MeasurementsCriteria {
     }
 
     fn require_field(mut self, field: Field, value: Measurement) -> Self {
-        require(&mut self.identity[field as usize], value);
+        self.is_contradictory |= conflicts(&mut self.identity[field as usize], value);
         self
     }
 }
 
-/// Sets the required value of a register, and warns if that discards another.
-fn require(register: &mut Option<Measurement>, measurement: Measurement) {
-    if let Some(earlier) = register.replace(measurement).filter(|earlier| *earlier != measurement) {
-        tracing::warn!(
-            ?earlier,
-            "a required measurement replaces an earlier one, which has no effect; to accept \
-             several images, use `allow_variant`"
-        );
-    }
+/// Sets the required value of a register, and returns true if it had another.
+fn conflicts(register: &mut Option<Measurement>, measurement: Measurement) -> bool {
+    register.replace(measurement).is_some_and(|earlier| earlier != measurement)
 }
 
 /// Creates criteria that require all five registers to have these values, and no other field.

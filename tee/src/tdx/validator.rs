@@ -14,7 +14,7 @@ use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, TicketClass},
     internal::expiring::ExpiringInput,
-    tickets::{Expiration, InvalidTicket, Recent, Refusal, TicketValidator},
+    tickets::{Expiration, InvalidTicket, Recent, Refusal, TicketValidator, Weakness},
     time::UnixMillis,
 };
 
@@ -400,6 +400,16 @@ impl TicketValidator for Tdx {
     /// New collateral can revoke a platform at any time.
     fn revocable(&self) -> bool {
         true
+    }
+
+    fn weakness(&self) -> Option<Weakness> {
+        let text = "two different values are required of one TDX measurement; to accept several images, use `allow_variant`";
+        let mut criteria = self.variants.iter().chain([&self.baseline]);
+        criteria.any(|it| it.is_contradictory).then(|| Weakness::Open(text.into()))
+    }
+
+    fn local_rules(&self) -> Vec<UniqueId> {
+        vec![Digest::hash(format!("{:?}", self.verifier.policy).as_bytes())]
     }
 
     fn expiring_input(&self) -> Option<Weak<dyn ExpiringInput>> {

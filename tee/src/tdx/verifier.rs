@@ -31,7 +31,7 @@ use super::{Attestation, Collaterals, Policy, Quote, QuoteError};
 pub struct Verifier {
     /// A custom root certificate in DER, or `None` to trust Intel's.
     root: Option<Arc<[u8]>>,
-    policy: Policy,
+    pub(super) policy: Policy,
     collaterals: Collaterals,
 }
 

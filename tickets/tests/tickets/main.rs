@@ -9,6 +9,7 @@ mod issuing;
 mod key_sets;
 mod keys;
 mod providers;
+mod repeated_rules;
 mod revocation;
 mod signatures;
 mod time_claims;

@@ -35,6 +35,18 @@ impl LocalMember {
         });
     }
 
+    /// Makes a member without handles leave, unless its memory may hold the only copy of writes.
+    /// Returns true if a new member can take its place.
+    pub(in crate::groups) fn give_way_if_spare(&self) -> bool {
+        let has_log = self.published.log.read(|log| !log.index().is_zero());
+        let has_writes = has_log && self.published.view.read(|view| view.status.can_vote);
+        self.change_handles(|handles| {
+            let stays = has_writes && handles.may_stay(self.settings.durable);
+            handles.gives_way |= handles.all() == 0 && !stays;
+            handles.gives_way
+        })
+    }
+
     pub(in crate::groups) fn on_kept(&self) {
         self.published.is_unused.store(true, Ordering::SeqCst);
         if !self.change_handles(|handles| std::mem::replace(&mut handles.is_kept, true)) {

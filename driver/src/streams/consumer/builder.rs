@@ -73,7 +73,8 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
 
     /// Places the stream in a zone: the consumer subscribes only to producers with the zone's
     /// tickets, and only zone members learn that the stream exists. It is distinct from a stream
-    /// with the same id outside the zone. A later call replaces the zone.
+    /// with the same id outside the zone. After several calls, it is in the last zone, and the
+    /// tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.settings.requirements.in_zone(zone);
         self
@@ -263,7 +264,7 @@ impl<'a> Settings<'a> {
 
     fn open(mut self, item: ItemType, worker: Option<WorkerConfig>) -> Arc<ConsumerState> {
         let layouts = item.layouts(&self.config.stream, self.name);
-        let Resolved { id, demands, zone } = self.requirements.resolve(self.config.stream);
+        let Resolved { id, demands, zone, .. } = self.requirements.resolve(self.config.stream);
         // A stream in a zone must not match streams outside it by their type name.
         let of = item.of_stream(&self.config.stream).filter(|_| zone.is_none());
         let is_typed_in_zone = zone.is_some() && self.config.stream == (item.derived_stream_id)();

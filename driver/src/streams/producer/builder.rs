@@ -1,15 +1,11 @@
 //! The builder that configures a producer.
 
-use std::{
-    any::{Any, TypeId},
-    fmt,
-    marker::PhantomData,
-    sync::Arc,
-};
+use std::{fmt, marker::PhantomData, sync::Arc};
 
 use mosaik_proto::{
     discovery::PeerInfo,
     ids::StreamId,
+    internal::validators::applies_all,
     limits,
     streams::{Condition, ProducerConfig, StreamKind},
     tickets::{TicketValidator, Zone},
@@ -31,7 +27,7 @@ use crate::{
 /// The error returned when a producer cannot be created.
 pub enum BuilderError<D: Datum> {
     /// This node already produces the stream. Contains a handle of the existing producer, whose
-    /// configuration is unchanged.
+    /// configuration is unchanged. If that lacks a requirement of this builder, the handle is closed.
     AlreadyExists(Producer<D>),
 }
 
@@ -92,7 +88,6 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// in the event loop whenever a consumer's entry changes and once a second, so it must be fast
     /// and must not block. If it panics, the consumer is refused.
     pub fn require(mut self, test: impl Fn(&PeerInfo) -> bool + Send + Sync + 'static) -> Self {
-        self.settings.options.predicate_types.push(test.type_id());
         self.settings.requirements.require(test);
         self
     }
@@ -105,7 +100,8 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
 
     /// Places the stream in a zone: only consumers with the zone's tickets are accepted, and only
     /// zone members learn that the stream exists. It is distinct from a stream with the same id
-    /// outside the zone. A later call replaces the zone.
+    /// outside the zone. After several calls, it is in the last zone, and the
+    /// tickets of all are required.
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.settings.requirements.in_zone(zone);
         self
@@ -274,8 +270,8 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     ///
     /// # Errors
     /// Returns [`BuilderError::AlreadyExists`] with a handle of the existing producer if this node
-    /// already has one. This builder's settings, including its sinks, are then ignored, with a
-    /// warning if that drops a requirement.
+    /// already has one. This builder's settings, including its sinks, are then ignored. If that
+    /// would drop a requirement, the handle is closed from the start, and an error is logged.
     ///
     /// # Panics
     /// If this node already produces the same stream id with a different item type, or has
@@ -317,18 +313,29 @@ impl<'a> Settings<'a> {
             on_open,
         } = self;
         options.layouts = Some(item.layouts(&config.stream, name));
-        let Resolved { id, demands, zone } = requirements.resolve(config.stream);
+        let Resolved { id, demands, checks, zone } = requirements.resolve(config.stream);
         let is_typed_in_zone = zone.is_some() && config.stream == (item.derived_stream_id)();
         config.stream = id;
         config.require = demands.require;
         config.validators = demands.validators;
         let least = usize::from(config.kind == StreamKind::Lossless);
         config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
-        let predicate_types = options.predicate_types.clone();
+        options.checks = checks.clone();
         let validators = config.validators.clone();
         let (state, fresh) = registry.producer(item, config, options, buffer, sinks, zone.as_ref());
-        if !fresh {
-            warn_if_ignored(&predicate_types, &validators, &state);
+        let is_applied = fresh
+            || applies_all(&state.config.validators, &validators)
+                && state.options.checks.adopt(&checks, &registry.shared);
+        if !is_applied {
+            tracing::error!(
+                stream = %crate::telemetry::id_names::title(&id), %id,
+                "closed a producer: this node already produces the stream without its `require` or \
+                 `require_ticket`; give the first producer the same requirements, or clone that one"
+            );
+            // `stream!` and most programs use the handle in the error, so it must not send.
+            drop(Producer::<()>::of(state, Arc::clone(registry)));
+            let options = Options { is_refused: true, ..Options::default() };
+            return Self { options, ..Self::new(registry, id) }.open(item);
         }
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());
@@ -337,25 +344,6 @@ impl<'a> Settings<'a> {
             on_open(&state);
         }
         (state, fresh)
-    }
-}
-
-/// Warns of requirements that an existing producer lacks, because `stream!` hides the error.
-fn warn_if_ignored(
-    predicate_types: &[TypeId],
-    validators: &[Arc<dyn TicketValidator>],
-    existing: &ProducerState,
-) {
-    let applied: Vec<_> = existing.config.validators.iter().map(|it| it.signature()).collect();
-    if predicate_types.iter().any(|it| !existing.options.predicate_types.contains(it))
-        || validators.iter().any(|it| !applied.contains(&it.signature()))
-    {
-        let id = existing.config.stream;
-        tracing::warn!(
-            stream = %crate::telemetry::id_names::title(&id), %id,
-            "`require` or `require_ticket` has no effect, because this node already produces the \
-             stream without it; set it where the producer is first opened"
-        );
     }
 }
 

@@ -23,6 +23,7 @@ use mosaik_proto::{
 use super::waiter_queue::WaiterQueue;
 use crate::{
     datum::Datum,
+    shared::guards::Checks,
     streams::{
         error::Error,
         subscriptions::{Lag, LagSource, Stats, Subscriptions},
@@ -78,8 +79,9 @@ pub(crate) struct Options {
     pub(super) fixed_replay: bool,
     /// True if items wait for the next subscriber, as they do in a corridor (STR-53).
     pub(super) retains: bool,
-    /// The types of the `require` predicates, which is all that closures can be compared by.
-    pub(super) predicate_types: Vec<TypeId>,
+    pub(super) checks: Checks,
+    /// True for a closed producer that stands in for one with other requirements (TKT-24).
+    pub(crate) is_refused: bool,
     /// The item type, which consumers must not misread (STR-63).
     pub(super) layouts: Option<Arc<Layouts>>,
 }

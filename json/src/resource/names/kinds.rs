@@ -23,8 +23,10 @@ const PUB_TIME: Duration = Duration::from_millis(300);
 macro_rules! among_members {
     ($builder:expr, $store:expr, $zone:expr) => {{
         let mut builder = $builder;
-        if let Some(predicate) = $store.member_predicate().cloned() {
-            builder = builder.require(move |peer| predicate.accepts(peer));
+        let checks = $store.member_checks().to_vec();
+        if !checks.is_empty() {
+            builder =
+                builder.require(move |peer| mosaik_driver::internal::Check::all(&checks, peer));
         }
         for validator in $store.member_validators() {
             builder = builder.require_ticket(Arc::clone(validator));
