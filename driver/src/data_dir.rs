@@ -10,6 +10,7 @@
 //! ├── log-ends      the indexes that deleted groups have used
 //! ├── deleted-locks the leases on the locks of deleted groups
 //! ├── known-stores  the stores that peers have listed
+//! ├── revocations   the tickets that were revoked
 //! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
 //! ```
@@ -32,6 +33,7 @@ mod lock;
 mod lock_owner;
 pub(crate) mod log_end_file;
 pub(crate) mod ownership;
+mod revocation_file;
 pub(crate) mod schema;
 pub(crate) mod store_label;
 pub(crate) mod store_lock;
@@ -61,6 +63,7 @@ use self::{
     conflict::Conflict,
     lock::{Busy, Lock},
     lock_owner::Holder,
+    revocation_file::RevocationFile,
     unfinished::Unfinished,
 };
 use crate::sync::watch::{self, Watched};
@@ -70,8 +73,8 @@ pub(crate) const PEER: &str = "key.pub";
 const RESTORED: &str = "restored";
 /// The seeds that the saved addresses of members belong to.
 pub(crate) const SEEDS: &str = "peers.seeds";
-/// The time between two attempts to take the lock.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two attempts to take the lock, or to write the revocations.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a process that has just taken the lock to write the `holder` file.
 const HOLDER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a node of this process that is shutting down to release the directory.
@@ -91,6 +94,7 @@ pub(crate) struct DataDirectory {
     dir: PathBuf,
     lock_state: Watched<LockState>,
     key_files: KeptFiles,
+    pub(crate) revocations: RevocationFile,
     /// The incarnation of this run; `None` if the directory was locked when it was opened.
     pub(crate) incarnation: Option<u64>,
     /// True if a node has run on this directory before.
@@ -105,7 +109,7 @@ enum LockState {
     Waiting(Conflict),
     Held(Lock),
     /// The node is shutting down, and may still write.
-    ShuttingDown(#[expect(dead_code, reason = "held for its drop")] Option<Lock>),
+    ShuttingDown(Option<Lock>),
     Released,
 }
 
@@ -171,6 +175,8 @@ impl DataDirectory {
             Err(busy) => LockState::Waiting(Conflict::new(&path, busy, &me)),
         };
         let key = load_key(&path, given)?;
+        let revocations = RevocationFile::default();
+        revocations.load(&path).map_err(failed)?;
         let was_used = was_used(&path);
         let incarnation =
             matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
@@ -179,8 +185,15 @@ impl DataDirectory {
         key_files.keep(path.join(PEER));
         let lock_state = Watched::new(lock_state);
         let is_restored = fs::is_present(path.join(RESTORED));
-        let directory =
-            Arc::new(Self { incarnation, was_used, is_restored, dir: path, lock_state, key_files });
+        let directory = Arc::new(Self {
+            incarnation,
+            was_used,
+            is_restored,
+            dir: path,
+            lock_state,
+            key_files,
+            revocations,
+        });
         {
             let directories = OPEN_DIRECTORIES.get();
             let mut directories = watch::lock(&directories);
@@ -250,14 +263,17 @@ impl DataDirectory {
         });
     }
 
-    /// Releases the lock. Nothing may be written to the directory afterwards.
+    /// Releases the lock. Nothing may be written to the directory afterwards. Blocks.
     pub(crate) fn release(&self) {
         let before =
             self.lock_state.change(|lock_state| std::mem::replace(lock_state, LockState::Released));
+        if matches!(before, LockState::Held(_) | LockState::ShuttingDown(Some(_))) {
+            self.revocations.save(&self.dir);
+        }
         drop(before);
     }
 
-    fn is_shutting_down(&self) -> bool {
+    pub(crate) fn is_shutting_down(&self) -> bool {
         self.lock_state.read(|lock_state| {
             matches!(lock_state, LockState::ShuttingDown(_) | LockState::Released)
         })
@@ -281,7 +297,9 @@ impl DataDirectory {
     }
 
     fn retry(&self, me: &Holder) {
-        let mut lock_state = match try_take_for_node(&self.dir, me) {
+        // The other holder may have revoked tickets since this node read the file.
+        let load = |taken| self.revocations.load(&self.dir).map(|()| taken);
+        let mut lock_state = match try_take_for_node(&self.dir, me).and_then(load) {
             Ok(Ok(lock)) => LockState::Held(lock),
             Ok(Err(busy)) => LockState::Waiting(Conflict::new(&self.dir, busy, me)),
             Err(error) => LockState::Waiting(Conflict::failed(&self.dir, &error)),
@@ -332,6 +350,7 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         log_end_file::FILE,
         lease_file::FILE,
         known_stores_file::FILE,
+        revocation_file::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

@@ -14,6 +14,7 @@ pub(crate) mod one_or_many;
 pub(crate) mod rankings;
 pub(crate) mod requirements;
 pub(crate) mod reread;
+mod revocations;
 pub(crate) mod tag_names;
 pub(crate) mod validators;
 pub(crate) mod zones;

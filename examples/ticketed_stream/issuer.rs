@@ -15,7 +15,7 @@ use mosaik::{
 };
 use tokio::{sync::mpsc, time::interval};
 
-use crate::{Notice, READER};
+use crate::{Granted, READER, Revoked};
 
 /// Issues tickets to the peers named on stdin, and renews them until they are revoked or forgotten.
 pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), Box<dyn Error>> {
@@ -23,14 +23,16 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
     println!("the key of this issuer is {}", key.verifying_key());
     let tickets = JwtTicketBuilder::new(key).expires_in(lifetime);
     // A lossy producer never blocks, and its replay buffer serves consumers that join later.
-    let notices =
-        network.streams().producer::<Notice>().lossy().with_tail(1_000, 1 << 20).build()?;
+    let grants =
+        network.streams().producer::<Granted>().lossy().with_tail(1_000, 1 << 20).build()?;
+    let lists = network.streams().producer::<Revoked>().lossy().build()?;
+    let (mut revoked, mut each_second) = (Revoked::default(), interval(Duration::from_secs(1)));
 
     // Renewals keep the token id, so one revocation covers all of a peer's tickets.
     let mut granted = BTreeMap::<PeerId, String>::new();
     let mut asking = BTreeMap::<String, PeerId>::new();
     let renewed = |peer: &PeerId, name: &str| {
-        Notice::Granted(*peer, tickets.clone().token_id(name).claim("role", "reader").build(peer))
+        Granted(*peer, tickets.clone().token_id(name).claim("role", "reader").build(peer))
     };
 
     let (mut typed, mut peers) = (lines(), network.discovery().events());
@@ -41,9 +43,10 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
                 let me = network.local().id();
                 network.discovery().replace_ticket(tickets.clone().claim("role", "issuer").build(&me))?;
                 for (peer, name) in &granted {
-                    notices.send(renewed(peer, name)).await?;
+                    grants.send(renewed(peer, name)).await?;
                 }
             }
+            _ = each_second.tick() => lists.send(revoked.clone()).await?,
             Ok(event) = peers.recv() => if let Event::PeerDiscovered(peer) | Event::PeerUpdated(peer) = event {
                 let id = peer.id();
                 if peer.tags().contains(&READER) && asking.insert(id.to_string(), id).is_none() {
@@ -61,11 +64,11 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
                     "grant" => {
                         count += 1;
                         let name = format!("grant {count}");
-                        notices.send(renewed(peer, &name)).await?;
+                        grants.send(renewed(peer, &name)).await?;
                         granted.insert(*peer, name);
                     }
                     "revoke" => if let Some(name) = granted.remove(peer) {
-                        notices.send(Notice::Revoked(Revocation::TokenId(name))).await?;
+                        revoked.0.push(Revocation::TokenId(name));
                     },
                     "forget" => _ = granted.remove(peer),
                     _ => println!("usage: grant|revoke|forget <peer id prefix>"),

@@ -45,12 +45,13 @@ enum Args {
     Consumer,
 }
 
-/// A broadcast from the issuer. Tickets need not be secret, since each is bound to one peer.
+/// A ticket that the issuer broadcasts. Tickets need not be secret, since each is bound to one peer.
 #[derive(Clone, Serialize, Deserialize)]
-enum Notice {
-    Granted(PeerId, Ticket),
-    Revoked(Revocation),
-}
+struct Granted(PeerId, Ticket);
+
+/// All that the issuer has revoked, which it broadcasts every second.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Revoked(Vec<Revocation>);
 
 /// An item of the protected stream.
 #[derive(Clone, Serialize, Deserialize)]
@@ -89,12 +90,12 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
     let revocations = Revocations::new();
     let issued = Jwt::with_key(issuer).revocations(&revocations);
     // Accept revocations only from a peer that presents an issuer ticket.
-    let mut notices = network
-        .streams()
-        .consumer::<Notice>()
-        .require_ticket(issued.clone().require_claim("role", "issuer"))
-        .with_replay(Replay::Tail)
-        .build();
+    let from_issuer = issued.clone().require_claim("role", "issuer");
+    let mut lists = network.streams().consumer::<Revoked>().require_ticket(from_issuer).build();
+    let apply = |Revoked(all)| all.into_iter().try_for_each(|what| revocations.revoke(what));
+    // This node has no data directory, so its list starts empty. It must serve nobody until it has
+    // the current one, or a restart would admit revoked tickets.
+    apply(lists.next().await.ok_or("the node has stopped")?)?;
     let readings = network
         .streams()
         .producer::<Reading>()
@@ -106,9 +107,7 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
     let mut number = 0;
     loop {
         tokio::select! {
-            Some(notice) = notices.next() => if let Notice::Revoked(what) = notice {
-                revocations.revoke(what)?;
-            },
+            Some(list) = lists.next() => apply(list)?,
             Ok(event) = events.recv() => match event {
                 StreamEvent::Connected { peer, .. } => println!("{peer} subscribed"),
                 StreamEvent::Disconnected { peer, reason } => println!("{peer} was disconnected:  {reason}"),
@@ -127,17 +126,14 @@ async fn consume(network: &Network) -> Result<(), Box<dyn Error>> {
     let me = network.local().id();
     network.discovery().add_tags(READER)?;
     println!("{me} asks for a ticket");
-    let mut notices = network.streams().consumer::<Notice>().with_replay(Replay::Tail).build();
+    let mut grants = network.streams().consumer::<Granted>().with_replay(Replay::Tail).build();
     let mut readings = network.streams().consumer::<Reading>().with_stream_id(READINGS).build();
     let mut events = readings.events();
     loop {
         tokio::select! {
-            Some(notice) = notices.next() => match notice {
-                Notice::Granted(peer, ticket) if peer == me => {
-                    network.discovery().replace_ticket(ticket)?;
-                    println!("a ticket");
-                }
-                _ => {}
+            Some(Granted(peer, ticket)) = grants.next() => if peer == me {
+                network.discovery().replace_ticket(ticket)?;
+                println!("a ticket");
             },
             Some(Reading(number)) = readings.next() => println!("reading {number}"),
             Ok(event) = events.recv() => {

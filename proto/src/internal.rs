@@ -107,7 +107,7 @@ pub mod tcp {
 
 /// What nodes and validators know of each other.
 pub mod validators {
-    pub use crate::tickets::validator::applies_all;
+    pub use crate::tickets::{revoked::*, validator::applies_all};
 }
 
 /// What validators need that expires.

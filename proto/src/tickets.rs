@@ -8,6 +8,7 @@ mod check_cache;
 mod deadlines;
 mod expiration;
 mod refusal;
+pub(crate) mod revoked;
 pub(crate) mod validator;
 mod zone;
 

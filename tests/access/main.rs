@@ -9,6 +9,7 @@ mod nodes;
 mod parties;
 mod queues_and_locks;
 mod repeated_guards;
+mod restarts;
 mod second_handles;
 mod table;
 mod topics;

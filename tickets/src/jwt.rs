@@ -1,12 +1,13 @@
 //! The validator of JWT tickets.
 
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use metrics::{Counter, counter};
 use mosaik_host::internal::text;
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, PeerId, TicketClass, UniqueId},
+    internal::validators::RevocationStore,
     tickets::{Expiration, InvalidTicket, Recent, Refusal, Ticket, TicketValidator, Weakness},
     time::UnixMillis,
 };
@@ -446,8 +447,7 @@ impl Jwt {
         }
         for revocations in &self.revocations {
             let bound = self.rules.peer_claim.as_ref().map(|_| peer);
-            let revoked = |refusal| Rejection::new(refusal, "it is on the revocation list");
-            revocations.check(&signed.claims, &signed.ids, bound).map_err(revoked)?;
+            revocations.check(&signed.claims, &signed.ids, bound)?;
         }
         Ok(until)
     }
@@ -539,6 +539,17 @@ impl TicketValidator for Jwt {
 
     fn local_rules(&self) -> Vec<UniqueId> {
         self.revocations.iter().map(Revocations::id).collect()
+    }
+
+    /// The issuer names a stored list, because the other rules may change between two runs.
+    fn store_revocations(&self, store: &Weak<dyn RevocationStore>) {
+        let issuers = match &self.keys {
+            Keys::Fixed(keys) => keys.iter().map(|key| *key.fingerprint()).collect(),
+            Keys::Live(keys) => vec![Digest::hash(keys.name().as_bytes())],
+        };
+        for list in &self.revocations {
+            issuers.iter().for_each(|issuer| list.store_in(store, *issuer));
+        }
     }
 }
 

@@ -85,6 +85,9 @@ impl<V: TicketValidator> Guarded<V> {
         if let Some(input) = inner.expiring_input() {
             shared.metrics.expiring_inputs.add(input);
         }
+        if shared.data_dir.is_some() {
+            inner.store_revocations(&(Arc::<Shared>::downgrade(shared) as _));
+        }
         let inner = Arc::new(inner);
         shared.validators().add(Arc::<V>::downgrade(&inner));
         Self {

@@ -1,11 +1,12 @@
 //! The rights that the claims of a peer's tickets grant (JSON-52).
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{TicketClass, UniqueId},
+    internal::validators::RevocationStore,
     tickets::{Expiration, InvalidTicket, Refusal, TicketValidator, Weakness},
     time::UnixMillis,
 };
@@ -106,6 +107,10 @@ impl TicketValidator for NameValidator {
 
     fn weakness(&self) -> Option<Weakness> {
         self.validator.weakness()
+    }
+
+    fn store_revocations(&self, store: &Weak<dyn RevocationStore>) {
+        self.validator.store_revocations(store);
     }
 }
 

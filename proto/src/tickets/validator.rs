@@ -8,7 +8,7 @@ use alloc::{
 };
 use core::cmp;
 
-use super::{Expiration, Refusal};
+use super::{Expiration, Refusal, revoked::RevocationStore};
 use crate::{
     discovery::PeerEntry,
     ids::{TicketClass, UniqueId},
@@ -77,6 +77,10 @@ pub trait TicketValidator: Send + Sync + 'static {
     fn local_rules(&self) -> Vec<UniqueId> {
         Vec::new()
     }
+
+    /// Makes the validator's revocation lists use the data directory of a node that is given it.
+    #[doc(hidden)]
+    fn store_revocations(&self, _: &Weak<dyn RevocationStore>) {}
 }
 
 /// Returns true if each of the `wanted` validators is among those `applied`, so that it would reject
@@ -143,6 +147,9 @@ macro_rules! forward {
             }
             fn local_rules(&self) -> Vec<UniqueId> {
                 (**self).local_rules()
+            }
+            fn store_revocations(&self, store: &Weak<dyn RevocationStore>) {
+                (**self).store_revocations(store);
             }
         }
     };
