@@ -6,7 +6,7 @@ use mosaik::{Network, NetworkBuilder, SecretKey, discovery::Config};
 
 /// The variables that only current nodes get, in every scenario. They stand for the steps that the
 /// changelog asks of an operator.
-const UPGRADED_ENV: &[(&str, &str)] = &[];
+const UPGRADED_ENV: &[(&str, &str)] = &[("MOSAIK_OPEN_ACCESS", "on")];
 /// The secret of the network `private`.
 const SECRET: &str = "6f1d0c9b7a3e48d2b5c4f09e81a7d36b";
 
