@@ -298,8 +298,8 @@ impl DataDirectory {
 
     fn retry(&self, me: &Holder) {
         // The other holder may have revoked tickets since this node read the file.
-        let load = |taken| self.revocations.load(&self.dir).map(|()| taken);
-        let mut lock_state = match try_take_for_node(&self.dir, me).and_then(load) {
+        let taken = try_take_for_node(&self.dir, me);
+        let mut lock_state = match self.revocations.load(&self.dir).and(taken) {
             Ok(Ok(lock)) => LockState::Held(lock),
             Ok(Err(busy)) => LockState::Waiting(Conflict::new(&self.dir, busy, me)),
             Err(error) => LockState::Waiting(Conflict::failed(&self.dir, &error)),

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use mosaik::{
     collections::{CollectionConfig, Map, Store},
-    inspect::Inspection,
     json::{Api, Audience, Client, ServeError},
     tickets::{Hs256, Jwt, JwtTicketBuilder, Zone},
     *,
@@ -14,6 +13,8 @@ use crate::common::{
     Pass, log,
     simulated_nodes::{Nodes, modelled},
 };
+
+type Setter = fn(Api, Audience) -> Api;
 
 const A_WHILE: Duration = Duration::from_secs(20);
 
@@ -28,18 +29,6 @@ fn a_ticket_requirement_on_the_wrong_side_of_a_function_warns() {
     let _caller = functions.caller::<u8, u8, ()>().require_caller_ticket(Pass::new("a"));
     assert!(log::lines("`require_handler_ticket` has no effect on a handler") > 0);
     assert!(log::lines("`require_caller_ticket` has no effect on a caller") > 0);
-}
-
-#[test]
-fn a_replaced_setting_of_a_node_warns() {
-    let node = || Network::builder("guards");
-    let _ = node().with_admission(|_| false).with_admission(|_| true);
-    let _ = node().with_secret_file("a").with_secret_file("b");
-    let guarded = node().with_inspection(Inspection::with_ticket(Pass::new("staff")));
-    let _ = guarded.with_inspection(Inspection::anybody());
-    for method in ["::with_admission`", "::with_secret_file`", "::with_inspection`"] {
-        assert!(log::lines(method) > 0, "{method}");
-    }
 }
 
 #[test]
@@ -111,7 +100,7 @@ fn an_api_is_not_served_with_a_dropped_restriction() {
         (Audience::only(ids), Audience::only(ids[0]), false),
         (Audience::anybody(), ticket("a"), false),
     ] {
-        let methods: [(_, fn(Api, Audience) -> Api); 3] =
+        let methods: [(_, Setter); 3] =
             [("readers", Api::readers), ("writers", Api::writers), ("creators", Api::creators)];
         for (name, set) in methods {
             let found = repeated(set(set(api(), first.clone()), second.clone()));

@@ -45,7 +45,10 @@ impl Site {
         let clients: [_; 2] = sim.connected();
         for (client, id) in clients.iter().zip(["a", "b"]) {
             let tickets = JwtTicketBuilder::new(KEY).token_id(id).claim("read", "*");
-            client.discovery().add_ticket(tickets.build(&client.local().id())).unwrap();
+            client
+                .discovery()
+                .add_ticket(tickets.build(&client.local().id()))
+                .expect("the ticket fits");
         }
         let host = sim.add_node(role, |builder| builder);
         Self { sim, host, clients }
@@ -54,8 +57,12 @@ impl Site {
     /// Returns which clients may consume a stream of the server that has this validator.
     fn admitted(&mut self, validator: Jwt) -> [bool; 2] {
         let server = self.sim.start(self.host);
-        let _producer =
-            server.streams().producer::<u8>().require_ticket(validator).build().unwrap();
+        let _producer = server
+            .streams()
+            .producer::<u8>()
+            .require_ticket(validator)
+            .build()
+            .expect("a new producer");
         let consumers = self.clients.each_ref().map(|it| it.streams().consume::<u8>());
         self.sim.pass(A_WHILE);
         consumers.each_ref().map(is_subscribed)

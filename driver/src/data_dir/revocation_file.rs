@@ -34,7 +34,7 @@ impl RevocationFile {
     /// Adds the revocations in the file of `dir`. Blocks.
     pub(super) fn load(&self, dir: &Path) -> io::Result<()> {
         let stored = checked_file::read(&Directory::read_only(dir), FILE)
-            .and_then(|bytes| wire::decode(&bytes).or(Err(io::ErrorKind::InvalidData.into())));
+            .and_then(|bytes| wire::decode(&bytes).map_err(|_| io::ErrorKind::InvalidData.into()));
         let stored: Vec<(Digest, Revoked)> = stored.or_else(|error| match error.kind() {
             io::ErrorKind::NotFound => Ok(Vec::new()),
             kind => Err(io::Error::new(kind, format!("cannot read `{FILE}` ({error}); put back a copy, or delete it and revoke the tickets again"))),

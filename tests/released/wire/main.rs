@@ -69,7 +69,7 @@ fn main() -> Result<(), Failure> {
 
 fn run(scenario: &str, old: &Program, new: &Program) -> Result<(), Failure> {
     match scenario {
-        "open" | "private" => upgrade::run(scenario, old, new),
+        "open" | "secret" => upgrade::run(scenario, old, new),
         "split" => split::run(old, new),
         "crowd" => crowd::run(old, new),
         "json" => json::run(old, new),

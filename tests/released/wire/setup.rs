@@ -7,7 +7,7 @@ use mosaik::{Network, NetworkBuilder, SecretKey, discovery::Config};
 /// The variables that only current nodes get, in every scenario. They stand for the steps that the
 /// changelog asks of an operator.
 const UPGRADED_ENV: &[(&str, &str)] = &[("MOSAIK_OPEN_ACCESS", "on")];
-/// The secret of the network `private`.
+/// The secret of the network `secret`.
 const SECRET: &str = "6f1d0c9b7a3e48d2b5c4f09e81a7d36b";
 
 /// A build of this program, and the variables that its processes get.
@@ -33,7 +33,7 @@ pub fn loopback(network: &str) -> NetworkBuilder {
         .with_discovery(Config::builder().no_auto_bootstrap())
 }
 
-/// Configures a member with a data directory. Every network but `private` keeps the defaults.
+/// Configures a member with a data directory. Every network but `secret` keeps the defaults.
 pub fn member(network: &str, number: u8, is_isolated: bool) -> NetworkBuilder {
     let mut builder = loopback(network)
         .with_secret_key(key(number))
@@ -41,7 +41,7 @@ pub fn member(network: &str, number: u8, is_isolated: bool) -> NetworkBuilder {
     if !is_isolated {
         builder = builder.with_discovery(Config::builder().with_local_discovery(true));
     }
-    if network == "private" {
+    if network == "secret" {
         builder = builder
             .with_secret(SECRET)
             .with_autopilot()

@@ -13,7 +13,7 @@ use crate::finding::Finding;
 /// The subcommands of `wire`, with what each checks.
 const SCENARIOS: [(&str, &str); 8] = [
     ("open", "a rolling upgrade in an open network"),
-    ("private", "a rolling upgrade with a secret"),
+    ("secret", "a rolling upgrade with a secret"),
     ("split", "the end of a split brain"),
     ("crowd", "discovery among many nodes"),
     ("json", "JSON access"),
