@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! wire open OLD                           replaces three members of the program OLD one by one
-//! wire private OLD                        does so in a network with a secret
+//! wire secret OLD                         does so in a network with a secret
 //! wire split OLD                          connects clusters that bootstrapped separately
 //! wire crowd OLD                          joins 24 nodes of each version
 //! wire json OLD                           uses each version's JSON service from the other
