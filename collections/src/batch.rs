@@ -1,7 +1,7 @@
 //! Batches of an import, which several nodes may write without applying one twice (JSON-37).
 //!
 //! A map of the same store has the number of each import's last batch. One transaction checks that
-//! number, raises it and writes the batch. It consists of commands that every release applies.
+//! number, raises it and writes the batch.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,8 +1,7 @@
 //! The catalog of a store, which records the id and the types of each collection. See ADR 0017.
 //!
-//! The catalog is a map with a reserved id. Its
-//! keys are `name ‖ family ‖ hash of the schema`, one for each version of the types that has
-//! written.
+//! The catalog is a map with a reserved id. Its keys are `name ‖ family ‖ hash of the schema`, one
+//! for each version of the types that has written.
 
 use std::{ops::Bound, vec::Vec};
 

@@ -396,8 +396,8 @@ impl StoreMachine {
 
     /// True if a collection of this kind has data, is not in the catalog and is not open on this node.
     pub(crate) fn has_unclaimed_data(&self, kind: Kind) -> bool {
-        // The search reads the whole catalog, and a lock per entity opens a name for each call. Only
-        // releases without a catalog write such data, so a negative result is kept.
+        // The search reads the whole catalog, and a lock per entity opens a name for each call.
+        // Such data comes only from logs that predate the catalog, so a negative result is kept.
         let mut claimed = self.claimed_kinds.lock().unwrap_or_else(PoisonError::into_inner);
         if !claimed.contains(&kind) && !self.find_unclaimed_data(kind) {
             claimed.insert(kind);

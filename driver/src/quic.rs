@@ -34,18 +34,16 @@
 //! data are disabled.
 //!
 //! **Handshake limits.** An incoming connection holds a permit until the node admits it or it
-//! closes.
-//! [`LinkLimits`](mosaik_proto::links::LinkLimits) limits the permits in total and per source. Once
-//! half are taken, senders must first validate their address with a QUIC Retry. A dialler that gets
-//! no permit is refused with [`BUSY`](mosaik_proto::wire::CloseCode::BUSY).
+//! closes. [`LinkLimits`](mosaik_proto::links::LinkLimits) limits the permits in total and per
+//! source. Once half are taken, senders must first validate their address with a QUIC Retry. A
+//! dialler that gets no permit is refused with [`BUSY`](mosaik_proto::wire::CloseCode::BUSY).
 //!
 //! **Timeouts.** An idle link sends a packet every [`KEEP_ALIVE`], and a link times out after
 //! [`IDLE_MAX`] without receiving one. Detection can take 1.5 s longer, because the first
 //! keep-alive restarts the idle timer. Links through a relay use longer times. In a network of
 //! ten or more nodes, links that only carry gossip are pinged less often; see
-//! [`KeepAlive`](mosaik_proto::links::KeepAlive). Socket errors
-//! count as packet loss, so interfaces may disappear and return. A socket that fails persistently
-//! is rebound.
+//! [`KeepAlive`](mosaik_proto::links::KeepAlive). Socket errors count as packet loss, so interfaces
+//! may disappear and return. A socket that fails persistently is rebound.
 //!
 //! **Closing.** A close carries a [`CloseCode`](mosaik_proto::wire::CloseCode) and its name.
 //!

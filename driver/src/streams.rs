@@ -61,7 +61,7 @@ pub use self::{
     wait_conditions::{ChannelConditions, When},
 };
 
-/// Released paths of items of this module.
+/// Other paths of items of this module.
 #[doc(hidden)]
 pub mod status {
     pub use mosaik_proto::streams::{EndReason, State};

@@ -112,7 +112,7 @@ impl Reserve {
         if second > 0 {
             self.truncate(disk, 1, 0);
         } else {
-            // The reserve is incomplete, or was written as one file by an older version.
+            // The reserve is incomplete, or is stored as one file.
             self.truncate(disk, 0, 0);
             self.grow(disk, 0, first / 2);
         }

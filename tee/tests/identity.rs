@@ -117,7 +117,7 @@ fn a_provider_of_azures_evidence_is_told_that_azure_is_unsupported() {
     for error in &errors {
         assert!(error.to_string().contains("Azure is not supported"), "{error}");
     }
-    // Programs match on the variants, which all releases share.
+    // Programs match on the variants.
     let [quote, report, document] = &errors;
     assert!(matches!(quote, ProviderError::Interference), "{quote:?}");
     assert!(matches!(report, ProviderError::Odd(QuoteError::Malformed(_))), "{report:?}");

@@ -31,7 +31,7 @@ collection!(pub Best = BoundedPriorityQueue<u64, String, u64, 10>, "api.collecti
 collection!(pub Generic<T: collections::Value> = collections::Vec<T>, "api.collections.generic");
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(deprecated, reason = "released programs call these setters")]
+#[expect(deprecated, reason = "the deprecated setters must keep working")]
 async fn maps_and_vectors() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
     let store = StoreId::random();

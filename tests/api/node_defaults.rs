@@ -13,7 +13,7 @@ use mosaik_testkit::{eventually, soon};
 use crate::common::{counter::fast_elections, discover_all, is_ready, unconnected_nodes};
 
 #[test]
-#[expect(deprecated, reason = "released programs call these setters")]
+#[expect(deprecated, reason = "the deprecated setters must keep working")]
 fn the_consensus_builder_sets_each_field_and_checks_the_result() {
     let secs = Duration::from_secs;
     let built = ConsensusConfig::builder()

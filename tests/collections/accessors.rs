@@ -27,7 +27,7 @@ version!(v1: Free Paid);
 version!(v2: Free Paid Trial);
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(deprecated, reason = "released programs call these setters")]
+#[expect(deprecated, reason = "the deprecated setters must keep working")]
 async fn definitions_keep_their_id_and_configuration() -> anyhow::Result<()> {
     const WRITER: WriterDef<Map<u8, u8>> = WriterDef::new(id!("secret")).with_config(|| {
         let sync = SyncConfig::default().with_snapshot_ttl(Duration::ZERO);

@@ -66,7 +66,7 @@ async fn grp_83_a_variant_is_appended_to_durable_data(site: Deployment) -> Resul
         once.write(paid).await?;
         queue.insert(paid, paid, paid).await?;
     });
-    // Released versions record no schema.
+    // A store may have no schema.
     let schemas = fs::read_dir(site.dir())?.flatten().map(|store| store.path().join("schema"));
     assert_eq!(schemas.filter(|schema| fs::remove_file(schema).is_ok()).count(), 6);
     deploy!(v2::Plan, |map, set, vec, cell, once, queue| {

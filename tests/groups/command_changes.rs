@@ -195,7 +195,7 @@ async fn grp_86_a_log_without_commands_or_without_a_layout_adopts_one() -> Resul
     let site = Site::new();
     site.run::<Inserted>([]).await;
     site.run([First::Deposit(170)]).await;
-    // Released versions record no layout.
+    // A store may have no layout.
     let files = files_below(&site.dir(1));
     fs::remove_file(files.iter().find(|path| path.ends_with("schema")).expect("a record"))?;
     assert_eq!(site.run::<NamesExchanged>([]).await, 170);

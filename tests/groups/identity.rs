@@ -88,7 +88,7 @@ fn stores(dir: &Path) -> Vec<PathBuf> {
     entries.filter(|path| path.join("lock").exists()).collect()
 }
 
-/// Returns the legacy id that release 0.1.0 gives the group with this heartbeat interval.
+/// Returns the legacy id of the group with this heartbeat interval.
 fn legacy_id(heartbeat: Duration) -> String {
     let id = key().group_id(&GroupTerms {
         timing: &timing(heartbeat),
@@ -117,7 +117,7 @@ async fn grp_01_settings_do_not_change_the_group_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn grp_01_a_store_of_the_first_release_is_found() {
+async fn grp_01_a_legacy_store_is_found() {
     let dir = counted_to_one().await;
     let named = stores(dir.path());
     for (had, heartbeat) in [(1, millis(500)), (2, millis(200)), (3, millis(1_234))] {
@@ -131,7 +131,7 @@ async fn grp_01_a_store_of_the_first_release_is_found() {
 }
 
 #[test]
-fn grp_01_a_store_of_the_first_release_in_use_is_waited_for() {
+fn grp_01_a_legacy_store_in_use_is_waited_for() {
     let mut sim = Cluster::empty(1);
     let dir = TempDir::new();
     let node = sim.numbered(1);

@@ -263,7 +263,7 @@ fn the_log_replay_configuration_of_0_4_compiles() {
         }
         fn apply(&mut self, _: u8, _: &dyn ApplyContext) {}
         fn query(&self, (): ()) {}
-        #[expect(deprecated, reason = "released programs call these setters")]
+        #[expect(deprecated, reason = "the deprecated setters must keep working")]
         fn state_sync(&self) -> Self::StateSync {
             let entries = std::num::NonZeroU64::new(100).expect("not zero");
             LogReplaySync::default()

@@ -81,7 +81,7 @@ async fn a_staged_snapshot_that_is_corrupt_does_not_replace_the_state() {
     eventually(|| snapshot_files(dir.path()).is_empty()).await;
 }
 
-/// GRP-105: a store that has only the released methods of `LogStore`.
+/// GRP-105: a store that lacks the methods of `LogStore` for streamed snapshots.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_cannot_open_a_staged_snapshot_installs_from_memory() {
     let (nodes, key) = (numbered_nodes(NetworkId::random(), 2).await, GroupKey::random());

@@ -225,7 +225,7 @@ fn argument(kind: Kind, argument: &Argument) -> Value {
     schema
 }
 
-/// Leaves `minimum` as it was released, for the generators that choose a field's type by it.
+/// Leaves `minimum` unchanged, for the generators that choose a field's type by it.
 fn exclude_below(schema: &mut Value, least: u64) {
     schema["exclusiveMinimum"] = (least - 1).into();
 }

@@ -65,7 +65,7 @@ async fn nothing_on_a_mounted_volume_is_open_to_other_users() {
     let open: Vec<_> = below(&data).into_iter().filter(|path| mode(path) & 0o077 != 0).collect();
     assert!(open.is_empty(), "{open:?}");
 
-    // The log of an earlier version gets new data too.
+    // A log that was left open to others gets new data too.
     let store = data.join(map.group_id().to_string());
     for (before, after) in [(0o755, 0o700), (0o775, 0o770)] {
         set_mode(&store, before);

@@ -110,8 +110,7 @@ impl When {
     /// Resolves once `members` other members have synced the write `dot` to their data directories.
     ///
     /// From this call on, the replica keeps that many members with a data directory as neighbors,
-    /// however large the collection is. It stays pending while fewer are reachable. Members that run
-    /// release 0.1.2 do not count.
+    /// however large the collection is. It stays pending while fewer are reachable.
     ///
     /// # Examples
     /// ```

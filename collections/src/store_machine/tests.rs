@@ -27,9 +27,9 @@ version!(v2: Free Paid Trial);
 version!(reordered: Paid Free);
 
 /// A store state machine that applies type declarations as plain writes.
-struct Released(StoreMachine);
+struct Uncatalogued(StoreMachine);
 
-impl StateMachine for Released {
+impl StateMachine for Uncatalogued {
     type Command = Command;
     type Query = ();
     type QueryResult = ();
@@ -65,13 +65,13 @@ impl StateMachine for Released {
     }
 }
 
-/// Starts an old member that has written `1 => Paid` to the map "plans", and a second node
-/// connected to it.
-async fn released() -> (Group<Released>, Part, [Network; 2]) {
+/// Starts a member without a catalog that has written `1 => Paid` to the map "plans", and a second
+/// node connected to it.
+async fn uncatalogued() -> (Group<Uncatalogued>, Part, [Network; 2]) {
     let id = NetworkId::random();
     let nodes = [Network::new(id).await.unwrap(), Network::new(id).await.unwrap()];
     let groups = nodes[0].groups().with_key(GroupKey::from_secret("shop"));
-    let group = groups.with_state_machine(Released(StoreMachine::new(true, [0; 8]))).join();
+    let group = groups.with_state_machine(Uncatalogued(StoreMachine::new(true, [0; 8]))).join();
     let types = Entries::<u32, v1::Plan>::types().signature();
     let part = Part::new(Kind::Entries, "plans".into(), types);
     let insert = table::Command::Insert(vec![(
@@ -85,8 +85,8 @@ async fn released() -> (Group<Released>, Part, [Network; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn grp_84_a_released_member_keeps_the_same_state() {
-    let (old, part, nodes) = released().await;
+async fn grp_84_a_member_without_a_catalog_keeps_the_same_state() {
+    let (old, part, nodes) = uncatalogued().await;
     let store = <Store>::new(&nodes[1], "shop");
     let plans = store.map::<u32, v2::Plan>("plans");
     soon(plans.when().online()).await;
@@ -101,8 +101,8 @@ async fn grp_84_a_released_member_keeps_the_same_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn grp_84_a_write_before_the_store_is_loaded_finds_released_data() {
-    let (_old, _, nodes) = released().await;
+async fn grp_84_a_write_before_the_store_is_loaded_finds_undeclared_data() {
+    let (_old, _, nodes) = uncatalogued().await;
     let store = <Store>::new(&nodes[1], "shop");
     let plans = store.map::<u32, v2::Plan>("plans");
     eventually_async(async || plans.insert(2, v2::Plan::Trial).await.is_ok()).await;
@@ -110,8 +110,8 @@ async fn grp_84_a_write_before_the_store_is_loaded_finds_released_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_data_is_unclaimed_until_its_types_open_it() {
-    let (old, _, nodes) = released().await;
+async fn undeclared_data_is_unclaimed_until_its_types_open_it() {
+    let (old, _, nodes) = uncatalogued().await;
     let store = <Store>::new(&nodes[1], "shop");
     soon(store.when().reaches(crate::Version(old.committed()))).await;
     let unclaimed = |kind| store.group().read(|machine| machine.has_unclaimed_data(kind));
@@ -123,7 +123,7 @@ async fn released_data_is_unclaimed_until_its_types_open_it() {
 
 /// GRP-106: each collection is a byte string after its id, and one that was never written is left out.
 #[test]
-fn a_snapshot_has_the_released_format() {
+fn a_snapshot_has_the_stored_format() {
     let part = |kind| Part::new(kind, "name".into(), UniqueId::zero());
     let row = wire::encode(&Bytes::from(vec![7; 100_000])).repeat(4);
     let mut bytes = Vec::new();

@@ -28,7 +28,7 @@ pub(super) enum Item {
 pub(super) struct GroupHeader {
     /// The name of the group's directory.
     pub(super) id: GroupId,
-    /// The store's label; `None` in stores of release 0.1.0.
+    /// The store's label; `None` for an unlabelled store, which is named after a legacy id.
     pub(super) label: Option<Label>,
     pub(super) about: About,
     pub(super) base: Snapshot,

@@ -96,8 +96,7 @@ impl RestoreOptions {
         self
     }
 
-    /// Refuses a backup from any other network. Data that only earlier versions of mosaik have opened
-    /// does not record its network and is accepted.
+    /// Refuses a backup from any other network. Data that does not record its network is accepted.
     pub fn with_network(mut self, network: impl Into<NetworkId>) -> Self {
         self.network = Some(network.into());
         self

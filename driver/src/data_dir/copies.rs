@@ -16,7 +16,7 @@ use mosaik_storage::internal::{Directory, Scan};
 use super::eventual_log::Replay;
 use crate::storage::StoreError;
 
-/// The name of the file in a store. Stores that only older versions have opened lack it.
+/// The name of the file in a store. A store may lack it.
 const FILE: &str = "copies";
 /// The number of members that are remembered.
 const MEMBERS: usize = 16;

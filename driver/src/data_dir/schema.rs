@@ -60,8 +60,8 @@ impl Record {
         Self { name: COMMANDS.into(), family: UniqueId::zero(), schema: layouts.to_schema() }
     }
 
-    /// Reads a collection's schema record. Returns `None` if it is corrupt or missing, as it is in
-    /// stores of releases 0.1.0 and 0.1.1.
+    /// Reads a collection's schema record. Returns `None` if it is corrupt or missing. A store
+    /// without one is valid.
     pub(crate) fn read(store: &Path) -> Option<Self> {
         Self::read_any(store).filter(|record| record.name != COMMANDS)
     }

@@ -137,7 +137,7 @@ impl Label {
     }
 
     /// Reads a directory's label. Returns `None` if the file is corrupt or missing, as it is in
-    /// directories of release 0.1.0.
+    /// a store that is named after a legacy id.
     pub(crate) fn read(path: &Path) -> Option<Self> {
         let text = fs::read_to_string(path.join(LABEL)).ok()?;
         let field = |name: &str| {
@@ -190,7 +190,7 @@ impl Label {
     }
 }
 
-/// The network and group name that tools show for a store. Releases before 0.1.2 record neither.
+/// The network and group name that tools show for a store. A store may record neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct About {
     pub(crate) network: Option<NetworkId>,

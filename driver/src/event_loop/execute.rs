@@ -173,7 +173,7 @@ impl EventLoop {
         #[cfg(feature = "dht")]
         crate::bootstrap::dht::on_dial(self.reach.state(), peer, !addrs.is_empty());
         let urgent = self.node.is_missing_member(&peer);
-        // The released action carries only UDP addresses.
+        // The action carries only UDP addresses.
         let mut addrs: Vec<_> = addrs.into_iter().map(Address::Udp).collect();
         let transports = self.node.transports(&peer);
         let recorded = self.node.last_addresses(&peer);

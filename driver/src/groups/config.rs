@@ -20,9 +20,8 @@ use crate::{runtime::clock::Clock, shared::guards::Checks};
 #[derive(Clone)]
 pub struct GroupConfig {
     pub(crate) id: GroupId,
-    /// The legacy id by which first-release members with the same settings know the group. For a
-    /// group with a schema, which that release lacked, it is the id that all versions of the types
-    /// share.
+    /// The legacy id, which is derived from all settings (GRP-01). For a group with a schema, it is
+    /// the id that all versions of the types share.
     pub(crate) former: GroupId,
     /// The structure of the group's types, if they can change between deployments.
     pub(crate) schema: Option<Arc<Schema>>,

@@ -148,8 +148,8 @@ impl JoinOptions {
         self
     }
 
-    /// Returns the settings from which release 0.1.0 derived the group's id. That release had
-    /// no node-wide default for founders.
+    /// Returns the settings from which the group's legacy id is derived. The node-wide default for
+    /// founders is not among them.
     fn former(&self, machine: &dyn ErasedMachine, sync: &dyn ErasedSync) -> LegacyId {
         LegacyId {
             key: self.key,

@@ -14,7 +14,7 @@ use mosaik_proto::groups::{Fact, GroupKey, Index, OperatorError};
 
 use super::{Group, Groups, NoOp, builder::GroupBuilder, member::outbox::Message};
 
-/// The longest distance that a log is advanced by commands, which members of all versions understand.
+/// The longest distance that a log is advanced by commands. A longer one is skipped.
 const PADDING_MAX: u64 = 4_096;
 
 impl Groups {

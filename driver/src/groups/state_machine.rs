@@ -287,7 +287,7 @@ pub trait StateSync: Send + Sync + 'static {
     type Machine: StateMachine;
 
     /// Identifies this strategy and its configuration. It is part only of a group's legacy id,
-    /// by which a store of release 0.1.0 is found.
+    /// by which an unlabelled store is found.
     fn signature(&self) -> UniqueId;
 
     /// Returns true if [`freeze`](Self::freeze) and [`restore`](Self::restore) are implemented.

@@ -185,10 +185,8 @@ impl<M> LogReplaySync<M> {
     /// [`limits::APPEND_BYTES`](mosaik_proto::limits::APPEND_BYTES) bounds batches. Kept for source
     /// compatibility; it changes only the [signature](StateSync::signature).
     #[must_use]
-    #[deprecated(
-        note = "has no effect on replication; remove the call once no member or data directory \
-                of release 0.1.0 remains"
-    )]
+    #[deprecated(note = "has no effect on replication; remove the call once no data directory \
+                         of release 0.1.0 remains")]
     pub const fn with_batch_size(mut self, entries: NonZeroU64) -> Self {
         self.batch_size = entries.get();
         self
@@ -197,10 +195,8 @@ impl<M> LogReplaySync<M> {
     /// Has no effect on replication, which resends lost entries as soon as it detects the loss.
     /// Kept for source compatibility; it changes only the [signature](StateSync::signature).
     #[must_use]
-    #[deprecated(
-        note = "has no effect on replication; remove the call once no member or data directory \
-                of release 0.1.0 remains"
-    )]
+    #[deprecated(note = "has no effect on replication; remove the call once no data directory \
+                         of release 0.1.0 remains")]
     pub const fn with_fetch_timeout(mut self, timeout: Duration) -> Self {
         self.fetch_timeout = timeout;
         self

@@ -338,7 +338,7 @@ impl StreamMetrics {
         }
     }
 
-    /// The series appears with the first loss, so that a healthy node exports the released set.
+    /// The series appears with the first loss, so a healthy node does not export it.
     pub(crate) fn missed(&self, items: u64) {
         counter!("mosaik.streams.producer.items.missed", &self.labels).increment(items);
     }

@@ -1,7 +1,7 @@
 //! The numbers of a process's sessions, and the timeouts that they carry (COL-18, COL-19).
 //!
 //! A new leader may never hear from the owner of a session, so the timeout has to be in the log. It
-//! is part of the number, which every release replicates unchanged:
+//! is part of the number, which the commands of both locks and workers carry:
 //!
 //! | bytes | content |
 //! |---|---|

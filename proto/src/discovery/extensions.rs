@@ -1,8 +1,7 @@
 //! Extension fields of a peer record, called *notes*.
 //!
 //! The fields of a record are fixed by the wire version. Notes are therefore encoded as fake
-//! function ids, and are separated from the real ones on decoding
-//! (DISC-09).
+//! function ids, and are separated from the real ones on decoding (DISC-09).
 //!
 //! ```text
 //! MAGIC (8 bytes) ‖ kind (1) ‖ content (23)

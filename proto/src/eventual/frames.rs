@@ -18,8 +18,7 @@
 //! | 61 `REFRESH` | both | nothing: asks for `REFRESHED` |
 //! | 62 `REFRESHED` | both | nothing: the sender has announced all that it had when `REFRESH` arrived |
 //!
-//! The kinds from 54 need the ability `EVENTUAL_RESUME`, and 59 needs `MEMORY_ROOM`. Kind 60 goes
-//! only to a peer whose flags ask for it, and 61 only to one whose flags offer it.
+//! Kind 60 goes only to a peer whose flags ask for it, and 61 only to one whose flags offer it.
 
 use alloc::vec::Vec;
 

@@ -144,12 +144,12 @@ impl ConsensusConfigBuilder {
         with_heartbeat_interval(heartbeat_interval: Duration);
         #[deprecated(
             note = "has no effect on replication; use `with_election_timeout_jitter`, and remove the \
-                    call once no member or data directory of release 0.1.0 remains"
+                    call once no data directory of release 0.1.0 remains"
         )]
         with_heartbeat_jitter(heartbeat_jitter: Duration);
         #[deprecated(
             note = "has no effect on replication; use `with_election_timeout`, and remove the \
-                    call once no member or data directory of release 0.1.0 remains"
+                    call once no data directory of release 0.1.0 remains"
         )]
         with_max_missed_heartbeats(max_missed_heartbeats: u32);
         with_election_timeout(election_timeout: Duration);

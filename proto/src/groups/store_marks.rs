@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_keep_their_released_encoding() {
+    fn marks_keep_their_stored_encoding() {
         let loss = Loss { reached: Some(Index(7)) };
         let time = UnixMillis(99);
         let marks =

@@ -71,7 +71,7 @@ pub struct DeletionClaim {
     pub(super) tag: [u8; 8],
     pub(super) token: [u8; 16],
     pub(super) at: UnixMillis,
-    /// Not part of the released encoding; see [`FullClaim`].
+    /// Not part of this type's encoding; see [`FullClaim`].
     #[serde(skip)]
     pub(super) end: Option<LogEnd>,
 }

@@ -43,9 +43,8 @@ impl Digest {
         32
     }
 
-    /// Returns the ids that the first release derived from this id's text form when it had
-    /// whitespace, a `0x` prefix or a byte-order mark. That release hashed such text, so data may
-    /// be stored under these ids.
+    /// Returns the ids that result from hashing this id's text form with whitespace, a `0x` prefix
+    /// or a byte-order mark. Such text is parsed instead, but data may be stored under its hash.
     pub fn formerly(&self) -> impl Iterator<Item = Self> {
         let lower = self.to_string();
         let upper = lower.to_uppercase();

@@ -136,7 +136,7 @@ fn grp_118_a_claim_needs_the_key_the_lineage_and_an_admitted_sender() {
 }
 
 #[test]
-fn col_15_a_log_with_deletions_is_not_replicated_to_an_old_member() {
+fn col_15_a_log_with_deletions_is_not_replicated_to_a_member_without_the_ability() {
     let mut cluster = three(|_| config());
     let leader = cluster.leader().unwrap();
     let old = (leader + 1) % 3;

@@ -147,10 +147,9 @@ fn grp_24_members_with_stores_leave_for_good_down_to_one() {
     }
 }
 
-/// GRP-01: upgraded members also know the group by the legacy id that members of release 0.1.0
-/// use.
+/// GRP-01: members that have the current id also know the group by its legacy id.
 #[test]
-fn grp_01_three_upgraded_one_by_one_keep_one_history() {
+fn grp_01_three_that_change_ids_one_by_one_keep_one_history() {
     for seed in 0..size::count(10) {
         let (mut cluster, mut commands) = formed(seed, 3, |_| durable());
         let (lineage, former) = (cluster.hosts[0].lineage(), cluster.hosts[0].config.id);

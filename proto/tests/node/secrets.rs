@@ -194,7 +194,7 @@ fn link_22_a_mismatch_reveals_nothing_and_is_named_at_both_ends() {
 }
 
 #[test]
-fn link_22_a_listener_of_an_earlier_version_counts_as_open() {
+fn link_22_a_listener_that_calls_the_proof_a_violation_counts_as_open() {
     let (mut pair, _) = Pair::awaiting_proof();
     let reason = DownReason::Closed(CloseCode::PROTOCOL_VIOLATION);
     pair.step(0, Event::LinkDown { link: LinkId(1), reason });

@@ -171,7 +171,8 @@ impl MeasurementsCriteria {
             bytes.push(u8::from(register.is_some()));
             bytes.extend(register.unwrap_or(Measurement::new([0; 48])).as_bytes());
         }
-        // TDX-05: criteria without these fields keep the hash that all versions compute.
+        // TDX-05: criteria without these fields do not hash them, so the ids derived from them stay
+        // the same.
         for (number, value) in (0..).zip(&self.identity) {
             if let Some(value) = value {
                 bytes.push(number);

@@ -82,7 +82,7 @@ fn tkt_14_a_comment_does_not_become_a_shared_secret() {
 }
 
 #[test]
-fn a_file_without_keys_has_the_error_of_all_releases() {
+fn a_file_without_keys_is_refused_with_the_reason() {
     for (file, error) in [("[]", KeyError::Unreadable), (&jwks(""), KeyError::NoKeys)] {
         assert_eq!(VerifyingKey::read_all(file.as_bytes(), None), Err(error), "{file}");
     }

@@ -156,7 +156,7 @@ fn replacing_the_keys_takes_effect_despite_the_cache() {
 }
 
 #[test]
-fn secrets_are_accepted_as_text_and_as_released_versions_decode_them() {
+fn secrets_are_accepted_as_text_and_in_decoded_form() {
     let claims = format!(r#"{{"sub":"service","exp":{}}}"#, NOW + 60);
     let (hex, base64) = ("02".repeat(32), STANDARD.encode([2; 32]));
     for text in [&hex, &base64, &hex[..32], "a passphrase, which is long enough"] {

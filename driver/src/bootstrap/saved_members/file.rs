@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disc_59_releases_without_tcp_addresses_share_the_file() {
+    fn disc_59_the_file_has_lines_with_and_without_tcp_addresses() {
         let id = PeerId::from_bytes([1; 32]);
         let udp = "10.0.0.1:4400".parse().unwrap();
         let tcp = Address::Tcp("[::1]:443".parse().unwrap());
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(parse(&format!("corrupt\n{text}{id}@\n")), members);
         assert_eq!(parse(&format!("{}{COMMENT}1 2\n", text.trim_end())), members);
 
-        // Those releases write each line from an `EndpointAddr`, and keep the lines that parse as one.
+        // A line without TCP addresses is the text of an `EndpointAddr`.
         let released = EndpointAddr::new(id, [udp]);
         let kept: Vec<EndpointAddr> = text.lines().filter_map(|line| line.parse().ok()).collect();
         assert_eq!(kept, std::slice::from_ref(&released));

@@ -71,8 +71,8 @@ impl UpkeepTimers {
         }
     }
 
-    /// Forgets that the state machine required upgraded members, after it was replaced by an empty
-    /// one.
+    /// Forgets the abilities that the state machine required of members, after it was replaced by
+    /// an empty one.
     pub(crate) fn reset(&mut self, env: &Environment) {
         if std::mem::take(&mut *lock(&self.requests.abilities)) != Abilities::NONE {
             let abilities = Abilities::NONE;

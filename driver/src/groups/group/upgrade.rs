@@ -22,8 +22,8 @@ const RETRY: Duration = Duration::from_secs(5);
 /// The automatic upgrade of a [`Group`].
 pub trait GroupUpgrade<M: StateMachine> {
     /// With the autopilot preset, sends an idempotent command in the background until `is_done`
-    /// holds. It waits until the group has other commands.
-    /// A member has one such upgrade, which does not keep it in the group.
+    /// holds. It waits until the group has other commands. A member has one such upgrade, which
+    /// does not keep it in the group.
     ///
     /// The future resolves after the first attempt, or when the member is offline. It may be dropped.
     fn upgrade_automatically(

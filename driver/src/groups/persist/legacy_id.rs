@@ -1,4 +1,5 @@
-//! Legacy group ids, which release 0.1.0 derived from the key and all settings.
+//! Legacy group ids, which are derived from the key and all settings. Unlabelled stores are named
+//! after them.
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
@@ -27,7 +28,7 @@ const MAX_HEARTBEAT_MS: u64 = 10_000;
 /// The largest number of founders that is tried.
 const MAX_FOUNDERS: usize = 5;
 
-/// The settings from which release 0.1.0 derived a group's id.
+/// The settings from which a group's legacy id is derived.
 #[derive(Clone)]
 pub(crate) struct LegacyId {
     pub(crate) key: GroupKey,
@@ -39,7 +40,7 @@ pub(crate) struct LegacyId {
 }
 
 impl LegacyId {
-    /// Returns the id that release 0.1.0 derives from exactly these settings.
+    /// Returns the legacy id of exactly these settings.
     pub(crate) fn id(&self) -> GroupId {
         self.with(&self.timing, self.sync, &self.founders, &self.validators)
     }
@@ -87,7 +88,7 @@ impl LegacyId {
             let timing = ConsensusConfig { heartbeat_interval, ..self.timing.clone() };
             add(self.with(&timing, self.sync, &self.founders, &self.validators));
         }
-        // Earlier versions included the trailing newline of a key read from a file, giving a
+        // A legacy id may include the trailing newline of a key read from a file, giving a
         // different key.
         for key in self.key.secret().formerly().map(GroupKey::new) {
             let typed = Self { key, ..self.clone() };

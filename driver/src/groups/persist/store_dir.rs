@@ -1,4 +1,4 @@
-//! Locates a group's store in a data directory, and migrates stores of earlier versions.
+//! Locates a group's store in a data directory, and adopts one that has a former name.
 //!
 //! ```text
 //! data/
@@ -10,10 +10,10 @@
 //! └── a91b…/          another group's store
 //! ```
 //!
-//! Release 0.1.0 named stores after an id that included all settings. Such a store is found by
-//! trying likely settings ([`LegacyId`]) and renamed atomically, so the next start finds it even
-//! after a crash. The store of a collection whose types have changed compatibly is renamed in the
-//! same way.
+//! A store without a label is named after a legacy id, which includes all settings. Such a store is
+//! found by trying likely settings ([`LegacyId`]) and renamed atomically, so the next start finds
+//! it even after a crash. The store of a collection whose types have changed compatibly is renamed
+//! in the same way.
 
 use std::{
     collections::BTreeSet,
@@ -241,8 +241,8 @@ impl StoreDir {
 }
 
 impl Owner for StoreDir {
-    /// Adopts the store that an earlier version left under another name. Fails with `WouldBlock`
-    /// while that is in use, and with an explanation if it is unclear which store is this group's.
+    /// Adopts the group's store if it has a former name. Fails with `WouldBlock` while that is in
+    /// use, and with an explanation if it is unclear which store is this group's.
     fn settle(&self) -> io::Result<()> {
         data_dir::check_in_place(&self.data_dir)?;
         if fs::is_present(self.path()) {

@@ -24,7 +24,7 @@ fn pairs() -> impl Iterator<Item = (Blob, Blob)> {
     (0..1_100_u16).map(|n| (Blob::from(&n.to_be_bytes()[..]), vec![7; usize::from(n % 150)].into()))
 }
 
-/// Checks the encoder against the released format, and decodes that in pieces of several sizes.
+/// Checks the encoder against the stored format, and decodes that in pieces of several sizes.
 fn check<T: PartialEq + fmt::Debug>(
     content: &T,
     encoder: Encoder,

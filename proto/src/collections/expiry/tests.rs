@@ -228,13 +228,13 @@ fn col_03_a_coarse_checkpoint_is_accurate_to_a_sixteenth_of_the_ttl() {
 }
 
 #[test]
-fn col_07_a_checkpoint_changes_nothing_for_released_versions() {
+fn col_07_a_checkpoint_is_a_table_command_that_changes_nothing() {
     let mut member = Member::new();
     member.lend(["a"], Lease::For(10_000));
     member.run(1_000);
     let checkpoint = wire::encode(member.log.get(1).expect("a checkpoint"));
     let mut table = member.table.clone();
-    let command = wire::decode::<table::Command>(&checkpoint).expect("a released command");
+    let command = wire::decode::<table::Command>(&checkpoint).expect("a table command");
     table.apply(command, Index(9), |change| panic!("{change:?}"));
     assert_eq!(table, member.table);
 }

@@ -1,8 +1,7 @@
 //! Prepares the pushes of a transaction that confirms a job (QUE-41 to QUE-43).
 //!
-//! The sender does this, and uses only commands that every version has. Members of all versions
-//! then decide alike. The size of a job never changes, so a replica that has the job cannot
-//! misjudge it.
+//! The sender does this with the ordinary commands of a transaction, so all members decide alike.
+//! The size of a job never changes, so a replica that has the job cannot misjudge it.
 
 use alloc::vec::Vec;
 

@@ -56,8 +56,8 @@ impl PeerEntry {
         self.0.principal.0.as_ref().unwrap_or(self)
     }
 
-    /// Records the principal, if the first delegation is valid. An invalid one is ignored: earlier
-    /// releases forward it, so it cannot be a protocol violation.
+    /// Records the principal, if the first delegation is valid. An invalid one is ignored: the
+    /// record stays valid, and is forwarded.
     pub(super) fn verify_delegation(&mut self) {
         let Some(principal) = signer(&self.0).filter(|_| self.is_guest()) else { return };
         let mut fields = Fields { principal: Principal(None), ..Fields::clone(&self.0) };

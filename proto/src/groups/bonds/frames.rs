@@ -10,11 +10,11 @@
 //! | bond | 6 `DIGEST` | both | lineage, entry, digest |
 //! | bond | 7 `TOLD` | both | one of [`Told`] |
 //! | bond | 8 `HEARTBEAT` | both, once | nanoseconds; only to who can read it |
-//! | bond | 9 `WORD` | both | a [`Negotiation`], only to members that read it |
+//! | bond | 9 `WORD` | both | a [`Negotiation`] |
 //! | bond | 10 `SPANS` | leader | lineage, session, numbers of commands that follow, each with its span (TRC-04) |
-//! | bond | 11 `SIGNAL` | both | a [`Signal`], only to members that read it |
-//! | bond | 12 `DEATH` | both | a [`Death`], only to members that read it |
-//! | bond | 14 `LAYOUTS` | both | the [`LayoutHistory`] of commands, only to members that read them |
+//! | bond | 11 `SIGNAL` | both | a [`Signal`] |
+//! | bond | 12 `DEATH` | both | a [`Death`] |
+//! | bond | 14 `LAYOUTS` | both | the [`LayoutHistory`] of commands |
 //! | bond | 15 `SCHEMA` | both, once | a [`Schema`](crate::groups::Schema), only to members that use the family id |
 //! | commands | 16 `COMMANDS` | opener | lineage, session, number, count, attempt, then the commands |
 //! | commands | 17 `OPEN_SESSION` | opener | lineage, nonce, attempt |
@@ -149,7 +149,7 @@ pub(in crate::groups) enum RefusalReason {
     Conflict,
     /// The commands have a deadline that has passed, or is of another term (GRP-160).
     Late,
-    /// The commands add data for which a voter has no memory. Needs `GROUP_INTAKE` (MEM-22).
+    /// The commands add data for which a voter has no memory (MEM-22).
     MemoryFull,
 }
 
@@ -204,23 +204,23 @@ pub(in crate::groups) enum Signal {
     Delete(Lineage),
     /// This lineage was deleted at this time (GRP-115).
     Deleted(Lineage, UnixMillis),
-    /// Asks the leader for a snapshot marker; true if an operator does. Needs `COMPACTION` (GRP-110).
+    /// Asks the leader for a snapshot marker; true if an operator does (GRP-110).
     Compact(bool),
-    /// The sender's room on its disk, or `None` if that limits no writer. Needs `COMPACTION` (GRP-113).
+    /// The sender's room on its disk, or `None` if that limits no writer (GRP-113).
     Room(Option<u64>),
     /// Like `Deleted`, with the end of the log. Needs the ability `LOG_ENDS`, like the next.
     DeletedAt(Lineage, UnixMillis, LogEnd),
     /// A deleted group of this key has used the indexes up to this one (GRP-131).
     Floor(u64),
-    /// Which of the sender's sessions are alive. Needs `SESSIONS` (COL-18).
+    /// Which of the sender's sessions are alive (COL-18).
     Sessions(SessionState),
-    /// Asks for a proof of this replica's death. Needs `MEMBER_DETAILS` (GRP-140).
+    /// Asks for a proof of this replica's death (GRP-140).
     Missing(Seat),
-    /// An operator is transferring leadership. Needs `MEMBER_DETAILS` (GRP-141).
+    /// An operator is transferring leadership (GRP-141).
     Transferring,
-    /// The memory that the sender has left, or `None` without a limit. Needs `MEMORY_ROOM` (MEM-04).
+    /// The memory that the sender has left, or `None` without a limit (MEM-04).
     Memory(Option<MemberRoom>),
-    /// Why the sender applies no entries, if it has stopped. Needs `GROUP_INTAKE`, like those below (MEM-20).
+    /// Why the sender applies no entries, if it has stopped (MEM-20).
     Halted(Option<Halt>),
     /// From the leader: what it takes to catch up (MEM-21).
     CatchUp(CatchUp),
@@ -228,7 +228,7 @@ pub(in crate::groups) enum Signal {
     Saturated(bool),
     /// From the leader: the client session that a halted member has asked for is committed (MEM-20).
     Opened { nonce: u64, id: u64 },
-    /// The memory limit of a worker, or of a voter that knows one. Needs `WORKER_ROOMS`, like the next (MEM-36).
+    /// The memory limit of a worker, or of a voter that knows one (MEM-36).
     Limit(Option<u64>),
     /// The memory that the sender has left, if it has a worker and a limit, and does not vote.
     Worker(Option<MemberRoom>),

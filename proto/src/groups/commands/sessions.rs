@@ -318,7 +318,7 @@ mod tests {
 
         let later = sessions.encode(position(3, 20));
         assert_eq!(restore(&later, 3, 7), sessions);
-        assert_eq!(restore(&later, 4, 8).last_command, command(4, 8), "an older version's copy");
+        assert_eq!(restore(&later, 4, 8).last_command, command(4, 8), "an outdated record");
     }
 
     /// A stored snapshot may come from a member that took the pseudo-session for a real one.

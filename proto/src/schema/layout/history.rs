@@ -49,7 +49,7 @@ impl LayoutHistory {
         Self((0..limits::COMMAND_LAYOUTS).map_while(unpack).collect())
     }
 
-    /// Packs the layouts into one schema, which every release can keep in a store and a backup.
+    /// Packs the layouts into one schema, the form that stores and backups keep.
     #[must_use]
     pub fn to_schema(&self) -> Schema {
         let mut packed = Schema::default();
