@@ -385,7 +385,14 @@ pub(crate) fn announce(network: &Network, arguments: &Arguments) {
     let EndpointAddr { id, addrs } = network.local().addr();
     let mut seeds: Vec<_> = addrs.iter().map(|addr| format!("{id}@{addr}")).collect();
     seeds.extend(network.reachability().tcp.iter().map(|addr| format!("{id}@tcp://{addr}")));
-    let text = format!("This is {id} in the network {}.\n{}", arguments.network, advice(&seeds));
+    let advice = match network.admission().is_private() {
+        true => format!(
+            "It has no credentials, so only this user's processes on this host can connect, at:\n  {}",
+            seeds.join("\n  ")
+        ),
+        false => advice(&seeds),
+    };
+    let text = format!("This is {id} in the network {}.\n{advice}", arguments.network);
     print_event(arguments, &text, &json!({ "event": "started", "id": id, "bootstrap": seeds }));
 }
 

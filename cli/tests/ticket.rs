@@ -199,9 +199,9 @@ fn tokens_of_an_identity_provider_are_verified_and_refusals_explained() {
         &format!("issue --key rsa.pem --alg ps256 --kid rsa --subject pod {claims}"),
         "",
     );
-    let verify = "verify --key jwks --peer-claim aud --at 4100000010";
+    let verify = "verify --key jwks --peer-claim aud --claim sub=pod --at 4100000010";
     run_ok(&dir, &format!("{verify} --leeway 11s --claim realm.roles=b"), &ticket);
-    run_ok(&dir, &format!("{verify} --leeway 11s --peer {PEER} --claim sub=pod"), &ticket);
+    run_ok(&dir, &format!("{verify} --leeway 11s --peer {PEER}"), &ticket);
     for (more, words) in [
         ("--claim realm.roles=c", r#"`realm.roles`: expected "c", found ["a","b"]"#),
         ("--alg RS256", r#"`alg`: expected "RS256", found "PS256""#),

@@ -1,5 +1,6 @@
 //! The state that the handles of one node share with its event loop.
 
+pub(crate) mod access_settings;
 pub(crate) mod catalog;
 pub(crate) mod catalog_event;
 pub(crate) mod catch_panics;
@@ -178,7 +179,7 @@ pub(crate) struct Shared {
     /// The timing of groups and the backoff of consumers that do not set their own.
     pub(crate) timing: mosaik_proto::groups::ConsensusConfig,
     pub(crate) backoff: mosaik_proto::streams::Backoff,
-    pub(crate) access: crate::network::access::Access,
+    pub(crate) access: access_settings::AccessSettings,
     logged_weaknesses: Mutex<SortedSet<String>>,
     local: LocalState,
     queue: InputQueue,
@@ -266,7 +267,7 @@ impl Shared {
             member_options: MemberOptions::default(),
             timing: Default::default(),
             backoff: Default::default(),
-            access: Default::default(),
+            access: access_settings::AccessSettings::default(),
             logged_weaknesses: Mutex::default(),
             queue: InputQueue {
                 input: Mutex::new(PendingInput {

@@ -112,6 +112,19 @@ fn the_revocations_of_another_issuer_do_not_apply() {
 }
 
 #[test]
+fn revocations_outlast_a_rotation_of_the_issuers_key() {
+    let old = Hs256::new([8; 32]);
+    let mut site = Site::new(Role::Server);
+    let list = Revocations::new();
+    list.revoke(token("a")).unwrap();
+    assert_eq!(site.admitted(Jwt::with_key(old.clone()).revocations(&list)), [false; 2]);
+    for validator in [issued().add_key(old), issued()] {
+        site.sim.stop(site.host);
+        assert_eq!(site.admitted(validator.revocations(&Revocations::new())), [false, true]);
+    }
+}
+
+#[test]
 fn a_validator_of_the_network_has_its_revocations_before_the_first_connection() {
     let mut site = Site::new(Role::Server);
     let is_first = std::cell::Cell::new(true);

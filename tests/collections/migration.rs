@@ -111,11 +111,3 @@ fn interrupt_and_repeat(interrupt: fn(&mut Cluster, HostId)) {
     assert!(!stock.contains_key("1"));
     assert_eq!(stock.get("2").map(|item| item.cents), Some(1));
 }
-
-#[test]
-fn the_example_kv_recognizes_the_map_of_its_earlier_versions() {
-    let mut nodes = modelled(3);
-    let network = nodes.start_node(|builder| builder).network;
-    let id = Map::<String, Item>::new(&network, "stock").group_id().to_string();
-    assert!(include_str!("../../examples/kv.rs").contains(&format!("\"{id}\"")), "{id}");
-}

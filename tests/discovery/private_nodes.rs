@@ -73,7 +73,9 @@ async fn a_setting_for_other_hosts_needs_credentials() {
 #[tokio::test]
 async fn a_saved_member_on_another_host_needs_credentials() {
     let test = "a_saved_member_on_another_host_needs_credentials";
-    if !in_own_namespace(module_path!(), test, SETUP) {
+    let lan = "ip link set lo up && ip link add eth0 type veth peer name eth1 \
+               && ip addr add 198.51.100.1/24 dev eth0 && ip link set eth0 up && ip link set eth1 up";
+    if !in_own_namespace(module_path!(), test, lan) {
         return;
     }
     let (dir, member) = (TempDir::new(), SecretKey::generate().public());
@@ -85,8 +87,15 @@ async fn a_saved_member_on_another_host_needs_credentials() {
     assert_eq!(fs::read_to_string(dir.join("peers")).unwrap(), saved);
     soon(start(durable().with_secret(SECRET)).await.shutdown()).await;
 
-    // Neither a peer that was in no group nor a member of this host is lost on loopback.
-    for line in [format!("peer {saved}"), format!("{member}@127.0.0.1:4400,192.0.2.1:4400\n")] {
+    // A node that binds all interfaces lists loopback too.
+    let with_loopback = |ip| format!("{member}@127.0.0.1:4400,{ip}:4400\n");
+    dir.write("peers", with_loopback("198.51.100.2"));
+    assert_needs_credentials(durable(), "@198.51.100.2:4400").await;
+
+    // Neither a peer that was in no group nor a member of this host is lost on loopback, even if the
+    // host was in another network then.
+    for line in [format!("peer {saved}"), with_loopback("198.51.100.1"), with_loopback("192.0.2.1")]
+    {
         let dir = TempDir::new();
         dir.write("peers", line);
         soon(start(builder("shop".into()).with_data_dir(dir.path())).await.shutdown()).await;

@@ -111,6 +111,10 @@ impl Revocations {
         if !list.stores.iter().any(|known| known.0.ptr_eq(store) && known.1 == issuer) {
             list.stores.retain(|known| known.0.strong_count() > 0);
             list.stores.push((store.clone(), issuer));
+            // A key that is added for a rotation inherits the revocations of the one that it replaces.
+            let mut stored = Revoked::default();
+            list.each_stored(|it| stored.add(it));
+            list.own.add(&stored);
             list.each_stored(|stored| stored.add(&list.own));
         }
     }

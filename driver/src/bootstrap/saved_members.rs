@@ -6,6 +6,7 @@ mod origin;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     path::{Path, PathBuf},
     pin::pin,
     sync::Arc,
@@ -23,9 +24,9 @@ use mosaik_proto::{
 use self::file::Member;
 pub(crate) use self::origin::SeedAddresses;
 use crate::{
-    network::confinement::is_loopback,
     shared::{Lifecycle, Shared},
     sync::watch::Watched,
+    transport::quic::interfaces,
 };
 
 /// The name of the file in the data directory.
@@ -78,12 +79,16 @@ pub fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
         .collect()
 }
 
-/// Returns a saved member of a group that has no loopback address, as `id@address`. Blocks.
+/// Returns a saved member of a group that runs on another host, as `id@address`. Blocks.
 pub(crate) fn find_remote(dir: &Path) -> Option<String> {
-    let is_local = |addr: &Address| is_loopback(addr.socket().ip());
+    let is_remote = |member: &Member| {
+        let ips = Vec::from_iter(member.addrs.iter().map(|it| it.socket().ip().to_canonical()));
+        !ips.iter().any(IpAddr::is_loopback) || interfaces::is_neighbour(&ips)
+    };
     let mut members = file::read(&dir.join(FILE)).unwrap_or_default().into_iter();
-    let member = members.find(|it| it.in_group && !it.addrs.iter().any(is_local))?;
-    Some(format!("{}@{}", member.id, member.addrs.first()?))
+    let member = members.find(|it| it.in_group && is_remote(it))?;
+    let addr = member.addrs.iter().find(|addr| !addr.socket().ip().is_loopback())?;
+    Some(format!("{}@{addr}", member.id))
 }
 
 async fn serve(

@@ -258,8 +258,7 @@ pub(crate) fn start_with(
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
     let reach = loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
     spawn_background_tasks(&runtime, &transport, reach.state(), &sources, &config.identity.key);
-    let mut books = sources.books.unwrap_or_else(|| Books::for_nodes(sources.mdns));
-    books.set_admits(shared.policy(Admits::of));
+    let mut books = address_books(sources.books, sources.mdns, &shared);
     let network = Network::new(
         Arc::clone(&shared),
         Arc::clone(reach.state()),
@@ -289,6 +288,13 @@ pub(crate) fn start_with(
     };
     pending.start_when_unlocked();
     Ok(network)
+}
+
+/// Returns the node's address books, whose records tell this user's tools whom it admits.
+fn address_books(custom: Option<Books>, has_mdns: bool, shared: &Shared) -> Books {
+    let mut books = custom.unwrap_or_else(|| Books::for_nodes(has_mdns));
+    books.set_admits(shared.policy(Admits::of));
+    books
 }
 
 /// The parts of an event loop that has not been started yet.

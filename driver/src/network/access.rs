@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik_proto::inspect::GUEST;
+use mosaik_storage::internal::Background;
 
 use super::{
     config::Config,
@@ -16,27 +17,15 @@ use super::{
     error::Error,
     host_secrets,
 };
-use crate::shared::env_flags::{is_switched_off, is_switched_on};
+use crate::{
+    bootstrap::saved_members,
+    shared::env_flags::{is_switched_off, is_switched_on},
+};
 
 /// The environment variable that makes every node of the process strict.
 const STRICT_VARIABLE: &str = "MOSAIK_STRICT";
 /// The environment variable that declares the networks of the process open.
 const OPEN_VARIABLE: &str = "MOSAIK_OPEN_ACCESS";
-
-/// The access settings of a node that are not part of its admission policy.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Access {
-    /// True if the node needs a secret or a ticket requirement of its own.
-    pub(crate) is_strict: bool,
-    /// True if the network was declared open.
-    pub(crate) is_open: bool,
-    /// True once [`settle`] has found neither credentials nor that declaration.
-    pub(crate) is_private: bool,
-    /// A setting that asks for other hosts, and that the rest of the configuration does not show.
-    pub(super) leaves_host: Option<&'static str>,
-    /// A method of the builder whose second call would have discarded a restriction.
-    pub(super) repeated: Option<&'static str>,
-}
 
 /// Decides whether the node is private, and then moves its default addresses to loopback. This
 /// changes nothing outside of `config`, and may be repeated.
@@ -103,6 +92,22 @@ fn setting_for_other_hosts(config: &Config) -> Option<String> {
     enabled.into_iter().flatten().next().map(|setting| format!("{setting} reaches other hosts"))
 }
 
+/// Refuses to make a member of groups that span hosts private, which would cut it off.
+pub(super) async fn check_saved_members(
+    config: &Config,
+    background: &Background,
+) -> Result<(), Error> {
+    let dir = config.identity.data_dir.clone().filter(|_| config.access.is_private);
+    let Some(dir) = dir else { return Ok(()) };
+    match background.run_and_wait(move || saved_members::find_remote(&dir)).await {
+        Some(member) => Err(Error::NoCredentials(format!(
+            "its groups have a member on another host, {member} (if that was an address of this \
+             host, delete the file `peers` in the data directory)"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Loads the node's secrets, and says whom it admits without them.
 pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
     let is_empty = env::var_os(STRICT_VARIABLE).is_some_and(|value| value.is_empty());
@@ -124,11 +129,11 @@ pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
     Ok(())
 }
 
-/// Warns if any host can join the node.
+/// Warns if other hosts need neither a secret nor a ticket. A predicate often only excludes a few.
 pub(crate) fn warn_if_open(config: &Config) {
-    if config.policy.is_open() && !config.policy.has_predicate() && !config.reach.is_confined {
+    if config.policy.is_open() && !config.reach.is_confined {
         tracing::warn!(
-            "this network is open: any host that knows the network's name can join it, and read and write its data; close it with `with_secret` or MOSAIK_SECRET"
+            "this network is open: any host that knows the network's name, and that no predicate or deny list excludes, can join it, and read and write its data; close it with `with_secret` or MOSAIK_SECRET"
         );
     }
 }

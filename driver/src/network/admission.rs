@@ -9,12 +9,10 @@ use mosaik_proto::{
     tickets::TicketValidator,
 };
 
-use super::{
-    access::Access,
-    secrets::{merge, replace, review},
-};
+use super::secrets::{merge, replace, review};
 use crate::shared::{
     Shared,
+    access_settings::AccessSettings,
     catch_panics::{Guarded, guard},
     one_or_many::OneOrMany,
 };
@@ -118,7 +116,7 @@ impl Admission {
     /// A node that has left its host on the strength of its validators alone would become open, so
     /// it keeps them and logs an error. So does a [strict](Self::is_strict) node without a secret.
     pub fn forget_tickets(&self) {
-        let Access { is_strict, is_open, .. } = self.shared.access;
+        let AccessSettings { is_strict, is_open, .. } = self.shared.access;
         let may_forget = |policy: &Policy| {
             policy.secrets().is_some() || !is_strict && (is_open || policy.has_predicate())
         };

@@ -15,6 +15,7 @@ use mosaik_proto::{
 use mosaik_storage::internal::Background;
 
 use super::{
+    access,
     addresses::Addresses,
     config::Config,
     environment::{self, Environment},
@@ -536,8 +537,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`Admission::require`](super::admission::Admission::require). If called repeatedly, every
     /// predicate must hold.
     ///
-    /// A predicate counts as credentials, so the node leaves its host. A peer chooses its own tags, so
-    /// test its id or its tickets, or also set a [secret](Self::with_secret).
+    /// A predicate counts as credentials, so the node leaves its host. A peer chooses its own tags and
+    /// key, so list the ids to admit, or also set a [secret](Self::with_secret).
     pub fn with_admission(
         mut self,
         test: impl Fn(&PeerEntry) -> bool + Send + Sync + 'static,
@@ -849,7 +850,12 @@ fn prepare(
     binds_real_ports: bool,
 ) -> Pin<Box<dyn Future<Output = Result<Outlined<Config>, Error>> + Send + Sync>> {
     Box::pin(async move {
-        let config = config.take().finalize(&background).await?;
+        let mut config = config.take().merge_extras()?;
+        environment::read_founders(&mut config)?;
+        // Opening the directory writes to it, so a refusal has to come first.
+        access::settle(&mut config)?;
+        access::check_saved_members(&config, &background).await?;
+        let config = config.open_data_dir(&background).await?;
         if binds_real_ports {
             // A node that is shutting down may still hold the requested ports.
             crate::transport::quic::wait_until_free(config.addrs()).await;

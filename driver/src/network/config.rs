@@ -17,22 +17,17 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::Background;
 
-use super::{
-    access::{self, Access},
-    environment,
-    inspect::Inspection,
-    secrets::SecretSources,
-};
+use super::{inspect::Inspection, secrets::SecretSources};
 use crate::{
     bootstrap::{
         address_book::Books,
-        saved_members,
         seed::{Name, ParseSeedError, Seed},
     },
     data_dir::DataDirectory,
     discovery::ConfigBuilder,
     groups::{self, persist::stored_groups::StoredGroups},
     network::error::Error,
+    shared::access_settings::AccessSettings,
     streams,
     transport::quic::CongestionControl,
 };
@@ -55,7 +50,7 @@ pub struct Config {
     pub(crate) peer_sources: BootstrapConfig,
     pub(crate) policy: Policy,
     pub(crate) secrets: SecretSources,
-    pub(crate) access: Access,
+    pub(crate) access: AccessSettings,
     pub(crate) limits: LinkLimits,
     pub(crate) founders: Founders,
     pub(crate) member_options: MemberOptions,
@@ -157,7 +152,7 @@ impl Config {
             peer_sources: BootstrapConfig { mdns: true, ..BootstrapConfig::default() },
             policy: Policy::everybody(),
             secrets: SecretSources::default(),
-            access: Access::default(),
+            access: AccessSettings::default(),
             limits: LinkLimits::default(),
             founders: Founders::Anybody,
             member_options: MemberOptions::default(),
@@ -248,9 +243,8 @@ impl Config {
         self
     }
 
-    /// Finalizes the configuration: merges seeds and tags, decides on access, and opens the data
-    /// directory.
-    pub(super) async fn finalize(mut self, background: &Background) -> Result<Self, Error> {
+    /// Merges the seeds, tags and timeouts that were set in several places.
+    pub(super) fn merge_extras(mut self) -> Result<Self, Error> {
         let DiscoveryExtras { bootstrap, tags } = std::mem::take(&mut self.extras);
         let mut peers = Vec::new();
         for seed in bootstrap {
@@ -263,19 +257,13 @@ impl Config {
         if let Some(timeout) = self.groups.handshake_timeout {
             self.limits.handshake_timeout = timeout;
         }
-        environment::read_founders(&mut self)?;
-        access::settle(&mut self)?;
+        Ok(self)
+    }
+
+    /// Opens the data directory, if there is one, and takes the node's key from it.
+    pub(super) async fn open_data_dir(mut self, background: &Background) -> Result<Self, Error> {
         let identity = &mut self.identity;
         if let Some(dir) = identity.data_dir.take() {
-            // This precedes the opening, which writes to the directory.
-            if self.access.is_private {
-                let dir = dir.clone();
-                let find = move || saved_members::find_remote(&dir);
-                if let Some(member) = background.run_and_wait(find).await {
-                    let cause = format!("its groups have a member on another host, {member}");
-                    return Err(Error::NoCredentials(cause));
-                }
-            }
             let given = identity.given.then(|| identity.key.clone());
             let (opened_dir, key) =
                 DataDirectory::open(dir, given, background).await.map_err(Error::from_data_dir)?;

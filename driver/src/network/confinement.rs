@@ -33,6 +33,6 @@ pub(super) fn is_loopback_host(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(is_loopback)
 }
 
-pub(crate) const fn is_loopback(ip: IpAddr) -> bool {
+pub(super) const fn is_loopback(ip: IpAddr) -> bool {
     ip.to_canonical().is_loopback()
 }

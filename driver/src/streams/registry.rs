@@ -12,7 +12,7 @@ use std::{
 
 use mosaik_proto::{
     discovery::PeerEntryVersion,
-    ids::{ConsumerId, ProducerId, StreamId},
+    ids::{ConsumerId, ProducerId, StreamId, TypeMark},
     internal::{Layouts, sorted::SortedMap},
     limits,
     streams::{ConsumerConfig, ProducerConfig, StreamType},
@@ -134,24 +134,25 @@ impl Registry {
             shared.metrics.streams.producers.increment(1.0);
             lock(&self.opened).producers.insert(id, Arc::clone(&state));
             state.notify_loop();
-            let listed = match zone {
-                Some(zone) => {
-                    shared.enter_zone(zone, ZoneResource::Stream(stream));
-                    Ok(())
-                }
-                None => shared.list_stream(stream, mark),
-            };
-            if let Err(error) = listed {
-                // No consumer would ever find the stream, so its sender gets an error at once.
-                tracing::error!(
-                    stream = %id_names::title(&stream),
-                    "closed the producer: this node cannot advertise any more streams ({error})"
-                );
-                state.end();
-                state.notify_loop();
-            }
+            self.advertise(&state, zone, mark);
         }
         (state, true)
+    }
+
+    /// Lists the stream of a new producer, or closes the producer if the node's record is full.
+    fn advertise(&self, state: &Arc<ProducerState>, zone: Option<&Zone>, mark: Option<TypeMark>) {
+        let stream = state.config.stream;
+        if let Some(zone) = zone {
+            self.shared.enter_zone(zone, ZoneResource::Stream(stream));
+        } else if let Err(error) = self.shared.list_stream(stream, mark) {
+            // No consumer would ever find the stream, so its sender gets an error at once.
+            tracing::error!(
+                stream = %id_names::title(&stream),
+                "closed the producer: this node cannot advertise any more streams ({error})"
+            );
+            state.end();
+            state.notify_loop();
+        }
     }
 
     /// Returns the producers for which the application still holds a handle.

@@ -10,7 +10,7 @@ mod connection_ids;
 mod crypto;
 pub(crate) mod direct;
 mod handshake_limit;
-mod interfaces;
+pub(crate) mod interfaces;
 mod loopback;
 mod mtu;
 pub(crate) mod packet_queue;

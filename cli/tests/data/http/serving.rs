@@ -105,6 +105,8 @@ fn json_66_a_server_without_the_ticket_that_the_network_requires_is_unavailable(
     let host = with_issuer();
     let member = identity(&host, "a", "--claim role=member --read * --write *");
     let _member = host.spawn(&format!("serve data --rights {member}"));
+    // A client without credentials follows the nodes that run when it starts.
+    host.ok(&format!("create queue mails {}", identity(&host, "b", "--read * --write *")));
     let server = Server::of(&host, host.spawn("http -n mosaik -l 0 --token-file http.token"));
     let refused = || Some(server.post("mails/take", "")).filter(|it| it.body.contains("no ticket"));
     eventually(refused).fails(503, "unavailable");

@@ -271,7 +271,8 @@ pub(super) async fn apply_panics(host: &Host) -> Scene {
 }
 
 pub(super) async fn jobs_exit_without_shutdown(host: &Host) -> Scene {
-    let till = host.node("till", &[]).await;
+    // Each job has a runtime directory of its own, as on another host.
+    let till: Network = host.builder("till").with_open_access().build().await.expect("a node");
     let map = Map::<u64, u64>::new(&till, "stock");
     soon(map.when().online()).await;
     soon(map.insert(0, 0)).await.expect("accepted");
@@ -294,7 +295,8 @@ pub(super) async fn jobs_exit_without_shutdown(host: &Host) -> Scene {
 
 /// Writes to the map, and exits without `shutdown`.
 pub(super) async fn short_job(host: Host, seed: &str) {
-    let job: Network = host.builder("job").with_bootstrap(seed).build().await.expect("a node");
+    let builder = host.builder("job").with_open_access();
+    let job: Network = builder.with_bootstrap(seed).build().await.expect("a node");
     let map = Map::<u64, u64>::new(&job, "stock");
     soon(map.when().online()).await;
     soon(map.insert(1, 1)).await.expect("accepted");
@@ -330,7 +332,8 @@ pub(super) async fn ticket_file_missing(host: &Host) -> Scene {
 }
 
 pub(super) async fn diskless_majority_restarted(host: &Host) -> Scene {
-    let till: Network = host.builder("till").with_founders(3).build().await.expect("a node");
+    let builder = host.builder("till").with_open_access();
+    let till: Network = builder.with_founders(3).build().await.expect("a node");
     let seed = till.local().addr().addrs.first().expect("an address").to_string();
     let group = ledger(&till, 1);
     let start_others = || [1, 2].map(|number| start(&format!("member {seed} {number}")));
@@ -345,8 +348,8 @@ pub(super) async fn diskless_majority_restarted(host: &Host) -> Scene {
 /// Starts a member without a data directory, which has the same key after a restart.
 pub(super) async fn member(host: &Host, seed: &str, number: u8) -> (Group<Ledger>, Network) {
     let builder = host.builder(&format!("stock-{number}")).with_founders(3).with_bootstrap(seed);
-    let node =
-        builder.with_secret_key(SecretKey::from([number; 32])).build().await.expect("a node");
+    let builder = builder.with_open_access().with_secret_key(SecretKey::from([number; 32]));
+    let node = builder.build().await.expect("a node");
     (ledger(&node, 1), node)
 }
 

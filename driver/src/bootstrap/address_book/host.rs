@@ -348,10 +348,8 @@ impl Inner {
     /// Calls `each` for every live record whose file name starts with `prefix`. The second argument
     /// is true if the record is from our network namespace.
     fn read(&self, prefix: &str, except: &SortedSet<Name>, mut each: impl FnMut(Contents, bool)) {
-        let dirs: Vec<_> = self.directories.existing().collect();
-        for dir in &dirs {
+        for dir in self.directories.existing() {
             read_records(dir, prefix, except, |text| {
-                self.directories.warn_if_different(dirs[0], dir);
                 let same_netns = text.netns == self.netns;
                 each(text, same_netns);
             });

@@ -2,7 +2,7 @@
 
 use std::{io, net::IpAddr};
 
-use if_addrs::Interface;
+use if_addrs::{IfAddr, Interface};
 use mosaik_proto::internal::sorted::sort_by_key;
 
 /// The IP address of a local network interface.
@@ -31,6 +31,23 @@ pub(super) fn addrs() -> io::Result<Vec<HostAddr>> {
     let useful: Vec<_> = useful.filter(|(ip, _)| is_useful(*ip)).collect();
     let default = if useful.len() > 1 { default_routes() } else { Vec::new() };
     Ok(in_order(useful, &default))
+}
+
+/// Returns true if a node with these addresses runs on another host of a directly attached network.
+///
+/// A node lists its loopback addresses too, and this host may have had other addresses in other
+/// networks, so neither says where it runs. Other hosts have the same bridge addresses.
+pub(crate) fn is_neighbour(ips: &[IpAddr]) -> bool {
+    let mut own = if_addrs::get_if_addrs().unwrap_or_default();
+    own.retain(|interface| is_useful(interface.ip()) && !is_bridge(&interface.name));
+    let is_attached = |ip: &IpAddr| {
+        own.iter().any(|interface| match (&interface.addr, *ip) {
+            (IfAddr::V4(own), IpAddr::V4(ip)) => own.ip & own.netmask == ip & own.netmask,
+            (IfAddr::V6(own), IpAddr::V6(ip)) => own.ip & own.netmask == ip & own.netmask,
+            _ => false,
+        })
+    };
+    ips.iter().any(is_attached) && !own.iter().any(|interface| ips.contains(&interface.ip()))
 }
 
 fn in_order(mut addrs: Vec<(IpAddr, String)>, default: &[String]) -> Vec<HostAddr> {

@@ -33,8 +33,8 @@ const WRITABLE_BY_OTHERS: &str = "the directory is writable by other users";
 pub(super) struct Directories {
     dirs: Vec<Dir>,
     failure_logged: AtomicBool,
-    /// True once a warning about processes using different directories has been logged.
-    mismatch_logged: AtomicBool,
+    /// True once the warning about a private `/tmp` has been logged.
+    private_tmp_logged: AtomicBool,
 }
 
 /// A candidate directory, with the rule for creating it.
@@ -64,7 +64,7 @@ impl Directories {
         Self {
             dirs,
             failure_logged: AtomicBool::new(false),
-            mismatch_logged: AtomicBool::new(false),
+            private_tmp_logged: AtomicBool::new(false),
         }
     }
 
@@ -115,25 +115,13 @@ impl Directories {
         }
     }
 
-    /// Warns once if another process publishes in a different directory than this one.
-    pub(super) fn warn_if_different(&self, ours: &Path, theirs: &Path) {
-        if ours != theirs && !self.mismatch_logged.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                ours = %ours.display(), theirs = %theirs.display(),
-                "this user's processes publish their addresses in two directories, because only some \
-                 have XDG_RUNTIME_DIR; older versions read only one, so set MOSAIK_RUNTIME_DIR to \
-                 the same directory for all of them"
-            );
-        }
-    }
-
     /// Warns once if this is a service with a private `/tmp`, which hides the book from other
     /// processes.
     fn warn_if_private(&self, dir: &Dir) {
         if let Dir::Temporary(path) = dir
-            && !self.mismatch_logged.load(Ordering::Relaxed)
+            && !self.private_tmp_logged.load(Ordering::Relaxed)
             && sys::has_private_tmp()
-            && !self.mismatch_logged.swap(true, Ordering::Relaxed)
+            && !self.private_tmp_logged.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
                 dir = %path.display(),
