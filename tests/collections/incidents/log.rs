@@ -49,7 +49,8 @@ fn a_stalled_reader_is_told_of_its_gap_and_retains_nothing() {
     let mut appended = append(&mut site, &log, 1, ENTRY);
     let mut reader = log.read_after(None);
     assert_eq!(site.cluster.wait(reader.next()).expect("an item").expect("an entry"), appended[0]);
-    let sizes = [(); 2].map(|()| {
+    // The first round begins with an empty disk, so its peak is lower than that of any later one.
+    let [_, sizes @ ..] = [(); 3].map(|()| {
         let sizes = (0..10 * LIMIT as usize / ENTRY).map(|_| {
             appended.extend(append(&mut site, &log, 1, ENTRY));
             assert!(log.bytes() <= LIMIT);
