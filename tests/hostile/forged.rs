@@ -147,7 +147,7 @@ async fn forged_future_foreign_and_oversized_entries_are_not_taken() {
             "with too many bytes",
             changed(&|f| {
                 f.streams.extend(many(1));
-                f.functions.extend(many(2));
+                f.functions.extend(many(2).skip(1));
                 f.groups.extend(many(3));
             }),
             Ok(()),

@@ -53,7 +53,7 @@ impl Fields {
             addrs: BTreeSet::new(),
             tags: BTreeSet::new(),
             streams: BTreeSet::new(),
-            functions: BTreeSet::new(),
+            functions: [baseline()].into(),
             groups: BTreeSet::new(),
             tickets: BTreeMap::new(),
         }
@@ -71,6 +71,13 @@ impl Fields {
     pub(crate) fn signed(&self, key: &SecretKey) -> Vec<u8> {
         signed(&wire::encode(self), key)
     }
+}
+
+/// LINK-49: the note with the abilities without which a node refuses a peer.
+fn baseline() -> UniqueId {
+    const BITS: u128 = 0x003b_16b4_2500_a296_feff;
+    let note = [&b"\0mosaik\0\x01"[..], &BITS.to_le_bytes(), &[0; 7]].concat();
+    UniqueId::from_bytes(note.try_into().expect("32 bytes"))
 }
 
 /// Signs any payload as an entry.
