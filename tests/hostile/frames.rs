@@ -29,6 +29,7 @@ const SUBSCRIBE: u8 = 1;
 const CREDIT: u8 = 2;
 const ACCEPT: u8 = 3;
 const ITEMS_OF_STREAM: u8 = 4;
+const TYPED: u8 = 21;
 
 /// An invalid frame: its description and its bytes.
 type Case = (String, Vec<u8>);
@@ -253,7 +254,7 @@ async fn wrong_producers_lose_their_channel() {
         let (raw, _control) = me.join(&victim.node).await;
         let mut channel = raw.accept().await;
         assert_eq!(channel.first().await, STREAM);
-        assert_eq!(channel.next().await.expect("a subscription").kind, SUBSCRIBE);
+        assert_eq!(channel.next().await.expect("a subscription").kind, TYPED);
         channel.send(&bytes).await;
         assert_eq!(channel.ended().await, CloseCode::PROTOCOL_VIOLATION, "{what}");
         // The victim subscribes again after a moment, maybe before the channel's end is seen.
