@@ -123,7 +123,9 @@ fn a_common_secret_admits_a_process_with_another_runtime_directory() {
 /// The job creates its directory after the first process has read the secrets.
 #[test]
 fn a_process_of_a_login_admits_a_cron_job() {
-    let (session, temporary, network) = (TempDir::new(), TempDir::new(), unique("shop"));
+    let session = TempDir::new();
+    let temporary = TempDir::new();
+    let network = unique("shop");
     fs::set_permissions(session.path(), Permissions::from_mode(0o700)).unwrap();
     let without_login = |words: &str| {
         let mut command = command(words);

@@ -1,7 +1,7 @@
 //! Refuses the variables that have the running command's prefix, and that it does not read (CLI-11).
 //!
-//! Whoever sets `MOSAIK_RESTORE_CHECK` or `MOSAIK_DELETE_COLLECTION` expects it to limit the command,
-//! so running without it would destroy data.
+//! A user who sets `MOSAIK_RESTORE_CHECK` or `MOSAIK_DELETE_COLLECTION` expects it to limit the
+//! command, so ignoring it would destroy data.
 
 use std::ffi::OsStr;
 

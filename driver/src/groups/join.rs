@@ -98,8 +98,11 @@ impl JoinOptions {
             _ if self.non_voting => Access::Write,
             _ => Access::Vote,
         };
-        let (checks, validators) = (Checks::new(self.checks.clone()), self.validators.clone());
-        let (key, name, founders) = (self.key, self.name.clone(), self.founders.clone());
+        let checks = Checks::new(self.checks.clone());
+        let validators = self.validators.clone();
+        let key = self.key;
+        let name = self.name.clone();
+        let founders = self.founders.clone();
         let serves = |member: &LocalMember| {
             applies_all(&member.settings.validators, &validators)
                 && member.settings.checks.adopt(&checks, &registry.shared)

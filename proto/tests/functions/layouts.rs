@@ -83,7 +83,9 @@ fn fun_25_interleaved_calls_of_two_callers_keep_their_types() {
 
 #[test]
 fn str_63_only_a_consumer_that_would_misread_the_items_is_refused() {
-    let (stream, producer, consumer) = ("items".into(), ProducerId(1), ConsumerId(1));
+    let stream = "items".into();
+    let producer = ProducerId(1);
+    let consumer = ConsumerId(1);
     let typed = |owner, number| Event::Streams(streams::Request::Layouts(owner, layouts(number)));
     let mut world = World::new(&[QUICK, QUICK]);
     world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });

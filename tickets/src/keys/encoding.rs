@@ -16,8 +16,8 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_PA
 /// Returns the trimmed text of a file, or `None` if it is binary.
 ///
 /// Any bytes can be a secret, so a mistake here would change a key without an error. One binary secret
-/// in 32,768 begins with a mark of UTF-16, and most of those are valid UTF-16. A text file is told from
-/// them by its first two characters, and is never used as a binary secret if the rest is malformed.
+/// in 32,768 begins with a UTF-16 byte order mark, and most of those are valid UTF-16. The first two
+/// characters identify a text file, which is never used as a binary secret if the rest is malformed.
 pub(super) fn text(file: &[u8]) -> Result<Option<String>, KeyError> {
     let text = text::decode(file).map(|text| trim(&text).to_owned());
     match file {
