@@ -50,7 +50,7 @@ fn a_stalled_reader_is_told_of_its_gap_and_retains_nothing() {
     let mut reader = log.read_after(None);
     assert_eq!(site.cluster.wait(reader.next()).expect("an item").expect("an entry"), appended[0]);
     // The first round begins with an empty disk, so its peak is lower than that of any later one.
-    let [_, sizes @ ..] = [(); 3].map(|()| {
+    let sizes = [(); 6].map(|()| {
         let sizes = (0..10 * LIMIT as usize / ENTRY).map(|_| {
             appended.extend(append(&mut site, &log, 1, ENTRY));
             assert!(log.bytes() <= LIMIT);
@@ -58,7 +58,7 @@ fn a_stalled_reader_is_told_of_its_gap_and_retains_nothing() {
         });
         sizes.max().expect("there are entries")
     });
-    assert!(sizes[1] < sizes[0] + 2 * LIMIT, "{sizes:?}");
+    assert!(sizes[2..].iter().all(|&size| size < sizes[1] + 2 * LIMIT), "{sizes:?}");
     let (trimmed, kept) = appended.split_at(appended.len() - log.len());
     let gap = site.cluster.wait(reader.next());
     let last = trimmed[trimmed.len() - 1].0;
