@@ -13,13 +13,14 @@
 //! the first command and its change of voters must be one write. The `model` submodule checks both.
 
 mod joining;
+mod recovery;
 mod view;
 mod waiting;
 
 use alloc::vec::Vec;
 
+pub(super) use self::recovery::recovers_before_leaving;
 pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
-pub(super) use self::waiting::recovers_before_leaving;
 use crate::{ids::PeerId, raft::Lineage};
 
 /// What a member does next.
@@ -169,8 +170,8 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
     if own.follows {
         return Step::Stay;
     }
-    if waiting::may_recover(view) {
-        return unless_blocked(waiting::recovery(view), Step::Start(Origin::OwnLog));
+    if recovery::may_recover(view) {
+        return unless_blocked(recovery::recovery(view), Step::Start(Origin::OwnLog));
     }
     if is_voter {
         return Step::Stay;

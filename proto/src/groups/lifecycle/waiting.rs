@@ -4,9 +4,8 @@
 //! data exist elsewhere, is the search unfinished, and are too few members present?
 
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 
-use super::{Blocker, Decision, Delay, MemberState, Policy, Quorum, View};
+use super::{Blocker, Delay, MemberState, Policy, View};
 
 /// Returns what keeps a member without a leader from starting an empty cluster.
 pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
@@ -54,51 +53,6 @@ pub(super) fn first_write(view: &View, policy: &Policy) -> Vec<Blocker> {
     blockers
 }
 
-/// Returns true if the quorum is proven lost, and no disk that might return is involved.
-pub(super) fn may_recover(view: &View) -> bool {
-    let Quorum::Lost { has_lost_disk, .. } = view.replica.quorum else { return false };
-    let has_data = (view.own.can_vote || view.own.holds)
-        && view.own.commands > 0
-        && !view.replica.is_deleted_elsewhere;
-    has_data && (!has_lost_disk || is_last_copy(view))
-}
-
-/// Returns what keeps a survivor from starting a cluster from its own log.
-pub(super) fn recovery(view: &View) -> Vec<Blocker> {
-    let View { own, peers, waits, census, .. } = view;
-    let order = |member: &MemberState| (member.end, member.is_durable, Reverse(member.peer));
-    let is_ahead = |peer: &MemberState| (peer.can_vote || peer.holds) && order(peer) > order(own);
-    // A member of the parent may have been too late to join this fork.
-    let is_inherited = |peer: &MemberState| {
-        peer.lineage == own.parent && own.inherited.is_some_and(|it| it.end >= peer.end)
-    };
-    let is_taken = peers.iter().any(MemberState::has_leader) || view.fellows().any(is_ahead);
-    let is_immediate = is_last_copy(view);
-    let has_waited = view.elapsed == Some(Delay::Recovery) || resigns_with_only_copy(view);
-    let mut blockers = rows([
-        (Blocker::Commands, view.strangers().any(|it| it.keeps_commands() && !is_inherited(it))),
-        // The dead may have handed their votes to any of these.
-        (Blocker::Members, waits.possible_voters || waits.handshakes),
-        (Blocker::Writers, census.lacks_founders),
-        (Blocker::AnotherMember, is_taken),
-        (Blocker::Delay(Delay::Recovery), !is_immediate && !has_waited),
-    ]);
-    blockers.extend(search(view));
-    // Last, so that the search begins after every proof and every other wait.
-    if blockers.is_empty() && waits.fresh_search && !resigns_with_only_copy(view) {
-        blockers.push(Blocker::FreshSearch);
-    }
-    blockers
-}
-
-/// GRP-172: returns true if a member that is about to leave cuts its search short, because a writer
-/// still lacks the data. All others that have it may be leaving too.
-pub(in crate::groups) fn recovers_before_leaving(decision: &Decision, view: &View) -> bool {
-    decision.waits_for(Blocker::FreshSearch)
-        && !view.own.is_durable
-        && view.peers.iter().any(|peer| peer.can_vote && peer.commands == 0)
-}
-
 /// Returns true if the sole voter of an empty log must not lead. Its own vote says nothing about the
 /// others, of whom half may bootstrap, so it needs more than half.
 pub(super) fn founder_steps_down(view: &View) -> bool {
@@ -115,14 +69,8 @@ pub(super) fn founder_steps_down(view: &View) -> bool {
         || replica.has_stepped_down && view.strangers().any(has_taken_over)
 }
 
-/// True if this voter is giving up its vote, and the writers that stay have no commands.
-fn resigns_with_only_copy(view: &View) -> bool {
-    let mut writers = view.peers.iter().filter(|peer| peer.can_vote).peekable();
-    !view.own.can_vote && writers.peek().is_some() && writers.all(|peer| peer.commands == 0)
-}
-
 /// Returns the reasons why this node may yet find a cluster.
-fn search(view: &View) -> Vec<Blocker> {
+pub(super) fn search(view: &View) -> Vec<Blocker> {
     if view.is_forced {
         return Vec::new();
     }
@@ -134,14 +82,6 @@ fn search(view: &View) -> Vec<Blocker> {
     ])
 }
 
-/// True if no voter is left, and the data now exists only in the memory of learners.
-fn is_last_copy(view: &View) -> bool {
-    matches!(view.replica.quorum, Quorum::Lost { has_survivor: false, .. })
-        && !view.own.is_durable
-        && !view.own.holds
-        && !view.fellows().any(|peer| peer.holds)
-}
-
 /// Of several writers, the least reluctant one with the smallest id bootstraps without delay, unless
 /// any member knows a lineage, whose voter may be about to return.
 fn goes_first(view: &View) -> bool {
@@ -151,6 +91,6 @@ fn goes_first(view: &View) -> bool {
         && view.peers.iter().chain([&view.own]).all(|member| member.lineage.is_none())
 }
 
-fn rows<const N: usize>(table: [(Blocker, bool); N]) -> Vec<Blocker> {
+pub(super) fn rows<const N: usize>(table: [(Blocker, bool); N]) -> Vec<Blocker> {
     table.into_iter().filter_map(|(blocker, applies)| applies.then_some(blocker)).collect()
 }
