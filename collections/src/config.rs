@@ -23,6 +23,7 @@ pub struct CollectionConfig {
     pub(crate) zone: Option<Zone>,
     pub(crate) founders: Option<FoundersArg>,
     pub(crate) non_voting: bool,
+    pub(crate) is_cache: bool,
     pub(crate) name: Option<String>,
     pub(crate) renames: Vec<(String, String)>,
     pub(crate) max_bytes: Option<u64>,
@@ -42,6 +43,14 @@ impl CollectionConfig {
     #[must_use]
     pub const fn non_voting(mut self) -> Self {
         self.non_voting = true;
+        self
+    }
+
+    /// Declares the collection a cache, which **may lose acknowledged writes** to stay available: see
+    /// [`GroupBuilder::lossy_cache`](mosaik_driver::groups::GroupBuilder::lossy_cache). A node's first handle decides.
+    #[must_use]
+    pub const fn lossy_cache(mut self) -> Self {
+        self.is_cache = true;
         self
     }
 
@@ -130,6 +139,7 @@ impl fmt::Debug for CollectionConfig {
             .field("zone", &self.zone)
             .field("founders", &self.founders)
             .field("non_voting", &self.non_voting)
+            .field("is_cache", &self.is_cache)
             .field("name", &self.name)
             .field("renames", &self.renames)
             .field("max_bytes", &self.max_bytes)

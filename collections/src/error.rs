@@ -127,7 +127,8 @@ impl<T> fmt::Display for Error<T> {
         match self {
             Self::Offline(_) => {
                 f.write_str("the write timed out without reaching a leader that has a quorum; nothing changed. \
-                 `admin().status()` and `mosaik groups` show the reason and the unreachable voters")
+                 `admin().status()` and `mosaik groups` show the reason and the unreachable voters. If most \
+                 voters are permanently lost, run `mosaik recover` (`admin().recover`) on a survivor")
             }
             Self::Refused(_, Rejection::Conflict) => f.write_str(
                 "split brain: this replica is read-only because another cluster has the same collection; \

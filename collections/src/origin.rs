@@ -63,6 +63,7 @@ impl Origin {
         let builder = config.zone.iter().fold(builder, GroupBuilder::in_zone);
         let builder = config.founders.into_iter().fold(builder, GroupBuilder::with_founders);
         let builder = config.name.into_iter().fold(builder, GroupBuilder::with_name);
+        let builder = if config.is_cache { builder.lossy_cache() } else { builder };
         if config.non_voting { builder.non_voting() } else { builder }
     }
 

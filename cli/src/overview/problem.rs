@@ -10,8 +10,7 @@ const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in
 const VERSION_ADVICE: &str = "Upgrade the older node. One before 0.1.7 must be upgraded to 0.1.7 first, unless you stop \
     all nodes and upgrade them together.";
 const QUORUM_ADVICE: &str = "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
-    member. If they had no data directory and are known to have ended, the group resumes by itself after \
-    `dead_voter_timeout` (60 s by default). See docs/operations/runbook.md.";
+    member. See docs/operations/runbook.md.";
 const SILENCE_ADVICE: &str = "The process has ended without `shutdown()`, a blocking call in a handler or task stalls its runtime \
     (its log then says so), or the network path to it is down.";
 const FAILING_ADVICE: &str =

@@ -65,8 +65,12 @@ impl Groups {
     #[doc(hidden)]
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
-        let has_lost_quorum =
-            |group: &Admin| matches!(group.status().blocked, Some(Blocked::NoQuorum { .. }));
+        let has_lost_quorum = |group: &Admin| {
+            matches!(
+                group.status().blocked,
+                Some(Blocked::NoQuorum { .. } | Blocked::NeedsRecovery { .. })
+            )
+        };
         let groups = self.admins();
         groups.iter().any(has_lost_quorum) && !groups.iter().any(Admin::is_online)
     }
@@ -162,6 +166,15 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// voting handle of the same group.
     pub const fn non_voting(mut self) -> Self {
         self.options.non_voting = true;
+        self
+    }
+
+    /// Declares the group a cache, which **may lose acknowledged writes** to stay available. It continues
+    /// with a survivor's log once most of its diskless voters are proven dead, and the loser of a split
+    /// brain discards its writes and rejoins. Other groups wait for an operator. Declare it on all members.
+    #[doc(alias = "unclean_election")]
+    pub const fn lossy_cache(mut self) -> Self {
+        self.options.is_cache = true;
         self
     }
 

@@ -72,7 +72,7 @@ impl<M: StateMachine> CommandError<M> {
 impl<M: StateMachine> fmt::Display for CommandError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("no leader was available within `command_timeout` or the deadline; nothing changed, so it is safe to retry. `status().blocked` and `mosaik groups` show the reason"),
+            Self::Offline(_) => f.write_str("no leader was available within `command_timeout` or the deadline; nothing changed, so it is safe to retry. `status().blocked` and `mosaik groups` show the reason. If most voters are permanently lost, run `mosaik recover` (`admin().recover`) on a survivor"),
             Self::Rejected(_, why) => write!(f, "the command was rejected: {why}; nothing changed"),
             Self::NoCommands => f.write_str("the list of commands is empty"),
             Self::GroupTerminated => f.write_str("this node has left the group or has shut down"),

@@ -26,6 +26,7 @@ use super::{
     },
     config,
     member::{LocalMember, Start, handle_counts::Access},
+    noop::NoOp,
     persist::{command_layouts::CommandLayouts, legacy_id::LegacyId, store_dir::StoreDir},
     registry::{Registry, refuse},
     state_machine::{LeadershipPreference, StateMachine},
@@ -47,6 +48,7 @@ pub(super) struct JoinOptions {
     pub(super) founders: Option<Founders>,
     pub(super) name: Option<Arc<str>>,
     pub(super) non_voting: bool,
+    pub(super) is_cache: bool,
     pub(super) retires_on_leave: bool,
     pub(super) replaces_layout: bool,
     pub(super) checks: Vec<Check>,
@@ -67,6 +69,7 @@ impl JoinOptions {
             founders: None,
             name: None,
             non_voting: false,
+            is_cache: false,
             retires_on_leave: false,
             replaces_layout: false,
             checks: Vec::new(),
@@ -186,6 +189,9 @@ impl JoinOptions {
         let types = machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
         let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
+        // A singleton is a `NoOp` group.
+        let holds_only_leases =
+            housekeeping == Some(Housekeeping::Lock) || new.typed_lock.is::<MachineLock<NoOp>>();
         let former_id =
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
@@ -204,6 +210,7 @@ impl JoinOptions {
             log_tail: self.log_bytes.1,
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
+            accepts_loss: self.is_cache || holds_only_leases,
             timing,
             max_voters: self.max_voters,
             founders: founders.clone(),

@@ -395,12 +395,7 @@ impl LocalMember {
 
     /// Returns true if the wipe that follows this notice discards data whose files should be kept.
     fn loses_store(&self, notice: &Notice) -> bool {
-        let is_recovery = matches!(notice, Notice::Recovered { .. });
-        let follows_recovery =
-            self.published.has_just_recovered.swap(is_recovery, Ordering::SeqCst);
         match notice {
-            // The only other copy may be in the memory of the member that has recovered.
-            Notice::Superseded { .. } => follows_recovery,
             Notice::StoreLost(fault) => matches!(fault, StoreFault::Damaged(_)),
             Notice::WritesDiscarded { .. } => true,
             Notice::RolledBack(peer) => {

@@ -1,8 +1,9 @@
 //! Tells a collection that was only opened from one that has content (STORE-96).
 //!
-//! Programs write as soon as they start: workers join, sessions are enabled, locks are taken. A restore
-//! may replace such a log. The decision reads only the log, so that a command on a stopped node, which
-//! knows no types, makes the same one as a member. Whatever it does not understand counts as content.
+//! Programs write as soon as they start: workers join, sessions are enabled, locks are taken. A restore,
+//! or the winner of a split brain, may replace such a log. The decision reads only the log, so that a
+//! command on a stopped node, which knows no types, makes the same one as a member. Whatever it does not
+//! understand counts as content.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
@@ -15,7 +16,13 @@ use super::{
     queue::{self, Queue},
     table::v2::{self, Condition, Step},
 };
-use crate::{Digest, groups::Index, raft::Run, support::sorted::SortedSet, wire};
+use crate::{
+    Digest,
+    groups::Index,
+    raft::{self, Run},
+    support::sorted::SortedSet,
+    wire,
+};
 
 /// The cell in which a store lists the names that clients have created, and how its type ends.
 const SERVED_NAMES: (&str, &str) = ("_names", "Entry>>>");
@@ -82,6 +89,12 @@ impl Housekeeping {
             !run.is_unloaded()
                 && run.payloads().all(|command| self.covers(&command, &mut auxiliary))
         })
+    }
+
+    /// Returns true if no command adds content. A snapshot does not say what its commands were.
+    pub(crate) fn covers_log(self, log: &raft::Log) -> bool {
+        self.covers_all(log.runs().cloned())
+            && log.runs().map(Run::commands).sum::<u64>() == log.commands()
     }
 
     fn covers(self, command: &[u8], auxiliary: &mut Auxiliary) -> bool {

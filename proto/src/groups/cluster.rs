@@ -58,7 +58,7 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    raft::{Founders, Lineage, RaftCore, Role, Seat},
+    raft::{Lineage, RaftCore, Role, Seat},
     rng::Rng,
     time::{Instant, earliest},
 };
@@ -300,15 +300,6 @@ impl ClusterState {
     }
 
     // --- deciding --------------------------------------------------------------------------
-
-    /// GRP-12: re-evaluates whether this member's lineage is established, and so can never be
-    /// discarded automatically.
-    pub(super) fn update_established(&mut self, config: &GroupConfig) {
-        let counts = config.durable || config.founders != Founders::Anybody;
-        if let Some(replica) = self.replica_mut() {
-            replica.update_established(counts);
-        }
-    }
 
     /// Returns the leader and id of a conflicting established lineage.
     pub(super) const fn conflict(&self) -> Option<(PeerId, Lineage)> {

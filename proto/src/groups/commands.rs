@@ -158,6 +158,11 @@ impl Commands {
         self.calls.sessions.nonces_of(peer)
     }
 
+    /// Returns the client id of this member's own commands.
+    pub(super) const fn session(&self) -> Option<u64> {
+        self.calls.client.session()
+    }
+
     /// MEM-20: tells a halted member the id of its session, once the entry that opens it is committed.
     pub(super) fn tell_session(&self, peer: PeerId, nonce: u64, step: &mut Step<'_, '_>) {
         if step.leads()

@@ -35,8 +35,8 @@ pub struct ConsensusConfig {
     /// How long a command may take, from the call to its outcome.
     pub command_timeout: Duration,
     /// How long a voter may be unresponsive before it is removed without a replacement, provided at
-    /// least three voters remain. Also the delay before a group recovers from a majority of diskless
-    /// voters that are proven dead.
+    /// least three voters remain. Also the delay before a lock, singleton or lossy cache recovers from
+    /// a majority of diskless voters that are proven dead.
     pub dead_voter_timeout: Duration,
     /// How long a leaving member waits to transfer its leadership and vote. The default is extended
     /// while a successor responds, at most until the shutdown's deadline.
@@ -218,6 +218,9 @@ pub struct GroupConfig {
     pub digests: bool,
     /// True if the driver can recreate the state machine after its log has been discarded.
     pub restartable: bool,
+    /// True if the group holds only leases, or is a cache. It then continues by itself after the death
+    /// of most voters (GRP-16) and after a split brain (GRP-14), although that can lose writes.
+    pub accepts_loss: bool,
     /// The timeouts and intervals.
     pub timing: ConsensusConfig,
     /// The number of voters that the leader tries to have.
@@ -245,6 +248,7 @@ impl GroupConfig {
             log_tail: limits::LOG_TAIL_BYTES,
             digests: false,
             restartable: false,
+            accepts_loss: false,
             timing: ConsensusConfig::default(),
             max_voters: limits::MAX_VOTERS,
             founders: Founders::Anybody,

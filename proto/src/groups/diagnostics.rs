@@ -86,7 +86,7 @@ impl GroupsCore {
         let problem = recovers_at.map(|at| {
             let seconds = at.since(env.now.mono).as_secs() + 1;
             format!(
-                "the lost voters had no data directory, so the group resumes by itself in about \
+                "the group holds only leases or a cache, so it resumes by itself in about \
                  {seconds} s; `mosaik recover` only shortens that wait"
             )
         });

@@ -443,8 +443,7 @@ pub enum OperatorError {
     Closed,
     /// The request needs a quorum.
     #[error(
-        "the group has no quorum: restart the missing voters, or run `mosaik recover` if they are permanently lost. {}",
-        super::health::AUTOMATIC_RECOVERY
+        "the group has no quorum: restart the missing voters, or run `mosaik recover` if they are permanently lost"
     )]
     NoQuorum,
     /// The snapshot that a recovery starts from could not be written.

@@ -62,11 +62,6 @@ pub struct Status {
     pub tolerates: usize,
 }
 
-/// GRP-16, for messages that advise `recover` without knowing whether the lost voters had a disk.
-pub const AUTOMATIC_RECOVERY: &str = "If the lost voters had no data directory and are known to have \
-    ended, the group resumes by itself after `dead_voter_timeout` (60 s by default); `why` on a \
-    surviving voter then shows the time left";
-
 /// The reason why a group is unavailable on this member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -99,8 +94,7 @@ pub enum Blocked {
     #[error(
         "no quorum: {linked} of the required {needed} voters reachable; reconnect the others, or restart \
          those that have a data directory. If they are permanently lost, run \
-         `mosaik recover` (or call `recover`) on the member with the most up-to-date log. {}",
-        AUTOMATIC_RECOVERY
+         `mosaik recover` (or call `recover`) on the member with the most up-to-date log"
     )]
     NoQuorum {
         /// The number of reachable members, including this one.
@@ -161,11 +155,13 @@ pub enum Blocked {
          side's writes"
     )]
     Stopped(Lineage),
-    /// Too many voters lost their storage to elect a leader. An operator must call `recover`.
+    /// Too many voters lost their storage, or ended without any, to elect a leader. An operator must
+    /// call `recover`, unless the group is a diskless lock, singleton or lossy cache.
     #[error(
-        "a majority of the voters lost their storage; run `mosaik recover` (or call `recover`) on \
-         the member with the most up-to-date log. {}",
-        AUTOMATIC_RECOVERY
+        "no quorum: a majority of the voters lost their storage, or ended without any: {}. To continue \
+         without the writes that only they had, run `mosaik recover` (or call `recover`) on the member \
+         with the most up-to-date log. Only a diskless lock, singleton or lossy cache resumes by itself",
+        list(lost)
     )]
     NeedsRecovery {
         /// The voters to pass to `recover` as lost: none of their listed replica ids is connected.
@@ -399,8 +395,5 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         "to continue with the data on this member"
     });
-    if is_bystander {
-        let _ = write!(text, ". {AUTOMATIC_RECOVERY}");
-    }
     text
 }

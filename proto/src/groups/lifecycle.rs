@@ -6,7 +6,8 @@
 //! 1. Is there a cluster to join, and a reason that allows discarding the replica? See [`joining`].
 //! 2. May data exist elsewhere, is the search unfinished, or are too few members present? See
 //!    [`waiting`].
-//! 3. If not, and no cluster can continue, the member starts one: empty, or from its own log.
+//! 3. If not, and no cluster can continue, the member starts an empty one. Only a group that accepts
+//!    a loss starts one from a survivor's log. See [`recovery`].
 //!
 //! Bootstrap, the first write, the status and `recover` all act on its result. A leader's choice of
 //! voters is [`select_voters`](crate::raft::select_voters), which Raft calls within its step, because
@@ -19,7 +20,6 @@ mod waiting;
 
 use alloc::vec::Vec;
 
-pub(super) use self::recovery::recovers_before_leaving;
 pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
 use crate::{ids::PeerId, raft::Lineage};
 
@@ -41,6 +41,9 @@ pub(super) enum Step {
     Start(Origin),
     /// Split brain: this peer leads another established lineage.
     Conflict(PeerId, Lineage),
+    /// This leader's cluster has lost a split brain and has nothing to keep, so all its members join
+    /// that lineage.
+    Yield(Lineage),
 }
 
 /// What a new cluster starts from.
@@ -60,10 +63,12 @@ pub(super) enum Discard {
     Covered,
     /// It is a restored backup that has not been written to (STORE-29).
     UnusedRestore,
-    /// It is a cache of other replicas.
-    Cache,
-    /// Its cluster never had a second voter or a disk, or never committed a command.
-    Provisional,
+    /// It is a reader's copy of other replicas.
+    ReaderCopy,
+    /// It holds only leases, or its group is declared a cache.
+    Expendable,
+    /// All its commands are this member's own, and none has been acknowledged.
+    Uncommitted,
     /// An operator has yielded it, or has restored a backup in its place while it had no content.
     Yielded,
     /// An operator has deleted the group.
@@ -88,6 +93,8 @@ pub(super) enum Blocker {
     Members,
     /// The leader of this lineage may lack this member's writes.
     OtherCluster(Lineage),
+    /// The voters that are gone may have acknowledged writes that no survivor has.
+    LostQuorum,
 
     // The search is unfinished.
     Seeds,
@@ -170,8 +177,8 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
     if own.follows {
         return Step::Stay;
     }
-    if recovery::may_recover(view) {
-        return unless_blocked(recovery::recovery(view), Step::Start(Origin::OwnLog));
+    if let Some(blockers) = recovery::blockers(view) {
+        return unless_blocked(blockers, Step::Start(Origin::OwnLog));
     }
     if is_voter {
         return Step::Stay;

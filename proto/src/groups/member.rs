@@ -78,7 +78,7 @@ pub(super) struct LocalMember {
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
     pub(super) changes: Changes,
-    /// STORE-96: the restored lineage to which this one gives way, as of the last decision.
+    /// The lineage to which this one gives way by itself, as of the last decision (GRP-14, STORE-96).
     replaced_by: Option<Lineage>,
     /// GRP-179: the replica id of the log that is being wiped.
     wiped: Option<Seat>,

@@ -60,8 +60,8 @@ pub enum Notice {
     /// This peer has deleted the lineage, but this replica has later writes and is kept; see
     /// [`Blocked::DeletedElsewhere`].
     DeletedElsewhere(PeerId),
-    /// A majority of the voters ended without a disk, and the group continues with the log of its most
-    /// up-to-date survivor. Writes that only those voters had are lost.
+    /// A majority of the voters ended without a disk, and this lock, singleton or lossy cache continues
+    /// with the log of its most up-to-date survivor. Writes that only those voters had are lost.
     Recovered {
         /// The index of the last write that the group has kept.
         through: Index,

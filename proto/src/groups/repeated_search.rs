@@ -42,7 +42,9 @@ impl NeededSearch {
             if !core::mem::replace(&mut searches.is_running, true) {
                 shared.reports.push(Report::RepeatSearch);
             }
-        } else if decision.step != Step::Start(Origin::OwnLog) {
+        } else if decision.step != Step::Start(Origin::OwnLog)
+            && !decision.waits_for(Blocker::LostQuorum)
+        {
             // A result ages during any other wait. A running search outlasts the handshakes that it causes.
             self.0.take_if(|needed| *needed < next || decision.blockers().is_empty());
         }

@@ -397,6 +397,9 @@ impl View<'_> {
         {
             return Blocked::OtherCluster { lineage };
         }
+        if self.waits_for(Blocker::LostQuorum) {
+            return Blocked::NeedsRecovery { lost: self.lost(raft.membership()) };
+        }
         if !raft.holds() {
             let led = self.bonds.peers().any(|(_, announced)| announced.leads || announced.holds);
             return self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader);

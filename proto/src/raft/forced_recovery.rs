@@ -73,22 +73,6 @@ impl RaftCore {
         raft
     }
 
-    /// Creates an in-memory learner of a fork that has inherited the entries up to `inherited`. It
-    /// keeps its own up to there; later ones could be mistaken for the first entries of the fork.
-    pub(crate) fn join_fork(
-        config: Config,
-        old: &Self,
-        base: Snapshot,
-        inherited: LogIndex,
-        rng: Rng,
-        now: Instant,
-    ) -> Self {
-        assert!(!config.durable && old.commit <= inherited, "committed entries must be kept");
-        let runs = old.inheritance(&base, inherited.min(old.log.last().index));
-        let term = runs.last().map_or(base.last.term, |run| run.term);
-        Self::new(config, Stored { hard: HardState { term, vote: None }, base, runs }, rng, now)
-    }
-
     /// Returns the entries after `base` up to `last`, as a fork inherits them.
     fn inheritance(&self, base: &Snapshot, last: LogIndex) -> Vec<Run> {
         assert!(

@@ -11,6 +11,7 @@ use mosaik_testkit::size;
 use crate::{
     SECOND,
     cluster::{Cluster, config, peer},
+    deaths::cache,
 };
 
 fn superseded(cluster: &Cluster, at: usize) -> Option<u64> {
@@ -23,7 +24,7 @@ fn superseded(cluster: &Cluster, at: usize) -> Option<u64> {
 #[test]
 fn grp_12_two_provisional_lineages_meet_both_growing() {
     for seed in 0..size::count(30) {
-        let mut cluster = Cluster::rivals(seed, 2, |_| config());
+        let mut cluster = Cluster::rivals(seed, 2, |_| cache());
         let mut commands = Vec::new();
         for at in [0, 0, 1] {
             commands.push(cluster.commit(at));
@@ -42,9 +43,41 @@ fn grp_12_two_provisional_lineages_meet_both_growing() {
 }
 
 #[test]
+fn grp_12_a_lone_diskless_loser_keeps_its_writes() {
+    for seed in 0..size::count(30) {
+        let mut cluster = Cluster::rivals(seed, 2, |_| config());
+        let commands = [0, 1].map(|at| cluster.commit(at));
+        cluster.heal();
+        cluster.run(200 * SECOND);
+        assert!(matches!(cluster.hosts[0].status().blocked, Some(Blocked::Stopped(_))));
+        for at in 0..2 {
+            assert_eq!(cluster.hosts[at].machine.commands(), [commands[at]]);
+        }
+        cluster.commit(1);
+    }
+}
+
+#[test]
+fn grp_14_a_cache_that_loses_a_split_brain_rejoins() {
+    for (seed, durable) in (0..size::count(10)).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut cluster = Cluster::apart(seed, 5, |_| GroupConfig { durable, ..cache() });
+        cluster.join(&[0, 1, 2]);
+        cluster.join(&[3, 4]);
+        cluster.run(10 * SECOND);
+        let kept = cluster.commit(0);
+        cluster.commit(3);
+        cluster.run(SECOND);
+        let discarded = cluster.hosts[3].log.index();
+        cluster.reunite(10 * SECOND);
+        assert!(cluster.hosts.iter().all(|host| host.machine.commands() == [kept]));
+        assert!(cluster.hosts[0].log.index() > discarded, "tokens keep rising");
+    }
+}
+
+#[test]
 fn provisional_with_commands_meets_established() {
     for seed in 0..size::count(30) {
-        let mut cluster = Cluster::apart(seed, 3, |_| config());
+        let mut cluster = Cluster::apart(seed, 3, |_| cache());
         cluster.join(&[0, 1]);
         cluster.until("two lineages", 10 * SECOND, |cluster| {
             cluster.hosts.iter().all(|host| host.status().leader.is_some())
@@ -136,6 +169,27 @@ fn grp_10_a_command_does_not_yield_to_an_empty_lineage_that_its_leader_has_joine
         assert_eq!(cluster.hosts[a].status().leader, Some(peer(2)));
         cluster.join(&[a, b]);
         cluster.run(5 * SECOND);
+        assert_eq!(cluster.hosts[b].machine.commands(), &[command], "seed {seed}");
+    }
+}
+
+#[test]
+fn grp_13_a_follower_keeps_a_first_command_of_whose_commit_it_has_not_heard() {
+    for seed in 0..size::count(30) {
+        let mut cluster = Cluster::elected(seed, 2, |_| config());
+        cluster.run(SECOND);
+        let a = cluster.leader().unwrap();
+        let b = 1 - a;
+        let command = cluster.execute(a);
+        cluster.until("it is committed", SECOND, |cluster| cluster.committed(a, command));
+        cluster.crash(a);
+        cluster.net.cut(0, 1);
+        cluster.strangers.insert((0, 1));
+        cluster.start(a);
+        cluster.until("the other founds", 10 * SECOND, |cluster| cluster.hosts[a].leads());
+        cluster.commit(a);
+        cluster.heal();
+        cluster.run(10 * SECOND);
         assert_eq!(cluster.hosts[b].machine.commands(), &[command], "seed {seed}");
     }
 }

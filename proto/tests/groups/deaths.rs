@@ -1,6 +1,9 @@
 //! Proofs of death, and the recovery of a group without disks.
 
-use mosaik_proto::groups::{Blocked, Fact, GroupConfig, Notice, ProcessId, Report};
+use mosaik_proto::{
+    groups::{Blocked, Fact, GroupConfig, Input, Notice, ProcessId, Report},
+    ids::RequestId,
+};
 use mosaik_testkit::size;
 
 use crate::{
@@ -8,6 +11,10 @@ use crate::{
     cluster::{Cluster, config, peer},
     restarts::{durable, formed, holds_all, settles},
 };
+
+pub(crate) fn cache() -> GroupConfig {
+    GroupConfig { accepts_loss: true, ..config() }
+}
 
 fn has_recovered(cluster: &Cluster, at: usize) -> bool {
     cluster.hosts[at].notices.iter().any(|notice| matches!(notice, Notice::Recovered { .. }))
@@ -50,10 +57,75 @@ fn grp_140_a_witness_proves_what_silence_does_not() {
     settles(&mut cluster, "a new pair", 5 * SECOND, &[command]);
 }
 
+/// Checks that a survivor keeps asking for an operator, and continues once it has one.
+fn needs_operator(cluster: &mut Cluster, survivor: usize, commands: &[u64]) {
+    cluster.run(200 * SECOND);
+    assert!(!cluster.has_leader());
+    let Some(Blocked::NeedsRecovery { lost }) = cluster.hosts[survivor].status().blocked.clone()
+    else {
+        panic!("{:?}", cluster.hosts[survivor].status());
+    };
+    cluster.input(
+        survivor,
+        Input::Recover { request: RequestId(1), gone: lost.into_iter().collect() },
+    );
+    cluster.until("a forced recovery", 10 * SECOND, |c| c.is_formed() && c.is_even());
+    holds_all(cluster, commands);
+}
+
 #[test]
-fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
+fn grp_16_the_survivor_of_a_dead_majority_waits_for_an_operator() {
+    for has_farewell in [false, true] {
+        let (mut cluster, commands) = formed(1, 3, |_| config());
+        cluster.partition(&[2]);
+        cluster.run(5 * SECOND);
+        cluster.commit(0);
+        if has_farewell {
+            cluster.heal();
+            cluster.run(SECOND);
+            exit(&mut cluster, &[0, 1]);
+        } else {
+            cluster.restart_all([0, 1]);
+            cluster.heal();
+        }
+        needs_operator(&mut cluster, 2, &commands);
+    }
+}
+
+#[test]
+fn grp_16_a_writer_without_a_vote_keeps_the_last_copy_for_an_operator() {
     for has_disk in [false, true] {
-        let member = |at| GroupConfig { durable: has_disk && at == 2, snapshots: true, ..config() };
+        let member = |at| GroupConfig { durable: has_disk && at == 0, max_voters: 1, ..config() };
+        let mut cluster = Cluster::without(1, 2, &[1], member);
+        let command = cluster.commit(0);
+        cluster.start(1);
+        cluster.run(SECOND);
+        cluster.crash(0);
+        cluster.wipe(0);
+        cluster.start(0);
+        needs_operator(&mut cluster, 1, &[command]);
+    }
+}
+
+#[test]
+fn grp_16_half_of_the_voters_continue_at_once_with_every_write() {
+    for seed in 0..size::count(10) {
+        let (mut cluster, mut commands) = formed(seed, 4, |_| config());
+        let leader = cluster.leader().unwrap();
+        let [lagging, informed, other] = [1, 2, 3].map(|step| (leader + step) % 4);
+        cluster.partition(&[lagging]);
+        commands.push(cluster.commit(leader));
+        cluster.restart_all([leader, other]);
+        cluster.heal();
+        settles(&mut cluster, "an election", 10 * SECOND, &commands);
+        assert_eq!(cluster.hosts[informed].status().forked_from, None);
+    }
+}
+
+#[test]
+fn grp_16_a_cache_recovers_from_a_dead_majority_after_the_timeout() {
+    for has_disk in [false, true] {
+        let member = |at| GroupConfig { durable: has_disk && at == 2, snapshots: true, ..cache() };
         let (mut cluster, commands) = formed(1, 3, member);
         let before = cluster.hosts[2].log.index();
         cluster.restart_all(0..if has_disk { 3 } else { 2 });
@@ -68,7 +140,7 @@ fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
 #[test]
 fn grp_16_lost_disks_need_an_operator() {
     for (is_graceful, survivor_restarts) in [(false, false), (true, false), (false, true)] {
-        let (mut cluster, _) = formed(1, 3, |_| durable());
+        let (mut cluster, _) = formed(1, 3, |_| GroupConfig { accepts_loss: true, ..durable() });
         if is_graceful {
             exit(&mut cluster, &[0, 1]);
         }
@@ -82,20 +154,20 @@ fn grp_16_lost_disks_need_an_operator() {
 }
 
 #[test]
-fn grp_16_the_data_survives_a_crash_of_the_recovering_member() {
+fn grp_16_a_cache_resumes_after_a_crash_of_the_recovering_member() {
     for seed in 0..size::count(10) {
-        let (mut cluster, commands) = formed(seed, 5, |_| config());
+        let (mut cluster, _) = formed(seed, 5, |_| cache());
         exit(&mut cluster, &[2, 3, 4]);
         cluster.until("a fork", 70 * SECOND, |c| has_recovered(c, 0) && has_recovered(c, 1));
         cluster.restart_all(cluster.leader());
-        settles(&mut cluster, "a second recovery", 10 * SECOND, &commands);
+        cluster.until("a leader again", 20 * SECOND, Cluster::is_formed);
+        cluster.commit(0);
     }
 }
 
 /// Hosts 0 and 1 hand their votes to 3 and 4 while 2 is cut off, and then restart beside 2.
 fn handed_over_behind_a_partition(knows_successors: bool) -> (Cluster, u64) {
-    let mut cluster =
-        Cluster::without(1, 5, &[3, 4], |_| GroupConfig { max_voters: 3, ..config() });
+    let mut cluster = Cluster::without(1, 5, &[3, 4], |_| GroupConfig { max_voters: 3, ..cache() });
     let first = cluster.commit(0);
     settles(&mut cluster, "three voters", SECOND, &[first]);
     if !knows_successors {
@@ -127,16 +199,14 @@ fn grp_16_a_survivor_waits_for_every_possible_successor() {
 }
 
 #[test]
-fn grp_92_an_automatic_fork_loses_to_its_living_parent_and_keeps_its_data() {
+fn grp_92_an_automatic_fork_loses_to_its_living_parent_and_rejoins_it() {
     let (mut cluster, later) = handed_over_behind_a_partition(false);
-    let forked = cluster.commit(2);
+    cluster.commit(2);
+    let forked = cluster.hosts[2].log.index();
     cluster.heal();
-    cluster.run(10 * SECOND);
-    assert!(matches!(cluster.hosts[2].status().blocked, Some(Blocked::Stopped(_))));
-    assert!(cluster.hosts[2].machine.commands().contains(&forked));
-    cluster.commit(3);
-    assert!(cluster.hosts[3].machine.commands().contains(&later));
-    assert!(cluster.hosts[3].log.index() > cluster.hosts[2].log.index(), "tokens keep rising");
+    cluster.until("one cluster", 10 * SECOND, |c| c.is_formed() && c.is_even());
+    holds_all(&cluster, &[later]);
+    assert!(cluster.hosts[3].log.index() > forked, "tokens keep rising");
 }
 
 /// The witness cannot tell which of two processes with one key is the newer.
@@ -150,16 +220,6 @@ fn grp_140_a_new_replica_id_is_no_proof_for_others_or_for_later() {
     assert!(!cluster.hosts[0].leads());
 }
 
-#[test]
-fn grp_16_a_survivor_that_stops_first_recovers_for_its_successors() {
-    let (mut cluster, commands) = formed(1, 3, |_| config());
-    cluster.restart_all([0, 1]);
-    cluster.run(5 * SECOND);
-    cluster.leave(2, SECOND);
-    cluster.crash(2);
-    settles(&mut cluster, "the successors vote", 5 * SECOND, &commands);
-}
-
 fn can_search(cluster: &mut Cluster, at: usize) {
     cluster.learn(at, Fact::RepeatsSearch);
     cluster.learn(at, Fact::Looking(false));
@@ -171,7 +231,7 @@ fn searches(cluster: &Cluster, at: usize) -> usize {
 
 #[test]
 fn grp_172_a_recovery_needs_a_search_that_began_after_the_last_proof() {
-    let (mut cluster, commands) = formed(1, 5, |_| config());
+    let (mut cluster, commands) = formed(1, 5, |_| cache());
     (0..2).for_each(|at| can_search(&mut cluster, at));
     exit(&mut cluster, &[2, 3, 4]);
     cluster.run(55 * SECOND);
@@ -188,19 +248,12 @@ fn grp_172_a_recovery_needs_a_search_that_began_after_the_last_proof() {
 }
 
 #[test]
-fn grp_172_the_last_copy_is_handed_over_if_it_stops_during_the_search() {
-    let mut cluster =
-        Cluster::without(1, 3, &[1, 2], |_| GroupConfig { max_voters: 1, ..config() });
-    let command = cluster.commit(0);
-    cluster.start(1);
-    can_search(&mut cluster, 1);
-    cluster.run(SECOND);
-    exit(&mut cluster, &[0]);
-    cluster.strangers.extend([(0, 2), (2, 0)]);
-    cluster.start(2);
-    cluster.run(SECOND);
-    assert!(searches(&cluster, 1) == 1 && !has_recovered(&cluster, 1));
-    cluster.leave(1, 2 * SECOND);
-    cluster.crash(1);
-    settles(&mut cluster, "the successor votes", 5 * SECOND, &[command]);
+fn grp_172_a_survivor_that_needs_an_operator_searches_once() {
+    let (mut cluster, commands) = formed(1, 3, |_| config());
+    can_search(&mut cluster, 0);
+    exit(&mut cluster, &[1, 2]);
+    cluster.run(5 * SECOND);
+    cluster.learn(0, Fact::Looking(false));
+    needs_operator(&mut cluster, 0, &commands);
+    assert_eq!(searches(&cluster, 0), 1);
 }

@@ -8,14 +8,15 @@ use mosaik_testkit::size;
 use crate::{
     SECOND,
     cluster::{Cluster, Command, config},
+    deaths::cache,
     restarts::{formed, holds_all, led},
 };
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Creates hosts that each lead their own cluster, and commits `commands[i]` commands on host `i`.
+/// Creates hosts that each lead their own cluster of a cache, and commits `commands[i]` commands on host `i`.
 fn rivals(seed: u64, commands: &[usize]) -> (Cluster, Vec<Vec<Command>>) {
-    let mut cluster = Cluster::rivals(seed, commands.len(), |_| config());
+    let mut cluster = Cluster::rivals(seed, commands.len(), |_| cache());
     let all = (0..commands.len()).map(|at| cluster.commit_many(at, commands[at])).collect();
     (cluster, all)
 }

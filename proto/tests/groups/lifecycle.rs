@@ -11,6 +11,7 @@ use mosaik_testkit::size;
 use crate::{
     SECOND,
     cluster::{Cluster, config, group, peer},
+    deaths::cache,
     restarts::{durable, formed, holds_all, led},
 };
 
@@ -216,7 +217,7 @@ fn grp_17_a_recovery_may_outlast_the_election_timeout() {
 
 #[test]
 fn grp_21_a_voter_that_restarted_into_another_lineage_is_not_awaited() {
-    let (mut cluster, commands) = formed(1, 2, |_| config());
+    let (mut cluster, commands) = formed(1, 2, |_| cache());
     cluster.partition(&[1]);
     cluster.strangers.insert((0, 1));
     cluster.restart_all([1]);

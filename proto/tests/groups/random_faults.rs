@@ -122,10 +122,6 @@ fn calm(cluster: &mut Cluster, plan: Plan, seed: u64) {
             cluster.hosts[*at].outcomes.contains_key(command) || cluster.is_forgotten(*command)
         })
     };
-    let lost = |host: &Host| {
-        let lost = |notice: &Notice| matches!(notice, Notice::Superseded { .. });
-        host.notices.iter().any(lost)
-    };
     cluster.run(5 * SECOND);
     // Rejoin the members that have finished leaving.
     for at in 0..plan.hosts {
@@ -158,9 +154,7 @@ fn calm(cluster: &mut Cluster, plan: Plan, seed: u64) {
     for (command, at) in &cluster.executed {
         match cluster.hosts[*at].outcomes.get(command) {
             Some(Outcome::Committed { .. }) => {
-                // An in-memory host that bootstrapped alone may lose its commands (GRP-13).
-                let excused = !plan.durable && lost(&cluster.hosts[*at]);
-                assert!(excused || once.contains(command), "seed {seed}: {command} is lost");
+                assert!(once.contains(command), "seed {seed}: {command} is lost");
             }
             Some(Outcome::Rejected(_)) => {
                 assert!(!once.contains(command), "seed {seed}: {command} was rejected");

@@ -11,6 +11,7 @@ use mosaik_testkit::size;
 use crate::{
     SECOND,
     cluster::{Cluster, config, peer},
+    deaths::cache,
 };
 
 pub(crate) fn durable() -> GroupConfig {
@@ -308,11 +309,11 @@ fn grp_17_recovery_is_refused_where_it_would_lose() {
 }
 
 #[test]
-fn grp_16_a_replica_continues_a_lost_lineage() {
+fn grp_16_a_learner_continues_a_lost_cache() {
     // Five of six in-memory members vote. All five restart at once, and only the sixth keeps the
     // data.
     for seed in 0..size::count(20) {
-        let mut cluster = Cluster::elected(seed, 6, |_| config());
+        let mut cluster = Cluster::elected(seed, 6, |_| cache());
         let commands: Vec<_> = (0..6).map(|at| cluster.execute(at)).collect();
         cluster.until("five vote, all know", 5 * SECOND, |cluster| {
             cluster.hosts[cluster.leader().unwrap()].status().voters.len() == 5

@@ -5,7 +5,6 @@ use std::fmt;
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, Rejection, Status},
-    internal::AUTOMATIC_RECOVERY,
 };
 
 /// A member does not know which voters had a disk, and a restart brings back only those.
@@ -30,7 +29,7 @@ pub(crate) enum Problem {
 
 impl Problem {
     pub(crate) fn of(status: &Status) -> Option<Self> {
-        use Blocked::{Alone, CatchingUp, Leaving, Loading, NeedsRecovery, NoLeader, NoQuorum};
+        use Blocked::{Alone, CatchingUp, Leaving, Loading, NoLeader, NoQuorum};
         let (voters, missing) = (status.voters.len(), unreachable_voters(status));
         match &status.blocked {
             Some(Loading | Leaving) => None,
@@ -38,7 +37,7 @@ impl Problem {
             None | Some(CatchingUp) => {
                 (!missing.is_empty()).then_some(Self::MissingVoters(missing))
             }
-            Some(NoQuorum { .. } | NeedsRecovery { .. }) if !missing.is_empty() => {
+            Some(NoQuorum { .. }) if !missing.is_empty() => {
                 Some(Self::NoQuorum { voters, missing })
             }
             // Learners and readers report lost quorum as a missing leader.
@@ -47,6 +46,10 @@ impl Problem {
             }
             Some(blocked) => Some(Self::Blocked(blocked.clone())),
         }
+    }
+
+    pub(crate) const fn is_lost_quorum(&self) -> bool {
+        matches!(self, Self::NoQuorum { .. } | Self::Blocked(Blocked::NeedsRecovery { .. }))
     }
 
     /// Returns true if the group is unavailable, and not merely degraded or absent.
@@ -67,18 +70,18 @@ impl fmt::Display for Problem {
             // A change of voters needs a majority of both sets, so a count of all would mislead.
             Self::NoQuorum { voters, missing } if 2 * missing.len() < *voters => write!(
                 f,
-                "no quorum: the group's membership is changing, which needs the unreachable voters {}; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}",
+                "no quorum: the group's membership is changing, which needs the unreachable voters {}; {AWAIT_OR_RECOVER}",
                 list(missing)
             ),
             Self::NoQuorum { voters, missing } => write!(
                 f,
-                "no quorum: {} of {voters} voters reachable, missing {}; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}",
+                "no quorum: {} of {voters} voters reachable, missing {}; {AWAIT_OR_RECOVER}",
                 voters - missing.len(),
                 list(missing)
             ),
             Self::Blocked(Blocked::NoQuorum { linked, needed }) => write!(
                 f,
-                "no quorum: {linked} of the required {needed} voters reachable, and the others are missing; {AWAIT_OR_RECOVER}. {AUTOMATIC_RECOVERY}"
+                "no quorum: {linked} of the required {needed} voters reachable, and the others are missing; {AWAIT_OR_RECOVER}"
             ),
             Self::NoVoters => Rejection::NoMembers.fmt(f),
             Self::Blocked(blocked) => blocked.fmt(f),

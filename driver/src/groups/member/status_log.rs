@@ -87,7 +87,7 @@ impl StatusLog {
         }
         let state = &mut *lock(&self.state);
         if status.online && !before.online {
-            if state.logged.take_if(|logged| matches!(logged, Problem::NoQuorum { .. })).is_some() {
+            if state.logged.take_if(|logged| logged.is_lost_quorum()).is_some() {
                 tracing::info!(%group, "quorum restored");
             }
             tracing::info!(%group, "group is online");

@@ -51,8 +51,6 @@ pub(crate) struct Published {
     pub(crate) is_unused: AtomicBool,
     /// True once the core has been told of a worker (MEM-36).
     pub(crate) has_worker: AtomicBool,
-    /// True if the last notice was that of an automatic recovery.
-    pub(super) has_just_recovered: AtomicBool,
 }
 
 impl Published {
@@ -72,7 +70,6 @@ impl Published {
             upkeep_when_online: AtomicBool::new(false),
             is_unused: AtomicBool::new(false),
             has_worker: AtomicBool::new(false),
-            has_just_recovered: AtomicBool::new(false),
         }
     }
 

@@ -6,7 +6,7 @@ use crate::{
     groups::{bonds::Bonds, commands::control::Control, context::Cx, precedence::Beginning},
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, Origin, RaftCore, Run},
+    raft::{Kind, Lineage, Origin, RaftCore},
 };
 
 impl ClusterState {
@@ -32,12 +32,7 @@ impl ClusterState {
         // The original of a trial restore keeps running, even if it has only locks.
         let is_successor = raft.lineage().created() > restored.created()
             || cx.shared.tombstones.of_key(bonds.key()).next().is_some();
-        // A snapshot does not say what its commands were.
-        let is_whole = || log.runs().map(Run::commands).sum::<u64>() == log.commands();
-        let is_replaced = is_successor
-            && log.commands() > 0
-            && is_whole()
-            && housekeeping.covers_all(log.runs().cloned());
+        let is_replaced = is_successor && log.commands() > 0 && housekeeping.covers_log(log);
         is_replaced.then_some(restored)
     }
 }

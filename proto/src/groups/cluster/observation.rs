@@ -20,7 +20,6 @@ use crate::{
 impl ClusterState {
     /// Records what has to be remembered of the present announcements.
     pub(in crate::groups) fn observe(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
-        self.update_established(config);
         self.forced &= self.is_loading() || self.is_blank();
         self.guard.has_seen_commands |= bonds.peers().any(|(_, it)| it.commands > 0);
         if self.holds() {
@@ -38,7 +37,6 @@ impl ClusterState {
         let has_durable_voter = voters.iter().any(|voter| self.roster.had_disk(&voter.peer));
         if let Some((replica, leader)) = self.replica_mut().zip(bonds.get(&leader)) {
             replica.has_durable_voter = has_durable_voter || leader.is_durable();
-            replica.had_provisional_leader = !leader.established;
         }
     }
 
@@ -118,11 +116,8 @@ impl ClusterState {
         ReplicaState {
             last_write: if raft.leader().is_none() { replica.extent().last_write } else { own.end },
             quorum: Quorum::of(membership, fate),
-            is_provisional: if own.holds || own.leads {
-                !own.established
-            } else {
-                replica.had_provisional_leader
-            },
+            accepts_loss: config.accepts_loss,
+            is_expendable: false,
             abandoned_by,
             is_sole_voter: replica.is_sole_voter(),
             has_stepped_down: raft.leadership_blocked(),
@@ -164,7 +159,7 @@ fn state_of(peer: PeerId, announced: &Announcement) -> MemberState {
         follows: announced.follows.is_some(),
         established: announced.established,
         is_stopped: announced.details.is_stopped,
-        is_cache: announced.details.is_cache,
+        is_reader_copy: announced.details.is_reader_copy,
         commands: announced.commands,
         end: announced.end,
         parent: announced.parent,

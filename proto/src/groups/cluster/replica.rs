@@ -4,21 +4,25 @@ use alloc::{boxed::Box, vec::Vec};
 use core::time::Duration;
 
 use crate::{
+    collections::Housekeeping,
     core::{Core as _, Outbox},
     groups::{
-        bonds::Bonds, commands::control::is_write, freshness::Freshness, index::Index,
+        GroupConfig, bonds::Bonds, commands::control::is_write, freshness::Freshness, index::Index,
         log_extent::LogExtent, redundancy::Responses,
     },
     ids::PeerId,
     limits,
     raft::{
-        Action, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role, Run, Seat,
-        SeatId, Snapshot,
+        Action, Founders, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role,
+        Run, Seat, SeatId, Snapshot,
     },
     support::sorted::{SortedMap, sort},
     time::Instant,
     wire,
 };
+
+/// Bounds the log that a provisional lineage searches for content in every step.
+const PROVISIONAL_ENTRIES: u64 = 64;
 
 /// Whether a member is loading, empty, or a replica in a lineage.
 #[derive(Debug)]
@@ -47,8 +51,6 @@ pub(in crate::groups) struct Replica {
     inherited: Option<(Lineage, LogExtent)>,
     /// True if a voter was durable when this member last followed a leader.
     pub(in crate::groups) has_durable_voter: bool,
-    /// True if that leader's lineage was provisional, which a learner's log does not show.
-    pub(super) had_provisional_leader: bool,
     /// The connected members that run from older copies, and with which Raft must not talk (GRP-18).
     pub(in crate::groups) stale_copies: SortedMap<PeerId, StaleCopy>,
     /// True if the lineage is never discarded automatically: its log has listed a second voter, or
@@ -105,7 +107,6 @@ impl Replica {
             parent: None,
             inherited: None,
             has_durable_voter: false,
-            had_provisional_leader: false,
             stale_copies: SortedMap::new(),
             established: false,
             founded: false,
@@ -192,6 +193,15 @@ impl Replica {
     /// Returns the number of commands that would be lost if this replica were discarded.
     pub(in crate::groups) fn commands_at_risk(&self) -> u64 {
         if self.commit_unknown { self.raft.log().commands() } else { self.committed }
+    }
+
+    /// Returns true if discarding this replica loses nothing that its group has to keep.
+    pub(in crate::groups) fn is_expendable(
+        &self,
+        config: &GroupConfig,
+        housekeeping: Option<Housekeeping>,
+    ) -> bool {
+        config.accepts_loss || housekeeping.is_some_and(|kind| kind.covers_log(self.raft.log()))
     }
 
     /// True if a committed or later voter set lists the peer.
@@ -374,14 +384,22 @@ impl Replica {
     // --- the log ---------------------------------------------------------------------------
 
     /// GRP-12: permanently marks the lineage as established once its log lists a second voter, or
-    /// has a command and `counts` is true (storage is durable, or initial members are required).
-    pub(super) fn update_established(&mut self, counts: bool) {
+    /// has a command that must be kept.
+    pub(in crate::groups) fn update_established(
+        &mut self,
+        config: &GroupConfig,
+        housekeeping: Option<Housekeeping>,
+    ) {
         if self.established {
             return;
         }
         let raft = &self.raft;
         let crowd = raft.membership().sets().any(|set| set.len() > 1);
-        let kept = counts && raft.holds() && raft.log().commands() > 0;
+        let is_long = !config.accepts_loss && raft.log().last().index.0 > PROVISIONAL_ENTRIES;
+        let counts = config.durable || config.founders != Founders::Anybody || is_long;
+        let kept = raft.holds()
+            && raft.log().commands() > 0
+            && (counts || !self.is_expendable(config, housekeeping));
         // A voter that did not bootstrap is the second voter, even if the first left in the same
         // change. A compacted log does not show the earlier voters.
         let heir = raft.holds() && !self.founded;

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     groups::{
-        Index, ProcessId, bonds::Bonds, commands::control::Control, config::GroupConfig,
-        precedence::Beginning, store_marks::StoreMarks,
+        Index, ProcessId, commands::control::Control, config::GroupConfig, precedence::Beginning,
+        store_marks::StoreMarks,
     },
     ids::PeerId,
     raft::{self, Lineage, Membership, RaftCore, Run, Seat, SeatId, Snapshot, Stored, sole},
@@ -59,30 +59,9 @@ impl ClusterState {
     /// Returns the log base for a new lineage that inherits this member's whole log.
     pub(in crate::groups) fn fork_base(&mut self, beginning: Beginning) -> Option<Snapshot> {
         let lineage = self.successor_lineage(beginning)?;
-        Some(rebased(self.raft()?, lineage, self.store.seat?))
-    }
-
-    /// GRP-16: creates the replica with which a diskless survivor joins an automatic fork. It keeps its
-    /// log, so that the data survives if the fork's only voter crashes next.
-    pub(in crate::groups) fn join_fork(
-        &mut self,
-        lineage: Lineage,
-        config: &GroupConfig,
-        bonds: &Bonds,
-        now: Instant,
-    ) -> Option<Replica> {
-        let (peer, leader) = bonds.leader_of(lineage).filter(|_| !config.durable)?;
-        let rng = self.fresh_rng();
-        let old = self.raft()?;
-        let extent = leader
-            .details
-            .inherited
-            .filter(|it| it.end >= old.log().last() && it.end.index >= old.commit())?;
-        let base = rebased(old, lineage, Seat { peer, id: leader.seat });
-        let config = raft_config(config, old.seat(), lineage);
-        let raft = RaftCore::join_fork(config, old, base.clone(), extent.end.index, rng, now);
-        let replica = Replica::new(raft, base.membership, base.commands);
-        Some(replica.with_parent(old.lineage(), Index(leader.commands), extent))
+        let log = self.raft()?.log();
+        let commands = log.commands() - log.runs().map(Run::commands).sum::<u64>();
+        Some(Snapshot { lineage, last: log.base(), membership: sole(self.store.seat?), commands })
     }
 
     /// Returns the log base for a recovery that starts from a snapshot at log index `dispatched`.
@@ -238,13 +217,6 @@ fn raft_config(config: &GroupConfig, seat: Seat, lineage: Lineage) -> raft::Conf
         max_voters: config.max_voters,
         founders: config.founders.clone(),
     }
-}
-
-/// Returns the start of a log, for another lineage and its only voter.
-fn rebased(raft: &RaftCore, lineage: Lineage, voter: Seat) -> Snapshot {
-    let log = raft.log();
-    let commands = log.commands() - log.runs().map(Run::commands).sum::<u64>();
-    Snapshot { lineage, last: log.base(), membership: sole(voter), commands }
 }
 
 /// Generates a random id for a diskless replica.

@@ -33,9 +33,6 @@ impl Group {
         if member.leaving.has_begun() {
             return;
         }
-        if member.recovers_before_leaving(cx) {
-            self.recovery.recover_automatically(member, cx);
-        }
         let end = cx.now() + member.config.timing.leave_timeout;
         let led = member.cluster.leads();
         let resigns = !member.config.durable

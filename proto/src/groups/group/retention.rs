@@ -10,8 +10,7 @@ use crate::{
         dirty_flags::Changes,
         member::LocalMember,
     },
-    limits,
-    raft::{self, Run},
+    limits, raft,
     support::retention::{Release, Retention},
 };
 
@@ -83,7 +82,7 @@ fn is_needed(member: &LocalMember) -> bool {
     let lineage = Some(replica.lineage());
     let has_voter =
         member.bonds.peers().any(|(_, it)| it.holds && !it.left && it.lineage == lineage);
-    // A writer that has lost its voters is the one to recover the group. A reader only has a cache.
+    // A writer that has lost its voters is the one to recover the group. A reader only has a copy.
     replica.raft().holds() || member.config.can_vote && !replica.has_durable_voter && !has_voter
 }
 
@@ -97,11 +96,7 @@ fn has_volatile_writes(member: &LocalMember) -> bool {
     let Some(raft) = member.cluster.raft() else { return false };
     let log = raft.log();
     let is_singleton = member.options.retires_on_leave;
-    // A snapshot does not say what its commands were.
-    let is_whole = || log.runs().map(Run::commands).sum::<u64>() == log.commands();
-    let covers_log = |kind: Housekeeping| {
-        kind == Housekeeping::Lock || kind.covers_all(log.runs().cloned()) && is_whole()
-    };
+    let covers_log = |kind: Housekeeping| kind == Housekeeping::Lock || kind.covers_log(log);
     !member.config.durable
         && !is_singleton
         && log.commands() > 0

@@ -25,7 +25,7 @@ impl MemberState {
 
 impl View {
     /// Returns the connected members of other lineages.
-    pub(super) fn strangers(&self) -> impl Iterator<Item = &MemberState> + Clone {
+    pub(in crate::groups) fn strangers(&self) -> impl Iterator<Item = &MemberState> + Clone {
         self.peers.iter().filter(|peer| peer.lineage.is_some() && peer.lineage != self.own.lineage)
     }
 
@@ -48,7 +48,7 @@ pub(super) fn join(view: &View, is_voter: bool) -> Option<Step> {
         return Some(Step::Wait(vec![Blocker::OtherCluster(own.lineage?)]));
     }
     if is_voter && let Some(lineage) = replacement(view) {
-        return Some(Step::Join(lineage, Discard::Provisional));
+        return Some(Step::Join(lineage, Discard::Uncommitted));
     }
     if view.fellows().any(|peer| peer.leads) {
         return None;
@@ -61,7 +61,8 @@ pub(super) fn join(view: &View, is_voter: bool) -> Option<Step> {
     }
     // While its own cluster may just be electing a leader, a member considers only forks of that.
     let may_elect = view.waits.handshakes || view.fellows().any(|peer| peer.holds);
-    let is_loyal = is_voter || own.commands > 0 && may_elect;
+    let is_over = view.replica.is_expendable && matches!(view.replica.quorum, Quorum::Lost { .. });
+    let is_loyal = (is_voter || own.commands > 0 && may_elect) && !is_over;
     // The winner of a split brain may be about to connect.
     let eligible = view.strangers().filter(|peer| !(view.waits.handshakes && peer.is_stopped));
     let leaders = eligible.clone().filter(|it| it.leads && (!is_loyal || it.parent == own.lineage));
@@ -83,10 +84,10 @@ fn reason_to_discard(view: &View, target: &MemberState) -> Option<Discard> {
         Some(Discard::Empty)
     } else if is_covered_by(view, target) {
         Some(Discard::Covered)
-    } else if view.own.is_cache {
-        Some(Discard::Cache)
-    } else if view.replica.is_provisional && (target.commands > 0 || target.established) {
-        Some(Discard::Provisional)
+    } else if view.own.is_reader_copy {
+        Some(Discard::ReaderCopy)
+    } else if view.replica.is_expendable && (target.commands > 0 || target.established) {
+        Some(Discard::Expendable)
     } else {
         None
     }
@@ -100,7 +101,7 @@ fn is_covered_by(view: &View, fork: &MemberState) -> bool {
     let extent = LogExtent { end: own.end, last_write: view.replica.last_write };
     match fork.inherited {
         // Any later entry shows that the parent has gone on, and so was not dead.
-        Some(inherited) if fork.lineage.is_some_and(is_automatic) && !own.is_cache => {
+        Some(inherited) if fork.lineage.is_some_and(is_automatic) && !own.is_reader_copy => {
             inherited.end >= extent.end
         }
         Some(inherited) => inherited.covers(&extent),
@@ -123,6 +124,11 @@ fn best<'a>(members: impl Iterator<Item = &'a MemberState>) -> Option<&'a Member
 fn meet_as_leader(view: &View) -> Option<Step> {
     let own = &view.own;
     let mut leaders = view.strangers().filter(|peer| peer.leads);
+    // A lineage that has stopped too would resume for a yield, as if an operator had chosen it.
+    let winner = best(leaders.clone().filter(|peer| peer.established && !peer.is_stopped));
+    if let Some(winner) = winner.filter(|_| own.is_stopped && view.replica.is_expendable) {
+        return Some(Step::Yield(winner.lineage?));
+    }
     if own.established {
         let rival = leaders.find(|peer| peer.established)?;
         return Some(Step::Conflict(rival.peer, rival.lineage?));

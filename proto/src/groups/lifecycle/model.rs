@@ -29,6 +29,7 @@ type Violation = &'static str;
 const SMALL: Budget =
     Budget { writes: 1, crashes: 2, partitions: 1, recoveries: 0, elections: 0, delays: 0 };
 const MISTAKE: Budget = Budget { crashes: 0, recoveries: 1, elections: 1, delays: 1, ..SMALL };
+const TWO_CLUSTERS: Budget = Budget { writes: 2, crashes: 0, ..SMALL };
 const FULL: Budget = Budget { writes: 2, recoveries: 1, ..SMALL };
 
 /// Mixes each field into the hash with the finalizer of SplitMix64.
@@ -78,7 +79,11 @@ fn explore(setup: &Setup, budget: Budget, probe: &mut Probe) -> Result<usize, St
 /// Each letter is a process: `m` in memory, `d` durable, `o` in memory and announcing forks without
 /// what they have inherited, `r` a reader.
 const fn setup(processes: &'static str, voters: usize) -> Setup {
-    Setup { processes, voters, autopilot: false, bug: None }
+    Setup { processes, voters, autopilot: false, is_cache: false, bug: None }
+}
+
+const fn cache(processes: &'static str, voters: usize) -> Setup {
+    Setup { is_cache: true, ..setup(processes, voters) }
 }
 
 #[test]
@@ -86,7 +91,10 @@ fn the_life_cycle_keeps_its_invariants() {
     let preset = |setup| Setup { autopilot: true, ..setup };
     let one_crash = Budget { crashes: 1, ..SMALL };
     let small = vec![
-        (setup("mmm", 3), Budget { writes: 0, ..SMALL }),
+        (setup("mmm", 3), SMALL),
+        (cache("mmm", 3), Budget { writes: 0, ..SMALL }),
+        (setup("mmm", 0), TWO_CLUSTERS),
+        (cache("ddd", 0), TWO_CLUSTERS),
         (setup("mmr", 2), one_crash),
         (setup("ddd", 3), Budget { delays: 0, ..MISTAKE }),
         (preset(setup("dmm", 1)), one_crash),
@@ -100,6 +108,10 @@ fn the_life_cycle_keeps_its_invariants() {
         (setup("mmr", 2), Budget { delays: 1, ..SMALL }),
         (setup("mmm", 0), Budget { writes: 2, ..SMALL }),
         (preset(setup("ddm", 0)), Budget { writes: 2, ..SMALL }),
+        (cache("mmm", 3), FULL),
+        (cache("mmm", 0), Budget { writes: 2, ..SMALL }),
+        (cache("dmm", 3), Budget { writes: 1, ..FULL }),
+        (cache("mmmmm", 3), SMALL),
         (setup("mmmm", 4), SMALL),
         (setup("mmmmm", 3), SMALL),
         (setup("ddddd", 3), Budget { delays: 0, ..MISTAKE }),
@@ -121,8 +133,11 @@ fn each_known_fault_fails_the_model() {
         (Bug::FollowsAnyFork, setup("ddd", 3), MISTAKE, "invariant 1"),
         (Bug::FollowsStrangers, setup("mm", 1), Budget { crashes: 1, ..SMALL }, "invariant 1"),
         (Bug::IgnoresProofs, setup("mm", 2), crashes, "invariant 5"),
-        (Bug::NeedsAllVotersDead, setup("mmm", 3), crashes, "invariant 5"),
-        (Bug::ForgetsSilentMembers, setup("mmmm", 3), Budget { writes: 0, ..SMALL }, "a recovery"),
+        (Bug::NeedsAllVotersDead, cache("mmm", 3), crashes, "invariant 5"),
+        (Bug::ForgetsSilentMembers, cache("mmmm", 3), Budget { writes: 0, ..SMALL }, "a recovery"),
+        (Bug::RecoversWithLoss, setup("mmm", 3), SMALL, "invariant 5: a recovery loses"),
+        (Bug::LoserDiscards, setup("mm", 0), TWO_CLUSTERS, "invariant 1"),
+        (Bug::LoserStaysApart, cache("dd", 0), TWO_CLUSTERS, "a cache that has lost"),
     ] {
         let violation =
             explore(&Setup { bug: Some(bug), ..setup }, budget, &mut Probe::default()).unwrap_err();

@@ -24,7 +24,7 @@ fn learner(peer: u8, lineage: Lineage, commands: u64) -> MemberState {
 }
 
 fn reader(peer: u8, lineage: Lineage, commands: u64) -> MemberState {
-    MemberState { can_vote: false, is_cache: true, ..learner(peer, lineage, commands) }
+    MemberState { can_vote: false, is_reader_copy: true, ..learner(peer, lineage, commands) }
 }
 
 fn voter(peer: u8, lineage: Lineage, commands: u64) -> MemberState {
@@ -41,11 +41,11 @@ fn wait(blocker: Blocker) -> Step {
 
 /// Returns the step of a diskless member whose bootstrap delay has passed, after `edit`.
 fn step_if(own: MemberState, peers: &[MemberState], edit: impl Fn(&mut View)) -> Step {
-    let is_provisional = own.holds && !own.established;
+    let is_expendable = own.holds && !own.established;
     let mut view = View {
         own,
         peers: peers.to_vec(),
-        replica: ReplicaState { last_write: own.end, is_provisional, ..ReplicaState::default() },
+        replica: ReplicaState { last_write: own.end, is_expendable, ..ReplicaState::default() },
         waits: Waits::default(),
         census: Census { reachable: 1, ready: 1, ..Census::default() },
         elapsed: Some(Delay::Bootstrap),
@@ -67,6 +67,8 @@ fn grp_10_nobody_bootstraps_beside_commands_or_voters() {
     assert_eq!(step(voter(1, L, 0), &[]), Step::Stay);
     assert_eq!(step(learner(1, L, 7), &[]), wait(Blocker::Commands));
     assert_eq!(step(empty(1), &[learner(2, L, 7)]), wait(Blocker::Commands));
+    let worker = MemberState { can_vote: true, ..reader(2, L, 7) };
+    assert_eq!(step(empty(1), &[worker]), wait(Blocker::Commands));
     assert_eq!(step(empty(1), &[voter(2, L, 3)]), Step::Join(L, Discard::Empty));
     let follower = MemberState { follows: true, ..learner(2, L, 0) };
     assert_eq!(step(empty(1), &[follower]), wait(Blocker::AnotherMember));
@@ -118,9 +120,21 @@ fn grp_14_established_lineages_never_yield() {
 }
 
 #[test]
-fn grp_15_only_a_cache_follows_a_stranger() {
+fn grp_14_an_expendable_loser_yields_only_to_a_cluster_that_continues() {
+    let loser = MemberState { is_stopped: true, ..leader(1, L, 3) };
+    let winner = leader(2, M, 9);
+    let expendable = |own, other| step_if(own, &[other], |view| view.replica.is_expendable = true);
+    let conflict = Step::Conflict(winner.peer, M);
+    assert_eq!(expendable(loser, winner), Step::Yield(M));
+    assert_eq!(expendable(loser, MemberState { is_stopped: true, ..winner }), conflict);
+    assert_eq!(expendable(leader(1, L, 3), winner), conflict);
+    assert_eq!(step(loser, &[winner]), conflict);
+}
+
+#[test]
+fn grp_15_only_a_readers_copy_follows_a_stranger() {
     let stranger = leader(3, M, 9);
-    assert_eq!(step(reader(1, L, 5), &[stranger]), Step::Join(M, Discard::Cache));
+    assert_eq!(step(reader(1, L, 5), &[stranger]), Step::Join(M, Discard::ReaderCopy));
     assert_eq!(step(learner(1, L, 5), &[stranger]), wait(Blocker::OtherCluster(M)));
     assert_eq!(step(voter(1, L, 5), &[stranger]), Step::Stay);
     for fellow in [voter(2, L, 5), leader(2, L, 5)] {
@@ -151,10 +165,11 @@ fn grp_15_a_voter_follows_only_a_running_fork_that_covers_it() {
 }
 
 #[test]
-fn grp_16_the_most_up_to_date_writer_recovers() {
+fn grp_16_the_most_up_to_date_writer_of_a_cache_recovers() {
     let lost = |own: MemberState, peers: &[_], elapsed| {
         step_if(own, peers, |view| {
             view.replica.quorum = Quorum::Lost { has_survivor: own.holds, has_lost_disk: false };
+            view.replica.accepts_loss = true;
             view.elapsed = elapsed;
         })
     };

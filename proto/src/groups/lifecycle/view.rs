@@ -48,7 +48,7 @@ pub(in crate::groups) struct MemberState {
     /// True if the member's lineage has lost a split brain.
     pub(in crate::groups) is_stopped: bool,
     /// True if the member is a reader, or a diskless learner of durable voters.
-    pub(in crate::groups) is_cache: bool,
+    pub(in crate::groups) is_reader_copy: bool,
     /// The announced number of commands. It ranks lineages only by whether it is zero.
     pub(in crate::groups) commands: u64,
     /// The end of the log, while the member has no leader.
@@ -74,7 +74,7 @@ impl MemberState {
             follows: false,
             established: false,
             is_stopped: false,
-            is_cache: false,
+            is_reader_copy: false,
             commands: 0,
             end: Position::default(),
             parent: None,
@@ -87,9 +87,10 @@ impl MemberState {
         self.leads || self.follows
     }
 
-    /// True if the member has commands that it will not give up for an empty cluster.
+    /// True if the member has commands that it will not give up for an empty cluster. A writer's copy
+    /// counts, because `recover` can continue from it.
     pub(super) const fn keeps_commands(&self) -> bool {
-        self.commands > 0 && !self.is_cache
+        self.commands > 0 && (self.holds || self.can_vote)
     }
 }
 
@@ -99,10 +100,12 @@ pub(in crate::groups) struct ReplicaState {
     /// See [`LogExtent::last_write`].
     pub(in crate::groups) last_write: Position,
     pub(in crate::groups) quorum: Quorum,
-    /// True if the member's last leader, which may be itself, led a provisional lineage.
-    pub(in crate::groups) is_provisional: bool,
-    /// The voters that have lost their replicas, if they are at least half of all and no command is
-    /// known to be committed.
+    /// True if the group may continue without acknowledged writes.
+    pub(in crate::groups) accepts_loss: bool,
+    /// True if it may, or if this log holds only leases. It is set only beside another lineage.
+    pub(in crate::groups) is_expendable: bool,
+    /// The voters that have lost their replicas, if they are at least half of all and no command of
+    /// this log has been acknowledged.
     pub(in crate::groups) abandoned_by: Vec<PeerId>,
     pub(in crate::groups) is_sole_voter: bool,
     /// True if the last decision did not let the member lead.

@@ -18,7 +18,7 @@ use crate::{
 impl LocalMember {
     /// Announces this member's state to the others if it changed.
     pub(in crate::groups) fn announce(&mut self, cx: &mut Cx<'_>) {
-        self.cluster.update_established(&self.config);
+        self.update_established();
         if !self.withdrawn
             && !self.faults.is_boot_pending()
             && let Some(announcement) = self.announcement(cx.me)
@@ -47,7 +47,7 @@ impl LocalMember {
             follows: !leads && raft.leader().is_some(),
             established: replica.is_established(),
             is_stopped: self.commands.split_brain().is_stopped(),
-            is_cache: !holds && (!self.config.can_vote || has_better_copies),
+            is_reader_copy: !holds && (!self.config.can_vote || has_better_copies),
             commands: raft.log().commands(),
             end: raft.log().last(),
             parent: replica.parent().map(|(lineage, _)| lineage),
@@ -98,7 +98,7 @@ impl LocalMember {
         let farewell = self.cluster.raft().filter(|_| self.is_closed() && !self.config.durable);
         let details = Details {
             is_stopped: state.is_stopped,
-            is_cache: state.is_cache,
+            is_reader_copy: state.is_reader_copy,
             is_leaving: self.seeks_replacement(),
             shares_leadership: self.shares_leadership(),
             domain: self.failure_domain(),

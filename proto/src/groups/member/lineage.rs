@@ -12,7 +12,7 @@ use crate::{
         lifecycle::{self, Decision, Discard, Origin, Policy, Step, View},
         precedence,
     },
-    raft::{self, Lineage, Snapshot},
+    raft::{self, Kind, Lineage, Snapshot},
 };
 
 impl LocalMember {
@@ -48,6 +48,7 @@ impl LocalMember {
     /// the caller.
     pub(in crate::groups) fn decide(&mut self, cx: &mut Cx<'_>) -> bool {
         self.review_stale_copies(cx);
+        self.update_established();
         self.cluster.observe(&self.config, &self.bonds, cx);
         self.replaced_by =
             self.cluster.replacing_restore(self.options.housekeeping, &self.bonds, cx);
@@ -64,13 +65,7 @@ impl LocalMember {
         self.bonds.expire_awaited(&self.config, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             self.cluster.stop_waiting();
-            // A survivor has to lead before it can hand its data over.
-            if !self.leaving.resigns() || self.withdrawn {
-                return false;
-            }
-            let decision = self.decision(cx);
-            self.cluster.needed_search.follow(&decision, cx.shared);
-            return decision.step == Step::Start(Origin::OwnLog);
+            return false;
         }
         let (mut decision, mut view) = self.evaluate(cx);
         if view.own.lineage.is_some() && view.replica.has_stepped_down == decision.may_lead {
@@ -87,6 +82,7 @@ impl LocalMember {
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
+            Step::Yield(winner) => self.replaced_by = Some(winner),
             Step::Start(Origin::OwnLog) | Step::Stay | Step::Wait(_) | Step::Conflict(..) => {}
         }
         if self.cluster.note_conflict(&decision.step) {
@@ -99,19 +95,34 @@ impl LocalMember {
         decision.step == Step::Start(Origin::OwnLog)
     }
 
-    /// GRP-172: true if this member has to recover now, so that it can hand its data over.
-    pub(in crate::groups) fn recovers_before_leaving(&self, cx: &Cx<'_>) -> bool {
-        let (decision, view) = self.evaluate(cx);
-        !self.withdrawn && lifecycle::recovers_before_leaving(&decision, &view)
+    pub(super) fn update_established(&mut self) {
+        if let Some(replica) = self.cluster.replica_mut() {
+            replica.update_established(&self.config, self.options.housekeeping);
+        }
     }
 
     fn evaluate(&self, cx: &Cx<'_>) -> (Decision, View) {
         let mut view = self.cluster.view(self.state(cx.me), &self.config, &self.bonds, cx);
         view.replica.replaced_by = self.replaced_by;
+        // Other members may have seen their commands commit, although this one has not.
+        if !view.replica.abandoned_by.is_empty() && !self.has_only_own_commands() {
+            view.replica.abandoned_by.clear();
+        }
+        // This may search the whole log, and matters only if there is another cluster to join.
+        let has_stranger = view.strangers().next().is_some();
+        let replica = self.cluster.replica().filter(|_| has_stranger);
+        view.replica.is_expendable =
+            replica.is_some_and(|it| it.is_expendable(&self.config, self.options.housekeeping));
         view.waits.seeds |= self.search_obstacle(cx).is_some();
         view.waits.network &= self.options.existing_network;
         let policy = Policy { autopilot: self.options.autopilot };
         (lifecycle::decide(&view, &policy), view)
+    }
+
+    fn has_only_own_commands(&self) -> bool {
+        let mut runs = self.cluster.raft().into_iter().flat_map(|raft| raft.log().runs());
+        let session = self.commands.session();
+        runs.all(|run| run.kind != Kind::Commands || Some(run.origin.session) == session)
     }
 
     // --- entering --------------------------------------------------------------------------
@@ -133,24 +144,14 @@ impl LocalMember {
     /// GRP-15: joins another member's lineage.
     fn follow(&mut self, lineage: Lineage, reason: Discard, cx: &mut Cx<'_>) {
         self.cluster.revoke_force();
-        if let Some(committed) = self.cluster.replica().map(Replica::commit_position) {
+        if self.cluster.replica().is_some() {
             let leader = self.bonds.leader_of(lineage).map(|(_, announced)| announced);
             let fork = leader
                 .filter(|it| precedence::is_automatic(lineage) && it.parent == self.lineage());
             if let Some(fork) = fork {
                 self.notice(Notice::Recovered { through: Index(fork.commands) }, cx);
-                if reason == Discard::Covered
-                    && !self.snapshots.is_installing()
-                    && let Some(replica) =
-                        self.cluster.join_fork(lineage, &self.config, &self.bonds, cx.now())
-                {
-                    self.commands.on_fork();
-                    self.enter(replica, cx);
-                    self.raft(raft::Input::Committed(committed), cx);
-                    return;
-                }
             }
-            if reason == Discard::Yielded {
+            if matches!(reason, Discard::Yielded | Discard::Expendable) {
                 self.report_lone_yield(lineage, cx);
             }
             self.discard_replica(reason, cx);
@@ -203,8 +204,8 @@ impl LocalMember {
             Discard::Empty => return assert_eq!(lost, 0, "INV-GRP-5"),
             // These have notices of their own.
             Discard::Deleted | Discard::Corrupt => return,
-            Discard::Covered | Discard::UnusedRestore => Index::ZERO,
-            Discard::Cache | Discard::Provisional | Discard::Yielded => {
+            Discard::Covered | Discard::UnusedRestore | Discard::Uncommitted => Index::ZERO,
+            Discard::ReaderCopy | Discard::Expendable | Discard::Yielded => {
                 Index(replica.commands_at_risk())
             }
         };

@@ -67,12 +67,15 @@ impl LocalMember {
         }
     }
 
-    /// Handles a leader that older copies have elected. Only a cache or an empty replica follows it.
+    /// Handles a leader that older copies have elected. Only a reader's copy or an empty replica follows it.
     fn on_stale_leader(&mut self, peer: PeerId, evidence: StaleCopy, cx: &mut Cx<'_>) {
         let own = self.state(cx.me);
-        if own.is_cache || own.commands == 0 {
+        if own.is_reader_copy || own.commands == 0 {
             self.cluster.forget_boots();
-            self.discard_replica(if own.is_cache { Discard::Cache } else { Discard::Empty }, cx);
+            self.discard_replica(
+                if own.is_reader_copy { Discard::ReaderCopy } else { Discard::Empty },
+                cx,
+            );
         } else {
             self.set_stale(peer, Some(evidence));
         }

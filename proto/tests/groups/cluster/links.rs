@@ -83,7 +83,8 @@ impl Cluster {
 
     /// Creates isolated in-memory hosts that start together and each lead their own cluster.
     pub(crate) fn lonely(seed: u64, hosts: usize) -> Self {
-        let mut cluster = Self::apart(seed, hosts, |_| config());
+        let mut cluster =
+            Self::apart(seed, hosts, |_| GroupConfig { accepts_loss: true, ..config() });
         let all_lead = |cluster: &Self| cluster.hosts.iter().all(Host::leads);
         cluster.until("everybody leads alone", Duration::from_secs(10), all_lead);
         cluster

@@ -58,8 +58,8 @@ pub(in crate::groups) struct Announcement {
 pub(in crate::groups) struct Details {
     /// True if the member's cluster has lost a split brain.
     pub(in crate::groups) is_stopped: bool,
-    /// True if the member gives up its replica for any new leader (GRP-15).
-    pub(in crate::groups) is_cache: bool,
+    /// True if the member has a reader's copy, which it gives up for any new leader (GRP-15).
+    pub(in crate::groups) is_reader_copy: bool,
     /// True if this durable voter is stopping, and asks to be replaced (GRP-24).
     pub(in crate::groups) is_leaving: bool,
     /// True if a leader of many groups may hand this one to the member (GRP-141).
@@ -92,7 +92,7 @@ impl Announcement {
         let details = if rest.is_empty() {
             Details {
                 is_stopped: base.holds && base.established && base.commands == 0,
-                is_cache: !base.can_vote && !base.holds,
+                is_reader_copy: !base.can_vote && !base.holds,
                 ..Details::default()
             }
         } else {

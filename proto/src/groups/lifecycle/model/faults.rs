@@ -5,10 +5,13 @@ use alloc::vec::Vec;
 use super::{
     Violation,
     inputs::Probe,
-    state::{Process, Role, Setup, State},
+    state::{Process, Role, Setup, State, first_lineage},
 };
 use crate::{
-    groups::{lifecycle::Fate, precedence::Beginning},
+    groups::{
+        lifecycle::{Fate, Quorum},
+        precedence::Beginning,
+    },
     raft::Occasion,
 };
 
@@ -94,7 +97,10 @@ impl State {
         log.writes |= 1 << self.budget.writes;
         log.end += 1;
         log.last_write = log.end;
-        log.established |= setup.is(at, b'd');
+        log.established |= setup.is(at, b'd') || !setup.is_cache;
+        if log.lineage == first_lineage() {
+            next.acknowledged = log.writes;
+        }
         next.budget.writes -= 1;
         if is_first {
             self.check_empty_start(at, setup)?;
@@ -161,6 +167,12 @@ impl State {
         if leaders().filter(|(_, log)| !log.split_brain.is_stopped()).count() > 1 {
             return Err("two clusters accept writes");
         }
+        if setup.is_cache
+            && leaders().count() > 1
+            && leaders().any(|(_, it)| !it.split_brain.is_stopped())
+        {
+            return Err("a cache that has lost a split brain does not rejoin");
+        }
         let with_data = || logs().filter(|(at, log)| log.writes > 0 && !setup.is(*at, b'r'));
         let has_two_histories =
             with_data().any(|(_, a)| with_data().any(|(_, b)| a.lineage != b.lineage));
@@ -175,7 +187,10 @@ impl State {
                 .iter()
                 .any(|voter| self.fate(at, voter, setup) == Fate::LostDisk)
         });
-        let is_blocked = has_silent_death || has_lost_disk;
+        let may_have_lost_writes = !setup.is_cache
+            && living()
+                .any(|at| matches!(self.view(at, setup).replica.quorum, Quorum::Lost { .. }));
+        let is_blocked = has_silent_death || has_lost_disk || may_have_lost_writes;
         let cannot_start = living().all(|at| setup.is(at, b'r'))
             || living().any(|at| self.view(at, setup).waits.seeds);
         let is_true =

@@ -62,7 +62,7 @@ fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'stat
     fields!(a.1, &b.1, Policy: autopilot);
     let (a, b) = (&a.0, &b.0);
     fields!(a.replica, &b.replica, ReplicaState:
-        last_write quorum is_provisional abandoned_by is_sole_voter has_stepped_down
+        last_write quorum accepts_loss is_expendable abandoned_by is_sole_voter has_stepped_down
         needs_new_id is_deleted_elsewhere has_stale_leader unused_restore replaced_by);
     fields!(a.waits, &b.waits, Waits:
         knows_cluster network seeds search stores zone members handshakes possible_voters
@@ -72,7 +72,7 @@ fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'stat
     // Each peer is the `own` of another call.
     let View { own, peers: _, replica: _, waits: _, census: _, elapsed, is_forced } = b;
     fields!(a.own, own, MemberState:
-        peer can_vote is_durable lineage holds leads follows established is_stopped is_cache
+        peer can_vote is_durable lineage holds leads follows established is_stopped is_reader_copy
         commands end parent inherited reluctance);
     report("elapsed", a.elapsed != *elapsed);
     report("is_forced", a.is_forced != *is_forced);

@@ -21,6 +21,8 @@ pub(super) struct Setup {
     /// The first processes vote in a cluster that has one write. With zero, there is no cluster yet.
     pub(super) voters: usize,
     pub(super) autopilot: bool,
+    /// True if the group is declared a cache.
+    pub(super) is_cache: bool,
     pub(super) bug: Option<Bug>,
 }
 
@@ -33,6 +35,9 @@ pub(super) enum Bug {
     IgnoresProofs,
     NeedsAllVotersDead,
     ForgetsSilentMembers,
+    RecoversWithLoss,
+    LoserDiscards,
+    LoserStaysApart,
 }
 
 /// How many events of each kind are left on one path through the state space.
@@ -89,6 +94,12 @@ pub(super) struct State {
     /// A process whose messages are delayed, and the state in which the others still see it.
     pub(super) delayed: Option<(usize, Process)>,
     pub(super) budget: Budget,
+    /// The writes that the [first lineage](first_lineage) has committed.
+    pub(super) acknowledged: u8,
+}
+
+pub(super) fn first_lineage() -> Lineage {
+    Lineage::new([0; 16], UnixMillis(100))
 }
 
 pub(super) const fn seat(at: usize, replica: u8) -> Seat {
@@ -150,7 +161,8 @@ impl Process {
             follows: self.role == Role::Follower,
             established: log.established,
             is_stopped,
-            is_cache: setup.is(at, b'r') || !holds && !setup.is(at, b'd') && has_durable_voter,
+            is_reader_copy: setup.is(at, b'r')
+                || !holds && !setup.is(at, b'd') && has_durable_voter,
             commands: count.into(),
             end: position(log.end),
             parent: log.fork.map(|(parent, ..)| parent),
@@ -164,7 +176,7 @@ impl Process {
 impl State {
     pub(super) fn new(setup: &Setup, budget: Budget) -> Self {
         let log = Log {
-            lineage: Lineage::new([0; 16], UnixMillis(100)),
+            lineage: first_lineage(),
             end: 1,
             last_write: 1,
             writes: 1,
@@ -173,7 +185,7 @@ impl State {
             ..Log::default()
         };
         let process = Process { log: (setup.voters > 0).then_some(log), ..Process::default() };
-        Self { processes: [process; PROCESSES], delayed: None, budget }
+        Self { processes: [process; PROCESSES], delayed: None, budget, acknowledged: log.writes }
     }
 
     /// Returns the state in which `at` sees `other`, if they are connected.
@@ -229,7 +241,8 @@ impl State {
             replica: ReplicaState {
                 last_write: position(log.last_write),
                 quorum: Quorum::of(&membership, |voter| self.fate(at, voter, setup)),
-                is_provisional: !log.established,
+                accepts_loss: setup.is_cache,
+                is_expendable: setup.is_cache,
                 is_sole_voter: own.holds && membership.voters.len() == 1,
                 ..ReplicaState::default()
             },
@@ -264,9 +277,12 @@ impl Bug {
                 view.elapsed = Some(Delay::Bootstrap);
             }
             Self::FollowsAnyFork => view.replica.last_write = position(0),
-            Self::FollowsStrangers => view.own.is_cache = !view.own.holds,
+            Self::FollowsStrangers => view.own.is_reader_copy = !view.own.holds,
             Self::NeedsAllVotersDead if view.own.holds => view.replica.quorum = Quorum::Possible,
             Self::ForgetsSilentMembers => view.waits.possible_voters = false,
+            Self::RecoversWithLoss => view.replica.accepts_loss = true,
+            Self::LoserDiscards => view.replica.is_expendable = true,
+            Self::LoserStaysApart => view.replica.is_expendable &= !view.own.is_stopped,
             _ => {}
         }
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::{
     Violation,
     inputs::Probe,
-    state::{Log, Process, Role, Setup, State, process_of, seat},
+    state::{Log, Process, Role, Setup, State, first_lineage, process_of, seat},
 };
 use crate::{
     groups::{
@@ -40,6 +40,15 @@ impl State {
             Step::Conflict(peer, _) => {
                 return Ok(self.negotiate(at, peer.as_bytes()[0].into(), setup));
             }
+            Step::Yield(lineage) => {
+                self.check_discard(at, lineage, Discard::Expendable, setup)?;
+                let members: Vec<_> = setup.all().filter(|it| self.exchange(at, *it)).collect();
+                for member in members {
+                    self.processes[member].log = None;
+                    self.processes[member].replica += 1;
+                    self.processes[member].role = Role::Leaderless;
+                }
+            }
             Step::Join(lineage, reason) => {
                 self.check_discard(at, lineage, reason, setup)?;
                 self.replace_log(at, Log { lineage, ..Log::default() });
@@ -71,8 +80,8 @@ impl State {
             Discard::Covered => {
                 logs.any(|it| it.lineage == target && it.writes & log.writes == log.writes)
             }
-            Discard::Cache => self.processes[at].announcement(at, setup).is_cache,
-            Discard::Provisional => !log.established,
+            Discard::ReaderCopy => self.processes[at].announcement(at, setup).is_reader_copy,
+            Discard::Expendable => setup.is_cache,
             _ => false,
         };
         is_true.then_some(()).ok_or("invariant 1: a replica is discarded without a true reason")
@@ -81,8 +90,7 @@ impl State {
     pub(super) fn check_empty_start(&self, at: usize, setup: &Setup) -> Result<(), Violation> {
         let has_writes = |other| {
             self.seen(at, other).is_some_and(|it| {
-                it.log.is_some_and(|log| log.writes > 0)
-                    && (other == at || !it.announcement(other, setup).is_cache)
+                it.log.is_some_and(|log| log.writes > 0) && !setup.is(other, b'r')
             })
         };
         (!setup.all().any(has_writes))
@@ -93,6 +101,9 @@ impl State {
     /// No living writer may have more of the lineage, and so be able to continue it.
     fn check_recovery(&self, at: usize, setup: &Setup) -> Result<(), Violation> {
         let own = self.processes[at].log.unwrap_or_default();
+        if !setup.is_cache && own.lineage == first_lineage() && own.writes != self.acknowledged {
+            return Err("invariant 5: a recovery loses an acknowledged write");
+        }
         let writers = setup.all().filter(|other| !setup.is(*other, b'r'));
         let mut fellows =
             writers.map(|it| &self.processes[it]).filter(|it| it.lineage() == Some(own.lineage));
@@ -158,6 +169,10 @@ impl State {
             if !self.has_quorum(at, &log, setup) {
                 self.processes[at].role = Role::Leaderless;
                 continue;
+            }
+            // RAFT-09: this also holds for a leader whom only half of the voters have elected.
+            if log.lineage == first_lineage() && log.writes != self.acknowledged {
+                return Err("a leader lacks an acknowledged write");
             }
             let stays = log.voters[at] == Some(replica);
             for other in setup.all().filter(|other| *other != at) {

@@ -61,7 +61,7 @@ impl Model for Stranded {
 
     fn judge(world: &mut World<Self>, _: usize, action: Action) -> Result<(), Violation> {
         let is_true = match action {
-            Action::Join(_, Discard::Provisional) => is_superseded(world),
+            Action::Join(_, Discard::Uncommitted) => is_superseded(world),
             // With a quorum, a leader yields for all members.
             Action::Join(_, Discard::Yielded) => world.facts.is_replaced && !world.facts.has_quorum,
             Action::Join(..) | Action::Start(_) => false,

@@ -6,7 +6,7 @@ use super::{
     Mask, Model, Violation, flags, require,
     world::{Action, Member, World, lineage},
 };
-use crate::groups::lifecycle::{Decision, Origin, Quorum, View};
+use crate::groups::lifecycle::{Blocker, Decision, Origin, Quorum, View};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Survivors {
@@ -18,19 +18,22 @@ pub(super) struct Survivors {
     has_successor: bool,
     needs_three_founders: bool,
     is_deleted: bool,
+    is_cache: bool,
 }
 
 impl Model for Survivors {
     const NEEDS: &[Mask] = &[
         |view| view.replica.is_deleted_elsewhere = false,
+        |view| view.replica.accepts_loss = false,
+        |view| view.replica.accepts_loss = true,
         |view| view.waits.fresh_search = false,
         |view| view.waits.handshakes = false,
         |view| view.census.lacks_founders = false,
     ];
 
     fn initial() -> Vec<World<Self>> {
-        let world = |commands, flags: [bool; 3]| {
-            let [has_surviving_voter, has_successor, needs_three_founders] = flags;
+        let world = |commands, flags: [bool; 4]| {
+            let [has_surviving_voter, has_successor, needs_three_founders, is_cache] = flags;
             let mut first = Member::voter(0, lineage(1), commands);
             first.state.holds = false;
             let mut second = Member::voter(1, lineage(1), 2);
@@ -45,6 +48,7 @@ impl Model for Survivors {
                 has_surviving_voter,
                 has_successor,
                 needs_three_founders,
+                is_cache,
                 ..Self::default()
             };
             World::new(facts, [first, second, third])
@@ -59,6 +63,7 @@ impl Model for Survivors {
         view.waits.handshakes = facts.has_successor && facts.has_searched && !world.is_connected();
         view.census.lacks_founders = facts.needs_three_founders && !world.is_connected();
         if view.own.lineage == Some(lineage(1)) && view.own.commands > 0 {
+            view.replica.accepts_loss = facts.is_cache;
             view.replica.is_deleted_elsewhere = facts.is_deleted;
             if facts.is_proven {
                 view.replica.quorum =
@@ -89,6 +94,7 @@ impl Model for Survivors {
                     world.states().all(|it| it.end <= end),
                     "a recovery loses a survivor's writes",
                 )?;
+                require(facts.is_cache, "a recovery gives up the writes of the dead")?;
                 require(!facts.is_deleted, "a deleted group returns")?;
                 require(world.is_connected() || !facts.needs_three_founders, "founders are missing")
             }
@@ -109,6 +115,10 @@ impl Model for Survivors {
                 world.starts > 0 || !decisions[1].may_lead,
                 "a deleted group can get a leader",
             );
+        }
+        if !facts.is_cache && facts.is_proven && world.leaders() == 0 {
+            let asks = decisions[..2].iter().all(|it| it.waits_for(Blocker::LostQuorum));
+            return require(asks, "a survivor does not ask for an operator");
         }
         let is_due = facts.has_searched && world.is_connected();
         let works = world.members.iter().all(|it| it.is_passive || it.state.has_leader());

@@ -176,7 +176,7 @@ impl<M: Model> World<M> {
             own,
             replica: ReplicaState {
                 last_write: own.end,
-                is_provisional: !own.established,
+                is_expendable: !own.established,
                 is_sole_voter,
                 has_stepped_down,
                 ..ReplicaState::default()
