@@ -317,7 +317,7 @@ fn groups(base: &Groups, seeds: Seeds) -> u8 {
     );
     println!("lost = {}", lost.sum::<u64>());
     println!(
-        "permitted losses: {} commands of {} seeds were superseded (one voter, no disk), {} \
+        "permitted losses: {} commands of {} seeds were superseded (a cache, or the only copy), {} \
          of {} were discarded by an operator",
         results.sum(|it| it.losses.superseded),
         results.sum(|it| u64::from(it.losses.superseded > 0)),

@@ -40,6 +40,7 @@ mod store_costs;
 mod store_lifetimes;
 mod store_watches;
 mod stores;
+mod survivors;
 mod tickets;
 mod total_loss;
 mod type_changes;

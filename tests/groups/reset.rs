@@ -9,7 +9,7 @@ use mosaik::{
 use mosaik_testkit::{eventually, soon};
 
 use crate::common::{
-    counter::{join_fast, machine},
+    counter::{fast_elections, machine, member},
     discover_all, isolated_nodes, strong_read,
 };
 
@@ -46,12 +46,14 @@ impl SnapshotMachine for WithSnapshots {
     }
 }
 
-/// Connects two in-memory clusters that have each added 1. One of them discards its log.
+/// Connects two in-memory clusters of a cache that have each added 1. One of them discards its log.
 async fn merged<M: StateMachine<Command = i64>>(
     machine: fn() -> M,
 ) -> ([Group<M>; 2], [Network; 2]) {
     let (nodes, key) = (isolated_nodes::<2>(NetworkId::random()).await, GroupKey::random());
-    let groups = [0, 1].map(|at| join_fast(&nodes[at], key, machine()));
+    let cache =
+        |node| member(node, key, machine()).with_consensus_config(fast_elections()).lossy_cache();
+    let groups = nodes.each_ref().map(|node| cache(node).join());
     for group in &groups {
         soon(group.execute(1)).await.expect("committed");
     }

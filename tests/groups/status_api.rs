@@ -42,7 +42,6 @@ fn leader_changed_resolves_to_the_new_leader() {
 async fn reverted_resolves_when_a_split_brain_discards_writes() {
     let (id, key) = (NetworkId::random(), GroupKey::random());
     let nodes = [node(id, no_auto_bootstrap()).await, node(id, no_auto_bootstrap()).await];
-    // Lone in-memory clusters would merge without an operator (GRP-12).
     let dirs = [TempDir::new(), TempDir::new()];
     let join = |at: usize| join_durable(&nodes[at], key, &dirs[at]);
     let older = join(0);

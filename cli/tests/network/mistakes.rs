@@ -36,6 +36,8 @@ struct Row {
     cli: Option<(i32, &'static [&'static str])>,
     /// The same for `mosaik top`.
     top: Option<(i32, &'static [&'static str])>,
+    /// True if the command that the log names is run at the end.
+    recovers: bool,
 }
 
 /// The running nodes and handles of a row.
@@ -65,6 +67,7 @@ const UNCHECKED: Row = Row {
     make: |_| unreachable!(),
     log: &[],
     lines: 1,
+    recovers: false,
     asked: "",
     why: &[],
     cli: None,
@@ -218,7 +221,14 @@ const ROWS: &[Row] = rows! {
     }
     ticket_file_missing {}
     diskless_majority_restarted {
-        log: &["WARN", "mosaik recover", "resumes by itself after `dead_voter_timeout`", "1 of 3"],
+        log: &["WARN", "mosaik recover", "the writes that only they had"],
+        asked: "secret of the ledger",
+        why: &["mosaik recover"],
+        cli: Some((1, &["no quorum", "mosaik recover"])),
+        recovers: true,
+    }
+    majority_of_a_cache_restarted {
+        log: &["WARN", "mosaik recover", "lossy cache resumes by itself"],
         asked: "secret of the ledger",
         why: &["resumes by itself in about"],
         cli: Some((1, &["no quorum", "Wait: ", "resumes by itself in about"])),
@@ -285,6 +295,13 @@ impl Row {
         assert!(self.log.contains(&MISTAKE) || lines(&[MISTAKE]) == 0, "there is no evidence");
         assert_eq!(lines(&[WAITING, "incompatible type change"]), 0);
         assert_eq!(lines(&["secret of the ledger"]), 0);
+        if self.recovers {
+            let log = String::from_utf8_lossy(&LOG.lock().expect("not poisoned")).into_owned();
+            let command = log.split('`').rfind(|it| it.starts_with("mosaik recover "));
+            let command = command.and_then(|it| it.strip_prefix("mosaik ")).expect("a command");
+            host.expect_output(&format!("{command} --yes"), 0, &["recovered"]).await;
+            eventually(|| lines(&["quorum restored"]) == 1).await;
+        }
         println!("the row has passed");
     }
 }

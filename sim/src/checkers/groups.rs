@@ -104,6 +104,10 @@ pub struct Groups {
     figures: Figures,
     /// Lineages that members abandoned, each with the number of commands reported lost.
     left: BTreeMap<Lineage, u64>,
+    /// The members that have led each lineage.
+    leaders: BTreeSet<(Lineage, Part)>,
+    /// The lineages that one of those has discarded.
+    discarded: BTreeSet<Lineage>,
     /// Lineages that a conflict was reported with.
     conflicts: BTreeSet<Lineage>,
     /// Lineages forked from another. Members forget this once that log entry is compacted.
@@ -121,6 +125,13 @@ impl Groups {
     #[must_use]
     pub const fn left(&self) -> &BTreeMap<Lineage, u64> {
         &self.left
+    }
+
+    /// Returns true if a lineage had one voter, in memory, which never discarded it.
+    pub(crate) fn ends_with_its_process(&self, lineage: Lineage) -> bool {
+        !self.had_second_voter(lineage)
+            && !self.has_disk(lineage)
+            && !self.discarded.contains(&lineage)
     }
 
     /// Lineages that a conflict was reported with.
@@ -218,6 +229,9 @@ impl Groups {
             Output::Status(status) => self.status(part, status),
             Output::Notice(Notice::Superseded { lineage, lost }) => {
                 self.figures.superseded += 1;
+                if self.leaders.contains(&(*lineage, part)) {
+                    self.discarded.insert(*lineage);
+                }
                 let most = self.left.entry(*lineage).or_default();
                 *most = (*most).max(*lost);
                 Ok(())
@@ -251,6 +265,7 @@ impl Groups {
             self.forks.insert(lineage);
         }
         if status.role == Role::Leader {
+            self.leaders.insert((lineage, part));
             let new = self.lineages.lead(lineage, status.term, seat, durable)?;
             self.figures.leaders += u64::from(new);
             // A leader of an earlier term need not have what a later one committed.

@@ -52,7 +52,7 @@ pub struct Groups {
 /// Counts of acknowledged commands whose loss the specification permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Commands of a superseded lineage that only ever had one in-memory voter.
+    /// Commands of a cache, or of a sole in-memory voter that has crashed.
     pub superseded: u64,
     /// Commands of a lineage that an operator abandoned, or recovered without a quorum.
     pub given_up: u64,

@@ -39,6 +39,12 @@ impl World {
         }
     }
 
+    /// Returns true if every member declares the group a cache.
+    pub(crate) fn is_cache(&self, group: GroupId) -> bool {
+        let members = self.hosts.iter().flat_map(|host| &host.groups);
+        members.filter(|it| it.config.id == group).all(|it| it.config.accepts_loss)
+    }
+
     /// Joins all groups that are configured for a host.
     pub(super) fn join_groups(&mut self, id: HostId) {
         for spec in self.hosts[id.0].groups.clone() {

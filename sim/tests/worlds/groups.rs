@@ -22,13 +22,14 @@ struct Play {
 }
 
 impl Play {
-    /// One member per letter: `d` has a store, `m` none, `o` may not vote.
+    /// One member per letter: `d` has a store, `m` none, `c` has a cache in memory, `o` may not vote.
     fn new(seed: u64, members: &str) -> Self {
         let mut world = World::new(seed, Options::default());
         for (node, kind) in members.chars().enumerate() {
             let spec = seeded_by_all(node, members.len());
             add_member(&mut world, spec, |config| {
                 (config.durable, config.can_vote) = (kind == 'd', kind != 'o');
+                config.accepts_loss = kind == 'c';
                 config.snapshots = true;
                 config.timing = ConsensusConfig {
                     heartbeat_interval: Duration::from_millis(125),
@@ -217,7 +218,7 @@ fn older_copies_are_noticed_and_cost_nothing() {
 /// the other's loss is reported.
 #[test]
 fn equal_length_rivals_do_not_merge() {
-    let mut play = Play::new(11, "mm");
+    let mut play = Play::new(11, "cc");
     play.start_apart(&[0], &[1]);
     play.commit(HostId(0), 1, 10);
     play.commit(HostId(1), 1, 20);
@@ -234,7 +235,7 @@ fn equal_length_rivals_do_not_merge() {
 /// A log that is shorter and different is replaced from the first entry on.
 #[test]
 fn no_false_prefix_is_kept() {
-    let mut play = Play::new(12, "mmm");
+    let mut play = Play::new(12, "ccc");
     play.start_apart(&[0], &[1, 2]);
     for value in 1..=3 {
         play.commit(HostId(0), 1, value);

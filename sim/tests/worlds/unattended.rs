@@ -146,7 +146,7 @@ fn learners_keep_their_replicas_through_a_long_partition() {
 }
 
 #[test]
-fn a_diskless_group_recovers_after_a_majority_restarts_with_its_keys() {
+fn a_diskless_group_needs_an_operator_after_a_majority_restarts_with_its_keys() {
     let mut group = Group::with(3, Role::Client, |builder, number| {
         builder.with_founders(2).with_secret_key(SecretKey::from([number; 32]))
     });
@@ -155,7 +155,12 @@ fn a_diskless_group_recovers_after_a_majority_restarts_with_its_keys() {
     let lineage = group.status(survivor).lineage;
     victims.iter().for_each(|host| group.cluster.crash(*host));
     victims.iter().for_each(|host| group.start(*host));
-    group.assert_writes(victims[0], ENTRIES, secs(100));
+    group.pass(secs(200));
+    let Some(Blocked::NeedsRecovery { lost }) = group.status(survivor).blocked else {
+        panic!("{:?}", group.status(survivor));
+    };
+    group.cluster.wait(group.maps[&survivor].admin().recover(lost)).unwrap();
+    group.assert_writes(victims[0], ENTRIES, secs(10));
     assert_eq!(group.status(survivor).forked_from.map(|(parent, _)| parent), lineage);
 }
 

@@ -332,10 +332,18 @@ pub(super) async fn ticket_file_missing(host: &Host) -> Scene {
 }
 
 pub(super) async fn diskless_majority_restarted(host: &Host) -> Scene {
+    majority_restarted(host, |node| ledger(node, 1)).await
+}
+
+pub(super) async fn majority_of_a_cache_restarted(host: &Host) -> Scene {
+    majority_restarted(host, |node| ledger_builder(node, 1).lossy_cache().join()).await
+}
+
+async fn majority_restarted(host: &Host, open: fn(&Network) -> Group<Ledger>) -> Scene {
     let builder = host.builder("till").with_open_access();
     let till: Network = builder.with_founders(3).build().await.expect("a node");
     let seed = till.local().addr().addrs.first().expect("an address").to_string();
-    let group = ledger(&till, 1);
+    let group = open(&till);
     let start_others = || [1, 2].map(|number| start(&format!("member {seed} {number}")));
     let mut others = start_others();
     soon(group.when().online()).await;
@@ -394,11 +402,15 @@ fn ticket(issuer: &str, holder: PeerId) -> Ticket {
 }
 
 fn ledger(node: &Network, signature: u8) -> Group<Ledger> {
+    ledger_builder(node, signature).join()
+}
+
+fn ledger_builder(node: &Network, signature: u8) -> mosaik::groups::GroupBuilder<'_, Ledger> {
     // The automatic recovery must not end the wait that a row examines.
     let timing =
         ConsensusConfig { dead_voter_timeout: Duration::from_secs(3_600), ..Default::default() };
     let group = node.groups().with_key(GroupKey::from_secret("secret of the ledger"));
-    group.with_consensus_config(timing).with_state_machine(Ledger(signature)).join()
+    group.with_consensus_config(timing).with_state_machine(Ledger(signature))
 }
 
 /// A state machine with this signature, which panics at the command `false`.

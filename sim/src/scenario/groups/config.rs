@@ -56,6 +56,7 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
     let after = [2_000, 30_000, 1_000_000][draw.below(3) as usize];
     let padding = [0, 200, 20_000][draw.below(3) as usize];
     let first = draw.below(members as u64) as usize;
+    let is_cache = rng.fork("cache").chance(250_000);
     for node in 0..members + observers {
         let mut spec = NodeSpec::new(network());
         spec.start = Duration::from_millis(draw.below(1_500));
@@ -74,6 +75,7 @@ pub(super) fn build(seed: u64, rng: &Rng, swarm: GroupSwarm, trace: bool) -> (Wo
         };
         (config.snapshots, config.restartable, config.digests) = (snapshots, true, true);
         (config.snapshot_after, config.log_tail) = (after, after / 8);
+        config.accepts_loss = is_cache;
         config.timing = timing.clone();
         config.founders = founders.clone();
         config.max_voters = if draw.chance(200_000) { 3 } else { 5 };

@@ -125,8 +125,8 @@ fn lineage(world: &World, group: GroupId) -> Option<Lineage> {
 }
 
 /// Counts acknowledged commands that were lost with an abandoned lineage. A loss is permitted if
-/// the lineage only ever had one in-memory voter (GRP-12), or if an operator abandoned it (GRP-14,
-/// GRP-17).
+/// the group is a cache (GRP-19), if the only voter was in memory and has crashed, or if an operator
+/// abandoned the lineage (GRP-14, GRP-17).
 fn losses(world: &World, group: GroupId, operator: &Operator) -> Result<Losses, Failure> {
     let checkers = &world.checkers().groups;
     let member = world.hosts().find(|host| world.group_status(*host, group).is_some());
@@ -137,12 +137,12 @@ fn losses(world: &World, group: GroupId, operator: &Operator) -> Result<Losses, 
     for other in checkers.lineages().into_iter().filter(|other| Some(*other) != lineage) {
         let has = |command| world.group_has(member, group, command);
         let lost = checkers.in_force(other).filter(|(command, _)| !has(*command)).count() as u64;
-        if !checkers.had_second_voter(other) && !checkers.has_disk(other) {
+        if world.is_cache(group) || checkers.ends_with_its_process(other) {
             losses.superseded += lost;
         } else if operator.gave_up(other) {
             losses.given_up += lost;
         } else if lost > 0 {
-            let what = format!("{other:?} had more than one voter, or a disk");
+            let what = format!("{other:?} was neither a cache nor given up");
             unexcused = (unexcused.0 + lost, what);
         }
     }
