@@ -189,9 +189,6 @@ impl JoinOptions {
         let types = machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
         let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
-        // A singleton is a `NoOp` group.
-        let holds_only_leases =
-            housekeeping == Some(Housekeeping::Lock) || new.typed_lock.is::<MachineLock<NoOp>>();
         let former_id =
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
@@ -200,7 +197,6 @@ impl JoinOptions {
             StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
         });
         let initial = InitialState::of(machine, &*sync);
-        let timing = preferred_timing(self.timing.clone(), preference);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
         let config = GroupConfig {
             can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
@@ -210,8 +206,8 @@ impl JoinOptions {
             log_tail: self.log_bytes.1,
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
-            accepts_loss: self.is_cache || holds_only_leases,
-            timing,
+            accepts_loss: self.is_cache || new.holds_only_leases(housekeeping),
+            timing: preferred_timing(self.timing.clone(), preference),
             max_voters: self.max_voters,
             founders: founders.clone(),
             require: checks.predicate(shared),
@@ -286,6 +282,11 @@ impl NewMachine {
             topic: Registry::topic::<M>,
             layouts,
         }
+    }
+
+    /// Returns true for a lock, and for a group without state, such as a singleton.
+    fn holds_only_leases(&self, housekeeping: Option<Housekeeping>) -> bool {
+        housekeeping == Some(Housekeeping::Lock) || self.typed_lock.is::<MachineLock<NoOp>>()
     }
 }
 
