@@ -59,8 +59,8 @@ pub(crate) struct Serve {
     /// and a new cluster waits for a majority of --bootstrap; set it on all members
     #[arg(long, env = "MOSAIK_AUTOPILOT")]
     autopilot: bool,
-    /// Join the existing cluster, and never start an empty one while no node with data is reachable;
-    /// set it on all members after the first write
+    /// Join the existing cluster, and never start an empty one while no node with data is reachable,
+    /// even if all of --bootstrap are empty
     #[arg(long, env = "MOSAIK_EXISTING")]
     existing: bool,
     /// The availability zone or rack of this host; the voters are spread over these
@@ -170,7 +170,7 @@ impl Serve {
         let mut builder = builder.with_data_dir(&self.node.data_dir);
         // Without founders, the library reads that variable.
         let is_stated = env::var_os("MOSAIK_FOUNDERS").is_some_and(|it| !trimmed(&it).is_empty());
-        let default = (!is_stated).then(|| input::default_founders(seeds));
+        let default = (!is_stated && seeds > 0).then(|| input::default_founders(seeds));
         if let Some(founders) = self.founders.map(usize::from).or(default) {
             builder = builder.with_founders(founders);
         }

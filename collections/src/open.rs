@@ -54,7 +54,10 @@ impl OpenError {
                 | Error::Unknown(())
                 | Error::Refused(
                     (),
-                    Rejection::Founders | Rejection::NoMembers | Rejection::NotAdmitted(_),
+                    Rejection::Awaiting(_)
+                    | Rejection::Founders
+                    | Rejection::NoMembers
+                    | Rejection::NotAdmitted(_),
                 ),
             ) => true,
             _ => false,

@@ -9,7 +9,7 @@
 //! ├── tombstones    the groups that were deleted
 //! ├── log-ends      the indexes that deleted groups have used
 //! ├── deleted-locks the leases on the locks of deleted groups
-//! ├── known-stores  the stores that peers have listed
+//! ├── known-stores  the stores that peers have listed, and whether the network was founded
 //! ├── revocations   the tickets that were revoked
 //! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
@@ -25,6 +25,7 @@ pub(crate) mod atomic_swap;
 mod checked_file;
 mod conflict;
 pub(crate) mod copies;
+pub(crate) mod copy_mark;
 pub(crate) mod eventual_log;
 mod incarnation;
 pub(crate) mod known_stores_file;

@@ -65,8 +65,9 @@ pub(crate) mod wait_conditions;
 
 pub use mosaik_proto::{
     groups::{
-        Blocked, ConsensusConfig, ConsensusConfigBuilder, Cursor, GroupKey, Index, IndexRange,
-        InvalidTiming, Member, MissingSeeds, Notice, OperatorError, Rejection, Status, StoreFault,
+        Awaited, Blocked, ConsensusConfig, ConsensusConfigBuilder, Cursor, GroupKey, Index,
+        IndexRange, InvalidTiming, Member, MissingSeeds, Notice, OperatorError, Rejection, Status,
+        StoreFault,
     },
     ids::GroupId,
     raft::{Founders, Lag, Lineage, LogIndex, Role, Seat, SeatId, Term},

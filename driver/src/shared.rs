@@ -551,10 +551,15 @@ impl Shared {
     pub(crate) fn report_search(&self, event: SearchEvent) {
         self.post(|input| match event {
             SearchEvent::Seed(seed) => drop(input.seeds.insert(seed.name.clone(), seed)),
-            SearchEvent::Candidates(source, _) => {
+            SearchEvent::Candidates(..) | SearchEvent::Processes(_) => {
                 // In its place, because the end of the source's scan may follow it.
-                let is_outdated =
-                    |it: &&mut _| matches!(it, SearchEvent::Candidates(of, _) if *of == source);
+                let is_outdated = |it: &&mut _| match (&**it, &event) {
+                    (SearchEvent::Candidates(old, _), SearchEvent::Candidates(new, _)) => {
+                        old == new
+                    }
+                    (SearchEvent::Processes(_), SearchEvent::Processes(_)) => true,
+                    _ => false,
+                };
                 match input.search.iter_mut().find(is_outdated) {
                     Some(outdated) => *outdated = event,
                     None => input.search.push(event),

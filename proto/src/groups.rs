@@ -131,7 +131,7 @@ pub use self::{
         CommitPoint, DeletionInput, Fact, MemberOptions, MissingSeeds, Report, SessionState,
         SetAside,
     },
-    rejection::Rejection,
+    rejection::{Awaited, Rejection},
     restore::Restore,
     snapshots::{
         header::head_length,
@@ -308,6 +308,11 @@ impl GroupsCore {
             Fact::Looking(looking) => self.on_looking(env, looking, out),
             Fact::AwaitingSeeds(seeds) => self.on_awaited_seeds(env, seeds, out),
             Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
+            Fact::SilentProcesses(peers) => {
+                self.shared.silent_processes = peers;
+                self.wake_blank_groups(env, out);
+            }
+            Fact::Founded => self.context(env, out).on_founded(),
             Fact::Refusals => self.on_search(env, out),
             Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
             Fact::SeedsConfirmed(count) => self.on_seeds_confirmed(env, count, out),
@@ -479,10 +484,10 @@ impl GroupsCore {
         for id in concerned {
             self.with_group(env, id, out, |group, cx| group.member.bonds.consider(&peer, cx));
         }
-        if let Some(entry) = env.catalog.get(&peer).filter(|entry| entry.has_stores()) {
+        if let Some(entry) = env.catalog.get(&peer).filter(|entry| entry.lists_any_store()) {
             let own = env.catalog.local().map(|own| own.entry());
             let waits = |group: &Group| {
-                group.member.cluster.is_blank() && group.member.bonds.is_new_store(entry, own)
+                group.member.cluster.is_blank() && group.member.bonds.may_await(entry, own)
             };
             let blank = self.groups.iter().filter(|(_, group)| waits(group)).map(|(id, _)| *id);
             for id in blank.collect::<Vec<_>>() {
@@ -625,7 +630,6 @@ impl GroupsCore {
                 }
                 Timer::Listing(id) => self.check_listing(env, id, out),
                 Timer::Probe(peer) => self.on_probe(env, peer, out),
-                Timer::ExpireStores => self.context(env, out).review_known_stores(),
                 Timer::SaveStores => self.context(env, out).save_known_stores(),
                 Timer::DeletedLeases => self.review_leases(env, out),
                 Timer::Tombstones(peer) => self.context(env, out).send_tombstones(peer),

@@ -38,8 +38,16 @@ pub mod abilities {
 
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
-    /// The node has autopilot, and counts known members by GRP-171.
+    /// The node counts known members by GRP-171, and lists the tags of its stores.
     pub const FIRST_VOTERS: Abilities = Abilities::FIRST_VOTERS;
+    /// An operator has set stores aside on the node.
+    pub const FORGOT_STORES: Abilities = Abilities::FORGOT_STORES;
+    /// The node knows that its network was founded.
+    pub const FOUNDED: Abilities = Abilities::FOUNDED;
+    /// The node has stored commands.
+    pub const HAS_COMMANDS: Abilities = Abilities::HAS_COMMANDS;
+    /// The node has refused to open a log.
+    pub const REFUSED_LOG: Abilities = Abilities::REFUSED_LOG;
     /// The node says in its record which data it has, and knows of.
     pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
     /// The node reads tombstones that say where a log ended.

@@ -37,7 +37,7 @@ impl Fleet {
         let mut cluster = modelled(1);
         let seed = cluster.add_node(Role::Server, |builder| builder);
         cluster.start(seed);
-        let server = cluster.add_node(Role::Server, |builder| builder.with_autopilot());
+        let server = cluster.add_node(Role::Server, |builder| builder);
         let stock = open(&cluster.start(server), "stock", is_zoned);
         cluster.wait(stock.insert(1, 1)).expect("committed");
         cluster.pass(SOON);
@@ -45,7 +45,7 @@ impl Fleet {
     }
 
     fn add(&mut self, role: Role, name: &str) -> (HostId, Stock) {
-        let host = self.cluster.add_node(role, |builder| builder.with_autopilot());
+        let host = self.cluster.add_node(role, |builder| builder);
         (host, self.start(host, name))
     }
 
@@ -118,9 +118,9 @@ fn grp_168_a_worker_in_a_zone_waits_before_the_crash_is_detected() {
 fn grp_167_a_holder_that_returns_empty_does_not_speak_for_the_others() {
     let mut fleet = Fleet::new(false);
     let [old, new] = [(); 2].map(|()| {
-        fleet.cluster.add_node(Role::Server, |builder| {
-            builder.with_autopilot().with_secret_key(SecretKey::from([7; 32]))
-        })
+        fleet
+            .cluster
+            .add_node(Role::Server, |builder| builder.with_secret_key(SecretKey::from([7; 32])))
     });
     let copy = fleet.start(old, "stock");
     fleet.cluster.wait_until(|| copy.get(&1) == Some(1));
@@ -157,11 +157,27 @@ fn grp_169_the_knowledge_survives_a_blackout_and_the_replacement_of_the_seed() {
 }
 
 #[test]
-fn grp_168_the_wait_expires_and_the_returning_disk_beats_more_disks() {
-    let mut fleet = Fleet::new(false);
+fn grp_168_the_wait_in_a_zone_expires_and_the_returning_disk_beats_more_disks() {
+    let mut fleet = Fleet::new(true);
     fleet.crash(fleet.server);
     let others = [(); 3].map(|()| fleet.add(Role::Server, "stock").1);
     fleet.cluster.pass(3 * A_WHILE);
+    fleet.assert_writes_soon(&others[0]);
+    fleet.cluster.wait_until(|| others[0].admin().status().voters.len() == 3);
+    let stock = fleet.start(fleet.server, "stock");
+    fleet.cluster.wait_until(|| matches!(blocked(&others[0]), Some(Blocked::Stopped(_))));
+    fleet.assert_writes_soon(&stock);
+}
+
+#[test]
+fn grp_168_a_named_store_is_awaited_for_days_and_beats_more_disks_after_a_recovery() {
+    let mut fleet = Fleet::new(false);
+    fleet.crash(fleet.server);
+    fleet.cluster.pass(Duration::from_secs(25 * 3_600));
+    let others = [(); 3].map(|()| fleet.add(Role::Server, "stock").1);
+    fleet.cluster.pass(10 * A_WHILE);
+    assert!(matches!(blocked(&others[0]), Some(Blocked::AwaitingStores { timeout: None, .. })));
+    fleet.cluster.wait(others[0].admin().recover([])).expect("it waits");
     fleet.assert_writes_soon(&others[0]);
     fleet.cluster.wait_until(|| others[0].admin().status().voters.len() == 3);
     let stock = fleet.start(fleet.server, "stock");
@@ -233,7 +249,8 @@ fn grp_165_groups_are_created_only_while_a_node_with_data_is_present() {
     let stock = fleet.start(early, "stock");
     let (host, other) = fleet.add_existing(Role::Server, "other");
     fleet.cluster.pass(4 * A_WHILE);
-    assert!([&stock, &other].iter().all(|it| blocked(it) == Some(Blocked::AwaitingNetwork)));
+    assert!(matches!(blocked(&stock), Some(Blocked::AwaitingStores { .. })));
+    assert_eq!(blocked(&other), Some(Blocked::AwaitingNetwork));
 
     fleet.stock = fleet.start(fleet.server, "stock");
     fleet.cluster.wait_until(|| stock.get(&1) == Some(1));
@@ -248,15 +265,17 @@ fn grp_165_groups_are_created_only_while_a_node_with_data_is_present() {
 }
 
 #[test]
-fn grp_165_a_cache_of_the_group_does_not_let_it_start_again() {
+fn grp_165_a_readers_copy_of_the_group_does_not_let_it_start_again() {
     let mut fleet = Fleet::new(false);
+    let (writer, cache) = fleet.add(Role::Client, "cache");
+    fleet.assert_writes_soon(&cache);
     let host = fleet.cluster.add_node(Role::Client, |builder| builder);
-    let reader = Stock::reader(&fleet.cluster.start(host), "stock");
-    fleet.cluster.wait_until(|| reader.get(&1) == Some(1));
-    fleet.crash(fleet.server);
-    let (_, stock) = fleet.add_existing(Role::Client, "stock");
+    let reader = Stock::reader(&fleet.cluster.start(host), "cache");
+    fleet.cluster.wait_until(|| reader.get(&2) == Some(2));
+    fleet.crash(writer);
+    let (_, cache) = fleet.add_existing(Role::Client, "cache");
     fleet.cluster.pass(A_WHILE);
-    assert_eq!(blocked(&stock), Some(Blocked::AwaitingNetwork));
+    assert_eq!(blocked(&cache), Some(Blocked::AwaitingNetwork));
 }
 
 #[test]

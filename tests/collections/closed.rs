@@ -1,6 +1,7 @@
 //! Operations on hosts that store collections which are not open (GRP-90, GRP-120).
 
 mod advertising;
+mod claims;
 mod corrupt;
 mod full_volume;
 mod hidden_data;

@@ -16,6 +16,7 @@ mod error_causes;
 mod eventual;
 mod failure_scopes;
 mod failure_tasks;
+mod founding;
 mod full_queue;
 mod incidents;
 mod late_tickets;

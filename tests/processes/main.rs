@@ -13,6 +13,7 @@ mod custom_driver;
 mod data_dir;
 mod dht_and_port_mapping;
 mod eventual;
+mod founding;
 mod functions;
 mod game_loop;
 mod hostwatch;

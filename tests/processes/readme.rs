@@ -75,12 +75,14 @@ fn each_copy_of_the_shop_writes_also_after_a_kill_of_all() {
         command.env("MOSAIK_DATA_DIR", user.home.join(index.to_string()));
         user.runtime.start("shop", &mut command)
     };
-    for _ in 0..2 {
-        // The third copy starts after the others have written.
-        let mut copies = Vec::from([0, 1].map(start));
+    for at_once in [3, 2] {
+        // The first start needs all seeds. After that, the third copy starts once the others have written.
+        let mut copies: Vec<_> = (0..at_once).map(start).collect();
         copies.iter().for_each(|copy| assert_eq!(copy.next_line(), "3 apples"));
-        copies.push(start(2));
-        assert_eq!(copies[2].next_line(), "3 apples");
+        for index in at_once..3 {
+            copies.push(start(index));
+            assert_eq!(copies[index].next_line(), "3 apples");
+        }
         copies.iter_mut().rev().for_each(Process::kill);
     }
 }

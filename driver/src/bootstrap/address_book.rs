@@ -223,6 +223,13 @@ impl Books {
         }
     }
 
+    /// Sets the further ids under which the runtime directory lists the records of these books.
+    /// Returns true if they have changed.
+    pub(super) fn set_member_ids(&mut self, ids: Vec<NetworkId>) -> bool {
+        let Some(host) = &mut self.host else { return false };
+        std::mem::replace(&mut host.details.member_ids, ids) != host.details.member_ids
+    }
+
     /// Returns true if one of the books works on another thread.
     pub(crate) const fn needs_threads(&self) -> bool {
         self.host.is_some() || self.lan.is_some()

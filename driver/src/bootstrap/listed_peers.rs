@@ -29,6 +29,8 @@ type Listings = SortedMap<(PeerId, Book), BTreeSet<SocketAddr>>;
 pub(super) enum Book {
     Process,
     Host,
+    /// The processes of this host that share this member id with the node (DISC-83).
+    Members(NetworkId),
     /// mDNS, under this discovery id.
     Lan(NetworkId),
 }
@@ -76,6 +78,10 @@ impl ListedPeers {
                 None => peers.push(EndpointAddr::new(*id, addrs)),
             }
         }
+        let members = listings.keys().filter(|(_, book)| matches!(book, Book::Members(_)));
+        let mut processes: BTreeSet<_> = members.map(|(peer, _)| *peer).collect();
+        shared.policy(|policy| processes.retain(|peer| policy.may_try(peer)));
+        shared.report_search(SearchEvent::Processes(processes));
         let candidates = peers.into_iter().map(Candidate::peer).collect();
         shared.report_search(SearchEvent::Candidates(CandidateSource::Books, candidates));
     }

@@ -37,7 +37,7 @@ use mosaik_proto::{
 };
 
 use super::{
-    address_book::{AddressBook, Books, Departures, Look, Looked, Publication, Record},
+    address_book::{AddressBook, Admits, Books, Departures, Look, Looked, Publication, Record},
     listed_peers::{Book, ListedPeers},
 };
 use crate::{shared::Shared, transport::nat_traversal::state::ReachState};
@@ -53,9 +53,11 @@ pub(crate) struct Handler {
     host_addrs: Option<BTreeSet<SocketAddr>>,
     /// The node's record in the local books, or `None` once the node has stopped.
     local_publication: Option<Publication>,
-    /// The subscription to the local books, and the discovery ids that the node had when it began.
-    /// `None` before [`seek`](Self::seek) and after the node has stopped.
-    local_subscription: Option<(BTreeSet<NetworkId>, Look)>,
+    /// The ids of the node's secrets (LINK-24), which the publications and subscriptions follow.
+    discovery_ids: BTreeSet<NetworkId>,
+    /// The subscription to the local books. `None` before [`seek`](Self::seek) and after the node has
+    /// stopped.
+    local_subscription: Option<Look>,
     /// An extra subscription to the host book, which only signals the end of the latest
     /// [`reread`](Self::reread).
     host_rescan: Option<Look>,
@@ -67,7 +69,8 @@ pub(crate) struct Handler {
 
 impl Handler {
     /// Publishes the node unlisted, so only peers that know its id can find it.
-    pub(crate) fn new(shared: &Arc<Shared>, books: Books, is_tcp_only: bool) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, mut books: Books, is_tcp_only: bool) -> Self {
+        books.set_member_ids(member_ids(shared));
         // Promises that `reread` is called on request, so that automatic recoveries wait for it.
         shared.report_fact(Fact::RepeatsSearch);
         let record =
@@ -80,6 +83,7 @@ impl Handler {
             record,
             listed: ListedPeers::new(shared, is_tcp_only),
             host_addrs: None,
+            discovery_ids: shared.discovery_ids(),
             local_subscription: None,
             host_rescan: None,
             lan: SortedMap::new(),
@@ -143,7 +147,7 @@ impl Handler {
         if self.local_subscription.is_none() {
             let first_scan = Arc::new(FirstScan(Arc::downgrade(&self.shared)));
             self.first_scan = Arc::downgrade(&first_scan);
-            self.subscribe(self.shared.discovery_ids());
+            self.subscribe();
         }
     }
 
@@ -174,8 +178,18 @@ impl Handler {
     /// Searches again if the node's secrets have changed, because other peers may now admit it.
     pub(crate) fn on_admission(&mut self) {
         let ids = self.shared.discovery_ids();
-        if self.local_subscription.as_ref().is_some_and(|(before, _)| *before != ids) {
-            self.subscribe(ids);
+        if self.discovery_ids == ids || self.local_publication.is_none() {
+            return;
+        }
+        self.discovery_ids = ids;
+        if self.books.set_member_ids(member_ids(&self.shared)) {
+            let local = self.books.clone().without_lan();
+            let record = self.record.clone();
+            self.local_publication = Some(local.publish_in(self.shared.network, record));
+            self.publish();
+        }
+        if self.local_subscription.is_some() {
+            self.subscribe();
         }
     }
 
@@ -187,8 +201,9 @@ impl Handler {
         lan.chain(self.local_publication.take()).collect()
     }
 
-    /// Searches this host for the network, and uses mDNS under exactly these discovery ids.
-    fn subscribe(&mut self, ids: BTreeSet<NetworkId>) {
+    /// Searches this host for the network, and uses mDNS under exactly the node's discovery ids.
+    fn subscribe(&mut self) {
+        let ids = self.discovery_ids.clone();
         // Taken before the old subscriptions end, which may hold the last references. The first scan
         // then waits for their replacements, and for the process book, which reports during this call.
         let first_scan = self.first_scan.upgrade();
@@ -209,16 +224,33 @@ impl Handler {
         let host = self.books.host_book();
         let process =
             self.books.process_book().subscribe(network, me, found(Book::Process), departures);
-        let host =
-            host.map(|it| it.subscribe(network, me, found(Book::Host), departures, on_scanned()));
+        let members = member_ids(&self.shared).into_iter().map(|id| (id, Book::Members(id)));
+        let host: Vec<_> = members
+            .chain([(network, Book::Host)])
+            .filter_map(|(id, book)| {
+                Some(host?.subscribe(id, me, found(book), departures, on_scanned()))
+            })
+            .collect();
         for (id, book) in new_lan {
             let publication = book.publish(Record { network: Some(id), ..self.record.clone() });
             let subscription =
                 book.subscribe(id, me, found(Book::Lan(id)), departures, on_scanned());
             self.lan.insert(id, (publication, subscription));
         }
-        self.local_subscription = Some((ids, Look::new((process, host))));
+        self.local_subscription = Some(Look::new((process, host)));
     }
+}
+
+/// DISC-83: returns the ids that this node shares with the processes of its host that may have its
+/// groups. Private nodes have one whatever their secrets are, because those follow the directory.
+fn member_ids(shared: &Shared) -> Vec<NetworkId> {
+    if shared.me().is_guest() {
+        return Vec::new();
+    }
+    if shared.policy(Admits::of) == Admits::User {
+        return vec![shared.network.derive("private member")];
+    }
+    shared.discovery_ids().iter().map(|id| id.derive("member")).collect()
 }
 
 /// The first scan of all books, which a new group waits for before it bootstraps (DISC-55). Each

@@ -47,6 +47,11 @@ pub fn aside(store: &Path, time_ms: u64) -> PathBuf {
     store.with_extension(format!("forgotten-{time_ms}"))
 }
 
+/// Returns true for a path to which [`set_aside`] has moved a store.
+pub(crate) fn is_aside(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(b"forgotten-"))
+}
+
 /// Returns the time at which a store was last [set aside](set_aside), if its files are still there.
 pub(crate) fn last_set_aside(data_dir: &Path, id: GroupId) -> io::Result<Option<u64>> {
     let prefix = format!("{id}.forgotten-");

@@ -24,6 +24,9 @@ use crate::{
     transport::quic::System,
 };
 
+/// The lowest port that Linux, macOS or Windows assigns by default to a socket that asks for none.
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
+
 /// A running node on a [`Driver`](super::Driver).
 pub type Network = NetworkOn<Embedded>;
 
@@ -126,6 +129,7 @@ impl Host {
             )));
         }
         config.addrs = self.sockets.queues.iter().map(|queue| queue.addr()).collect();
+        config.has_ephemeral_port = local_addr.port() >= FIRST_EPHEMERAL_PORT;
         self.sockets.is_private.store(config.access.is_private, SeqCst);
         Ok(())
     }

@@ -109,13 +109,13 @@ fn first_entry(
         let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
         let extra = [
             traverses.then_some(Abilities::REACH),
-            config.member_options.autopilot.then_some(abilities::FIRST_VOTERS),
             is_restored.then_some(abilities::RESTORED),
             config.identity.opened_dir.is_some().then_some(abilities::DATA_DIR),
             trace::ENABLED.then_some(Abilities::SPANS),
         ];
         let ours = Abilities::OURS
             .and(Abilities::DELETION)
+            .and(abilities::FIRST_VOTERS)
             .and(abilities::STORE_LIST)
             .and(abilities::KNOWN_DATA)
             .and(abilities::LOG_ENDS);
@@ -165,12 +165,17 @@ fn prepare_search(
     if peer_sources.solo {
         shared.report_search(SearchEvent::Solo);
     }
-    if shared.member_options.autopilot {
-        shared.report_search(SearchEvent::Majority);
-    }
     if has_fixed_port {
         shared.report_search(SearchEvent::FixedPort);
     }
+}
+
+/// GRP-180: true if the node may meet other hosts, and cannot tell whether it is the first. A node with
+/// a fixed port may be the seed of others.
+fn requires_founders(config: &Config) -> bool {
+    let sources = &config.peer_sources;
+    let has_seeds = !sources.names.is_empty() || !config.discovery.core.bootstrap.is_empty();
+    !(config.reach.is_confined || has_seeds || sources.solo || config.has_fixed_port())
 }
 
 /// Confines the default transport or not, and binds the TCP listeners, which no other has.
@@ -227,7 +232,9 @@ pub(crate) fn start_with(
 ) -> Result<Network, Error> {
     check(&mut config)?;
     let metrics_addr = serve_metrics(&config)?;
-    let has_fixed_port = config.listen_addrs().any(|addr| addr.socket().port() != 0);
+    let has_fixed_port = config.has_fixed_port();
+    config.member_options.requires_founders =
+        requires_founders(&config) && !runtime.has_virtual_time();
     let interfaces = transport.local_addrs();
     prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;

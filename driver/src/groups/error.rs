@@ -18,8 +18,8 @@ type DecodeError<M> = <<M as StateMachine>::Command as Datum>::DecodeError;
 pub enum CommandError<M: StateMachine> {
     /// No leader was available within `command_timeout`. It is safe to retry.
     Offline(Vec<M::Command>),
-    /// The group rejected the commands, or they timed out because of a refused secret or ticket, or
-    /// because a non-voter found no voting member. It is safe to retry once the reason no longer applies.
+    /// The group rejected the commands, or they timed out for a known reason, such as a refused
+    /// secret or missing seeds. It is safe to retry once the reason no longer applies.
     Rejected(Vec<M::Command>, Rejection),
     /// The list of commands is empty.
     NoCommands,

@@ -10,7 +10,11 @@ use mosaik_proto::{
     PeerId,
     groups::{Blocked, Counter, DeletionClaim, Fact, Input, Notice, Output, Report},
     ids::GroupId,
-    internal::{known_data::StoreTag, sorted::SortedMap},
+    internal::{
+        abilities,
+        known_data::{StoreRole, StoreTag},
+        sorted::SortedMap,
+    },
     limits::BATCH_BYTES,
     node::Event,
     time::Instant,
@@ -337,8 +341,9 @@ impl LoopHandler {
             Report::Deleted { group, tombstone, closes } => {
                 self.registry.on_deleted(member(group)?, tombstone, closes);
             }
-            Report::HasCommands => self.registry.on_commands(),
-            Report::KeptStore { group, keeps_data, zone } => self.on_store(group, keeps_data, zone),
+            Report::HasCommands => self.registry.set_flag(abilities::HAS_COMMANDS),
+            Report::Founded => self.registry.set_flag(abilities::FOUNDED),
+            Report::KeptStore { group, role, zone } => self.on_store(group, role, zone),
             Report::DepartedStores(stores) => self.registry.on_departed_stores(&stores),
             Report::KnownStores(stores) => self.registry.on_known_stores(stores),
             Report::DeletedLeases(leases) => self.registry.on_leases(leases),
@@ -358,9 +363,9 @@ impl LoopHandler {
         }
     }
 
-    fn on_store(&self, group: GroupId, keeps_data: bool, zone: StoreTag) {
+    fn on_store(&self, group: GroupId, role: StoreRole, zone: StoreTag) {
         if let Some(member) = self.groups.get(&group) {
-            self.registry.on_kept_store(&member.settings, keeps_data, zone);
+            self.registry.on_kept_store(&member.settings, role, zone);
         }
     }
 
@@ -385,7 +390,7 @@ impl LoopHandler {
         if matches!(output, Output::Notice(Notice::StoreLost(_)))
             && member.published.view.read(|view| view.refused_log.is_some())
         {
-            self.registry.on_refused_log();
+            self.registry.set_flag(abilities::REFUSED_LOG);
         }
         if !member.output(output) {
             return;
@@ -426,7 +431,7 @@ impl LoopHandler {
     /// Starts to look for closed stores that need this node, before the shutdown closes the others.
     pub(crate) fn audit_closed_stores(&mut self) {
         let shared = &self.registry.shared;
-        if shared.member_options.autopilot && shared.data_dir.is_some() {
+        if shared.data_dir.is_some() {
             self.audit =
                 Some(ShutdownAudit::begin(Arc::clone(&self.registry), Arc::clone(&self.eventual)));
         }

@@ -22,7 +22,10 @@ use mosaik_proto::{
     discovery::EntryError,
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
-    internal::{known_data::set_kept_stores, sorted::SortedMap},
+    internal::{
+        known_data::{StoreTag, set_kept_stores},
+        sorted::SortedMap,
+    },
     limits,
     time::Instant,
 };
@@ -346,8 +349,7 @@ fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
             set_kept_stores(entry, kept);
         })
     };
-    let kept = if shared.member_options.autopilot { stored.kept() } else { Vec::new() };
-    if let Err(error) = advertise(&kept).or_else(|_| advertise(&[])) {
+    if let Err(error) = advertise(&stored.kept()).or_else(|_| advertise(&[StoreTag::UNLISTED])) {
         tracing::warn!(%error, "cannot advertise the groups on this node's disk");
     }
 }

@@ -363,9 +363,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Seeds are dialled from the start and are never forgotten. A host name is resolved again
     /// while one of its nodes is not connected.
     ///
-    /// A new group or collection does not bootstrap until one of these seeds has admitted the node.
-    /// If the node is one of the seeds, or has [`with_autopilot`](Self::with_autopilot), it waits for
-    /// a majority of them. See [`with_solo_bootstrap`](Self::with_solo_bootstrap).
+    /// The first group or collection of a network waits for all of these seeds, and later ones for a
+    /// majority. Give every node the same names or addresses, which should outlive their hosts.
     ///
     /// Any authenticated node of the same network is accepted at a host name. Write `"<peer
     /// id>@seed.example:4400"` to accept only that peer.
@@ -384,11 +383,11 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Allows new groups and collections to bootstrap while the [seeds](Self::with_bootstrap) are
-    /// unreachable. Default: `false`.
+    /// Allows new groups and collections to bootstrap while the [seeds](Self::with_bootstrap), or
+    /// other processes of this host, do not answer. Default: `false`.
     ///
     /// If the group already exists on the seeds' side, this creates a second cluster (split brain),
-    /// and the writes of one of the two are lost when they connect.
+    /// and one of the two becomes read-only when they connect.
     pub fn with_solo_bootstrap(mut self, allowed: bool) -> Self {
         self.config.peer_sources.solo = allowed;
         self
@@ -397,6 +396,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Sets the default founders (initial members) for the groups and collections on this node; see
     /// [`GroupBuilder::with_founders`](crate::groups::GroupBuilder::with_founders). Default: the
     /// number in the environment variable `MOSAIK_FOUNDERS`, if that is set.
+    ///
+    /// A node that may meet other hosts, but has neither seeds nor a fixed port, starts no group
+    /// without founders.
     pub fn with_founders(mut self, founders: impl Into<FoundersArg>) -> Self {
         self.config.founders = founders.into().0;
         self
@@ -445,22 +447,20 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Declares that the network already exists, so that new hosts never start it again. Set it on all
-    /// nodes once the first deployment has had a write.
+    /// Declares that the network already exists, so that this node never founds it.
     ///
     /// The node then creates no group or Raft collection until it or one of its peers has stored a
     /// write of any group. It still joins those that exist. Meanwhile their status is
     /// [`AwaitingNetwork`](mosaik_proto::groups::Blocked::AwaitingNetwork), without a timeout. If all
     /// data is lost, restore a backup, or call [`recover`](crate::groups::Admin::recover) to start empty.
     ///
-    /// Without it, empty hosts that are a majority of the seeds cannot tell a partition or an outdated
-    /// DNS answer from a first deployment. [`with_env`](Self::with_env) sets it from `MOSAIK_EXISTING`.
+    /// Without it, a network whose seeds are all empty starts anew, even if other nodes with data are
+    /// unreachable. [`with_env`](Self::with_env) sets it from `MOSAIK_EXISTING`.
     ///
     /// # Examples
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let builder = mosaik::Network::builder("my-app").with_autopilot();
-    /// let network = builder.with_existing_network().build().await?;
+    /// let network = mosaik::Network::builder("my-app").with_existing_network().build().await?;
     /// # Ok(())
     /// # }
     /// ```

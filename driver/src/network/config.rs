@@ -41,6 +41,8 @@ pub struct Config {
     pub(crate) addrs: BTreeSet<SocketAddr>,
     /// True if the user has not chosen `addrs`, so that a private node may move them to loopback.
     pub(crate) has_default_addrs: bool,
+    /// True if the program has bound the socket, and the system seems to have chosen its port.
+    pub(crate) has_ephemeral_port: bool,
     pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
     pub(super) extras: DiscoveryExtras,
@@ -125,6 +127,10 @@ impl Config {
         self.addrs = addrs;
     }
 
+    pub(crate) fn has_fixed_port(&self) -> bool {
+        !self.has_ephemeral_port && self.listen_addrs().any(|addr| addr.socket().port() != 0)
+    }
+
     pub(super) fn add_tcp_address(&mut self, addr: SocketAddr) {
         self.reach.tcp.insert(addr);
     }
@@ -144,6 +150,7 @@ impl Config {
             },
             addrs: BTreeSet::new(),
             has_default_addrs: true,
+            has_ephemeral_port: false,
             reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
             extras: DiscoveryExtras::default(),

@@ -251,12 +251,17 @@ impl Catalog {
         record.down.map(|_| record.rank().0)
     }
 
-    /// Returns the last known addresses of a peer, even if it is marked down.
-    pub(crate) fn last_addrs(&self, peer: &PeerId) -> Vec<Address> {
-        match self.records.get(peer).map(|record| &record.held) {
-            Some(Stored::Entry(entry)) => entry.addresses().collect(),
-            Some(Stored::Tombstone(_) | Stored::Floor(_)) | None => Vec::new(),
+    /// Returns the last known record of a peer, even if it is marked down.
+    pub(crate) fn last_record(&self, peer: &PeerId) -> Option<&PeerEntry> {
+        match &self.records.get(peer)?.held {
+            Stored::Entry(entry) => Some(entry.entry()),
+            Stored::Tombstone(_) | Stored::Floor(_) => None,
         }
+    }
+
+    /// Returns the addresses in that record.
+    pub(crate) fn last_addrs(&self, peer: &PeerId) -> Vec<Address> {
+        self.last_record(peer).into_iter().flat_map(PeerEntry::addresses).collect()
     }
 
     /// Returns when this node last saw the version of a peer's record increase.

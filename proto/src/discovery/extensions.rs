@@ -76,8 +76,9 @@ impl Abilities {
     /// Only the driver of such a node advertises it.
     pub(crate) const DATA_DIR: Self = Self(1 << 34);
 
-    /// Needs a majority of only those writers that a first command gives a vote (GRP-171). Only the
-    /// driver of a node with autopilot advertises it.
+    /// Needs a majority of only those writers that a first command gives a vote (GRP-171), and
+    /// lists a tag for each store that a group relies on (GRP-166). The driver adds it to
+    /// [`OURS`](Self::OURS).
     pub(crate) const FIRST_VOTERS: Self = Self(1 << 63);
 
     /// No features.
@@ -109,6 +110,12 @@ impl Abilities {
     /// The node has refused to open a log whose commands it would misread (GRP-88).
     pub(crate) const REFUSED_LOG: Self = Self(1 << 66);
 
+    /// The node knows that its network was founded, and which stores the seeds knew of (DISC-82).
+    pub(crate) const FOUNDED: Self = Self(1 << 70);
+
+    /// An operator has set stores aside on this node, so its record withdraws those that it lacks (GRP-167).
+    pub(crate) const FORGOT_STORES: Self = Self(1 << 71);
+
     const NAMED: &[(&str, Self)] = &[
         ("BASELINE", Self::BASELINE),
         ("REACH", Self::REACH),
@@ -122,6 +129,8 @@ impl Abilities {
         ("KNOWN_DATA", Self::KNOWN_DATA),
         ("HAS_COMMANDS", Self::HAS_COMMANDS),
         ("REFUSED_LOG", Self::REFUSED_LOG),
+        ("FOUNDED", Self::FOUNDED),
+        ("FORGOT_STORES", Self::FORGOT_STORES),
     ];
 
     /// Returns true if all features in `others` are set.

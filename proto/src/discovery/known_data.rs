@@ -1,6 +1,7 @@
 //! What a peer record says about the data of its node, and of peers that are gone.
 
 use alloc::{sync::Arc, vec::Vec};
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,20 @@ use crate::{
 const TAG_BYTES: usize = 5;
 const MINUTE_MS: u64 = 60_000;
 
+/// The first bytes of the id of a peer that has a store.
+pub(crate) type HolderId = [u8; 8];
+
+/// What an open store is to its group (GRP-166).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreRole {
+    /// It has commands that the group relies on.
+    Data,
+    /// It is a reader's copy, also after a restart.
+    Copy,
+    /// It has no commands, or its member retires whenever it leaves.
+    Dispensable,
+}
+
 /// The short name under which peers remember a store (GRP-166).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoreTag(pub(crate) [u8; TAG_BYTES]);
@@ -27,7 +42,7 @@ impl StoreTag {
     /// A store in any zone. Its validators are unknown until it is opened.
     pub const IN_ZONE: Self = Self([1; TAG_BYTES]);
     /// Any store: the node has more than it lists.
-    pub(crate) const UNLISTED: Self = Self([2; TAG_BYTES]);
+    pub const UNLISTED: Self = Self([2; TAG_BYTES]);
 
     /// Returns the tag of the groups that share this id of a key. It is a prefix of the tag of their
     /// tombstones, so that a node which has never opened such a group recognizes its deletion.
@@ -53,8 +68,7 @@ impl StoreTag {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownStore {
     pub(crate) tag: StoreTag,
-    /// The first bytes of that peer's id.
-    pub(crate) holder: [u8; 8],
+    pub(crate) holder: HolderId,
     /// The time of the latest record that listed the tag.
     pub(crate) listed: UnixMillis,
     /// When the peer left the catalog, unless it is still there.
@@ -62,8 +76,22 @@ pub struct KnownStore {
 }
 
 impl KnownStore {
+    /// The saved item that says that the network was founded (DISC-82). It shares the file with the
+    /// stores, so that a node which has lost them does not vouch for the network.
+    pub(crate) const FOUNDED: Self = Self {
+        tag: StoreTag([3; TAG_BYTES]),
+        holder: [0; 8],
+        listed: UnixMillis(0),
+        departed: None,
+    };
+
     pub(crate) fn new(tag: StoreTag, holder: &PeerId, listed: UnixMillis) -> Self {
         Self { tag, holder: padded(holder.as_bytes()), listed, departed: None }
+    }
+
+    /// Returns the time since the holder left the catalog.
+    pub(crate) fn absence(&self, now: UnixMillis) -> Duration {
+        Duration::from_millis(now.0.saturating_sub(self.departed.unwrap_or(now).0))
     }
 
     fn encode(&self) -> [u8; CONTENT] {
@@ -99,25 +127,22 @@ impl PeerEntry {
         tags.take(limits::STORED_GROUPS + 1)
     }
 
+    /// True if the peer lists any store, open or closed.
+    pub(crate) fn lists_any_store(&self) -> bool {
+        self.has_stores() || self.kept_stores().next().is_some()
+    }
+
     /// GRP-168: returns the stores of departed peers that this one passes on.
     pub(crate) fn departed_stores(&self) -> impl Iterator<Item = KnownStore> {
         let notes = self.0.functions.of_kind(DEPARTED_STORE);
-        notes.filter_map(KnownStore::decode).take(limits::DEPARTED_STORES)
+        notes.filter_map(KnownStore::decode).take(limits::LISTED_DEPARTED_STORES)
     }
 }
 
-/// GRP-164: says in this node's record that it has stored commands.
-pub fn set_has_commands(draft: &mut Draft<'_>) {
+/// Adds a flag to this node's record, which takes no room there.
+pub fn set_flag(draft: &mut Draft<'_>, flag: Abilities) {
     let abilities = draft.0.functions.abilities();
-    if abilities.has(Abilities::KNOWN_DATA) {
-        draft.set_abilities(abilities.and(Abilities::HAS_COMMANDS));
-    }
-}
-
-/// GRP-88: says in this node's record that it has a log with commands which it refuses to open.
-pub fn set_refused_log(draft: &mut Draft<'_>) {
-    let abilities = draft.0.functions.abilities();
-    draft.set_abilities(abilities.and(Abilities::REFUSED_LOG));
+    draft.set_abilities(abilities.and(flag));
 }
 
 /// GRP-166: lists the stores that peers should remember. The `tags` are distinct.

@@ -15,8 +15,7 @@ use crate::{
 };
 
 /// What may hide a cluster from this node: a peer that refuses its ticket, a peer of an incompatible
-/// version, or a DHT that has never answered. With autopilot, these delay a bootstrap
-/// (GRP-162).
+/// version, or a DHT that has never answered. These delay a bootstrap (GRP-162).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SearchObstacles {
     refusal: Option<(PeerId, Refusal)>,

@@ -188,6 +188,7 @@ impl Parts {
                 }
             }
             Input::Local(entry) => {
+                self.search.on_own_record();
                 debug_assert_eq!(entry.id(), cx.me);
                 if cx.catalog.local().is_some_and(|earlier| entry.has_ticket_beyond(earlier)) {
                     self.search.on_new_ticket(cx.now.mono);

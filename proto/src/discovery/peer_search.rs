@@ -17,7 +17,7 @@ use crate::{
     core::Outbox,
     ids::PeerId,
     limits,
-    support::{address::Address, paths::HandshakeFailure},
+    support::{address::Address, paths::HandshakeFailure, sorted::SortedMap},
     time::{Instant, earliest},
 };
 
@@ -42,8 +42,9 @@ pub enum SearchEvent {
     Seed(NamedSeed),
     /// A packet from this address was meant for an earlier process on our port.
     Stray(SocketAddr),
-    /// Groups always wait for a majority of the seeds, unless [`Solo`](Self::Solo) is reported too.
-    Majority,
+    /// The other processes of this host that run a node with the same network and secret, except
+    /// monitoring clients. They replace the earlier ones (DISC-83).
+    Processes(BTreeSet<PeerId>),
     /// The current candidates of an address source, which replace its earlier ones. The node
     /// chooses among them, and dials them with backoff (DISC-65).
     Candidates(CandidateSource, Vec<Candidate>),
@@ -81,6 +82,8 @@ pub(super) struct Search {
     /// The probes of the dial loop's attempts, until the next status carries them.
     probes: Vec<Probe>,
     obstacles: Obstacles,
+    /// The processes of this host, and whether each has answered with a refusal.
+    processes: SortedMap<PeerId, bool>,
     /// The number of the last failed handshake that was handled.
     last_failure: u64,
     started: Instant,
@@ -127,6 +130,10 @@ pub struct SearchStatus {
     pub probes: Vec<Probe>,
     /// The number of finished confirmations of the seeds, if a bootstrap needs one.
     pub(crate) confirmations: Option<u64>,
+    /// The processes of this host that do not answer (DISC-83).
+    pub(crate) silent_processes: BTreeSet<PeerId>,
+    /// True once the network is known to be founded (DISC-82).
+    pub(crate) is_founded: bool,
 }
 
 impl Search {
@@ -142,6 +149,7 @@ impl Search {
             records_until: None,
             probes: Vec::new(),
             obstacles: Obstacles::default(),
+            processes: SortedMap::new(),
             last_failure: 0,
             started: now,
             lost_time: Duration::ZERO,
@@ -164,8 +172,12 @@ impl Search {
     }
 
     /// Returns true if the seeds for which `has_answered` holds complete a confirmation.
-    pub(super) fn are_enough_seeds(&self, has_answered: impl Fn(&PeerId) -> bool) -> bool {
-        self.solo || self.seeds.has_majority(has_answered)
+    pub(super) fn are_enough_seeds(
+        &self,
+        catalog: &Catalog,
+        has_answered: impl Fn(&PeerId) -> bool,
+    ) -> bool {
+        self.solo || self.seeds.shortfall(has_answered, |seed| is_founded(seed, catalog)) == 0
     }
 
     pub(super) const fn on_seeds_confirmed(&mut self) {
@@ -233,6 +245,7 @@ impl Search {
         let (peer, failure) = refused.last_failure.filter(|_| last != refused.failures)?;
         self.stale = true;
         self.obstacles.on_failure(peer, failure, cx.now.mono);
+        self.processes.entry(peer).and_modify(|has_refused| *has_refused = true);
         Some((peer, failure))
     }
 
@@ -258,6 +271,11 @@ impl Search {
     /// Forgets a peer that is not connected.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.stale |= self.pending.remove(peer) | self.synced.remove(peer);
+    }
+
+    /// Plans a review, because this node's record may now say that the network was founded.
+    pub(super) const fn on_own_record(&mut self) {
+        self.stale |= self.status.seeds.is_some();
     }
 
     /// Starts or cancels the timer that triggers a search for peers after a period alone (DISC-51).
@@ -296,7 +314,10 @@ impl Search {
             SearchEvent::Reading(false) => self.sources = Sources::Read(cx.now.mono),
             SearchEvent::Repeat => self.repeat(cx),
             SearchEvent::Solo => self.solo = true,
-            SearchEvent::Majority => self.seeds.require_majority(),
+            SearchEvent::Processes(peers) => {
+                let has_refused = |peer| self.processes.get(&peer) == Some(&true);
+                self.processes = peers.into_iter().map(|peer| (peer, has_refused(peer))).collect();
+            }
             SearchEvent::FixedPort => self.fixed_port = true,
             SearchEvent::Seed(seed) => self.seeds.update(seed),
             SearchEvent::DhtAnswered(yes) => self.obstacles.on_dht(yes, cx.now.mono),
@@ -364,7 +385,12 @@ impl Search {
         let dialling = self.seeds.lacks_any(cx.me, is_awaited) && !self.solo;
         let seeds_until =
             dialling.then(|| self.started + limits::EVENTUAL_ABSENT).max(self.records_until);
-        let seeds = self.seeds.review(cx.me, connected, contact).filter(|_| !self.solo);
+        let reached = self.seeds.reached(cx.me, connected, contact);
+        let seeds = self.seeds.missing(&reached, |seed| is_founded(seed, catalog));
+        let seeds = seeds.filter(|_| !self.solo);
+        let is_silent = |peer: &PeerId| contact(peer) == Contact::None && !self.solo;
+        let silent = self.processes.iter().filter(|(peer, refused)| !**refused && is_silent(peer));
+        let silent_processes = silent.map(|(peer, _)| *peer).collect();
         // The record of an outdated peer does not last, because every dial to it fails.
         let is_outdated = |peer: &PeerId| {
             catalog.get(peer).is_some_and(|entry| !entry.abilities().has(Abilities::BASELINE))
@@ -395,7 +421,9 @@ impl Search {
             seeds_until,
             obstacles,
             probes: core::mem::take(&mut self.probes),
-            confirmations: self.seeds.needs_majority().then_some(self.confirmations),
+            confirmations: (self.seeds.len() > 0).then_some(self.confirmations),
+            silent_processes,
+            is_founded: self.status.is_founded || self.learns_of_founding(&reached, cx.catalog),
         };
         if self.status != status {
             self.status.clone_from(&status);
@@ -408,6 +436,16 @@ impl Search {
     pub(super) fn mark_synced(&mut self, peer: PeerId) {
         self.stop_waiting(&peer);
         self.stale |= self.synced.insert(peer);
+    }
+
+    /// DISC-82: true if the `reached` seeds show that the network was founded. A seed that was not given
+    /// the list cannot count the others, so it believes any node that could.
+    fn learns_of_founding(&self, reached: &BTreeSet<PeerId>, catalog: &Catalog) -> bool {
+        let is_founded = |peer: &PeerId| is_founded(peer, catalog);
+        if self.seeds.len() == 0 {
+            return self.synced.iter().any(is_founded);
+        }
+        self.seeds.vouch(catalog.local_id(), |seed| reached.contains(seed), is_founded)
     }
 
     /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.
@@ -447,4 +485,10 @@ impl Search {
         let mut addrs = peers.chain(catalog.local()).flat_map(|entry| &entry.address().addrs);
         addrs.any(|addr| addr.port() == source.port() && (addr.ip() == ip || ip.is_loopback()))
     }
+}
+
+/// True if the record of a peer, or of this node, says that the network was founded.
+fn is_founded(node: &PeerId, catalog: &Catalog) -> bool {
+    let own = catalog.local().filter(|own| own.id() == *node);
+    own.or_else(|| catalog.signed(node)).is_some_and(|it| it.abilities().has(Abilities::FOUNDED))
 }

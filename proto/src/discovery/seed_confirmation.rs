@@ -1,4 +1,4 @@
-//! Confirms that a majority of the seeds still answers, before a group bootstraps (DISC-81).
+//! Confirms that enough seeds still answer, before a group bootstraps (DISC-81).
 //!
 //! A connection outlives the beginning of a partition by seconds, so it proves nothing. A sync round
 //! that begins now does, and also tells both ends which groups the other has opened.
@@ -11,7 +11,7 @@ use crate::{
     support::sorted::SortedMap,
 };
 
-/// A confirmation in progress. It lasts until a majority has answered, however long that takes.
+/// A confirmation in progress. It lasts until enough have answered, however long that takes.
 #[derive(Debug, Default)]
 pub(super) struct SeedConfirmation {
     seeds: SortedMap<PeerId, Progress>,
@@ -27,7 +27,7 @@ enum Progress {
 
 impl SeedConfirmation {
     pub(super) fn is_complete(&self, search: &Search, cx: &Cx<'_>) -> bool {
-        search.are_enough_seeds(|seed| {
+        search.are_enough_seeds(cx.catalog, |seed| {
             *seed == cx.me || self.seeds.get(seed) == Some(&Progress::Answered)
         })
     }

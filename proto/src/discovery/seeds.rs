@@ -22,10 +22,8 @@ pub(super) struct Seeds {
     unknown: Vec<String>,
     /// Known seeds that have admitted this node and synced with it.
     admitted: BTreeSet<PeerId>,
-    /// True once enough seeds were reached at the same time.
+    /// True once any seed has done so.
     joined: bool,
-    /// True if a majority of all seeds is needed at all times, even by a node that is no seed.
-    needs_majority: bool,
 }
 
 impl Seeds {
@@ -40,18 +38,40 @@ impl Seeds {
         self.index();
     }
 
-    pub(super) const fn require_majority(&mut self) {
-        self.needs_majority = true;
+    pub(super) fn len(&self) -> usize {
+        self.known.len() + self.unknown.len()
     }
 
-    pub(super) const fn needs_majority(&self) -> bool {
-        self.needs_majority
+    /// Returns how many more seeds have to answer, at the least. Empty hosts cannot tell a seed that
+    /// is late on the first day from one that has the data and is cut off, so either all answer, or a
+    /// majority that remembers the founding.
+    pub(super) fn shortfall(
+        &self,
+        has_answered: impl Fn(&PeerId) -> bool,
+        is_founded: impl Fn(&PeerId) -> bool,
+    ) -> usize {
+        let answered = || self.known.keys().filter(|seed| has_answered(seed));
+        let founded = answered().filter(|seed| is_founded(seed)).count();
+        let to_all = self.len() - answered().count();
+        // A name may stand for any number of seeds.
+        if self.by_name.values().any(|seed| seed.pinned.is_none() && seed.addrs.is_none()) {
+            return to_all;
+        }
+        to_all.min((self.len() / 2 + 1).saturating_sub(founded))
     }
 
-    /// Returns true if `counts` holds for most seeds, or if there are none.
-    pub(super) fn has_majority(&self, counts: impl Fn(&PeerId) -> bool) -> bool {
-        let total = self.known.len() + self.unknown.len();
-        total == 0 || self.known.keys().filter(|seed| counts(seed)).count() > total / 2
+    /// DISC-82: returns true if the seeds that have answered know of every store that a majority of all
+    /// has saved, so that this node now does too. Its own disk may be new, so it does not count itself.
+    pub(super) fn vouch(
+        &self,
+        me: PeerId,
+        has_answered: impl Fn(&PeerId) -> bool,
+        is_founded: impl Fn(&PeerId) -> bool,
+    ) -> bool {
+        let others = self.len() - usize::from(self.contains(&me));
+        let answered = || self.known.keys().filter(|seed| **seed != me && has_answered(seed));
+        answered().count() == others && !self.is_sampling()
+            || answered().filter(|seed| is_founded(seed)).count() > others / 2
     }
 
     pub(super) fn contains(&self, peer: &PeerId) -> bool {
@@ -63,7 +83,7 @@ impl Seeds {
     }
 
     pub(super) fn is_only(&self, peer: &PeerId) -> bool {
-        self.contains(peer) && self.known.len() + self.unknown.len() == 1
+        self.contains(peer) && self.len() == 1
     }
 
     /// Returns true while more peers may be found at the address of a seed.
@@ -76,56 +96,40 @@ impl Seeds {
         !self.unknown.is_empty() || self.known.keys().any(|peer| *peer != me && is_unknown(peer))
     }
 
-    /// Returns the missing seeds, if groups have to wait. `connected` is true if the node has
-    /// synced with a peer that is still connected.
-    pub(super) fn review(
+    /// Returns the seeds that are reached. `connected` is true if the node has synced with a peer that
+    /// is still connected.
+    pub(super) fn reached(
         &mut self,
         me: PeerId,
         connected: bool,
         contact: impl Fn(&PeerId) -> Contact,
-    ) -> Option<MissingSeeds> {
-        let (mut reached, mut missing) = (0, Vec::from_iter(&self.unknown));
-        // A majority allows no exceptions: a departed seed may have a successor beyond a partition.
-        let established = self.joined && connected && !self.needs_majority;
+    ) -> BTreeSet<PeerId> {
+        self.admitted.extend(self.known.keys().filter(|seed| contact(seed) == Contact::Synced));
+        self.joined |= !self.admitted.is_empty();
         // In a large network, a node that is no seed syncs with only one of them.
-        let has_admitted =
-            |peer| self.admitted.contains(peer) || matches!(contact(peer), Contact::Synced);
-        let counts_gossip = self.needs_majority
-            && !self.contains(&me)
-            && (self.joined || self.known.keys().any(has_admitted));
-        for (peer, text) in &self.known {
-            match contact(peer) {
-                _ if *peer == me => reached += 1,
-                Contact::Synced => {
-                    self.admitted.insert(*peer);
-                    reached += 1;
-                }
-                Contact::Alive if connected && (counts_gossip || self.admitted.contains(peer)) => {
-                    reached += 1
-                }
-                // A seed that shut down is not on the other side of a partition.
-                Contact::Departed if established => {}
-                Contact::Alive | Contact::Departed | Contact::None => missing.push(text),
-            }
-        }
-        let total = reached + missing.len();
-        let unpinned = || self.by_name.values().filter(|seed| seed.pinned.is_none());
-        let needed = if total == 0 || established && !self.contains(&me) {
-            0
-        } else if unpinned().any(|seed| seed.addrs.is_none()) {
-            // The name may stand for any number of seeds.
-            total
-        } else if self.needs_majority || self.contains(&me) || unpinned().any(NamedSeed::is_pending)
-        {
-            total / 2 + 1
-        } else {
-            1
+        let counts_gossip = self.joined && !self.contains(&me);
+        let is_reached = |seed: &PeerId| match contact(seed) {
+            _ if *seed == me => true,
+            Contact::Synced => true,
+            Contact::Alive => connected && (counts_gossip || self.admitted.contains(seed)),
+            // A seed that has shut down may have a successor beyond a partition.
+            Contact::Departed | Contact::None => false,
         };
-        self.joined |= total > 0 && reached >= needed;
-        (reached < needed).then(|| MissingSeeds {
-            reached,
-            needed,
-            missing: missing.into_iter().cloned().collect(),
+        self.ids().filter(is_reached).collect()
+    }
+
+    /// Returns the missing seeds, if groups have to wait.
+    pub(super) fn missing(
+        &self,
+        reached: &BTreeSet<PeerId>,
+        is_founded: impl Fn(&PeerId) -> bool,
+    ) -> Option<MissingSeeds> {
+        let shortfall = self.shortfall(|seed| reached.contains(seed), is_founded);
+        let absent = self.known.iter().filter(|(seed, _)| !reached.contains(seed));
+        (shortfall > 0).then(|| MissingSeeds {
+            reached: reached.len(),
+            needed: reached.len() + shortfall,
+            missing: self.unknown.iter().chain(absent.map(|(_, text)| text)).cloned().collect(),
         })
     }
 
@@ -201,11 +205,6 @@ impl NamedSeed {
     fn answers(&self) -> impl Iterator<Item = (&SocketAddr, &SeedAnswer)> {
         self.addrs.iter().flatten()
     }
-
-    /// True while an address may still turn out to be this node.
-    fn is_pending(&self) -> bool {
-        self.answers().any(|(_, answer)| *answer == SeedAnswer::Pending)
-    }
 }
 
 /// The result of asking which peer listens at an address of a seed.
@@ -231,7 +230,7 @@ impl SeedAnswer {
 }
 
 /// This node's current connection state with a seed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Contact {
     /// The seed is connected, and the catalogs are synced.
     Synced,
@@ -248,7 +247,7 @@ pub(super) enum Contact {
 pub struct MissingSeeds {
     /// Seeds that have admitted this node, including the node itself if it is a seed.
     pub reached: usize,
-    /// The number of seeds that the node has to reach.
+    /// The least number of seeds that the node has to reach.
     pub needed: usize,
     /// The seeds not reached yet, as they were configured.
     pub missing: Vec<String>,

@@ -9,8 +9,7 @@
 //! | [`Admission`] | the predicate and the ticket validators |
 //! | [`Types`] | this member's schema, and the layouts of its commands |
 //! | [`AwaitedPeers`] | the members without a bond that may have the group's data |
-//! | [`StoredPeers`] | the peers that have a store of the group, but have not joined it |
-//! | [`DepartedWait`] | the wait for a store whose holders are all gone |
+//! | [`StoredPeers`] | the peers without a bond, present or departed, that have a store of the group |
 //! | [`ZoneAccess`] | whether peers may hide the group from this node |
 //! | [`Liveness`] | how long each probed writer has been silent |
 //!
@@ -21,7 +20,6 @@ mod admission;
 mod awaited;
 mod bond;
 mod deleted;
-mod departed;
 pub(super) mod frames;
 pub(super) mod health;
 mod identity;
@@ -49,7 +47,6 @@ use self::{
     admission::Admission,
     awaited::AwaitedPeers,
     bond::{Bond, Channel, ChannelKey, Phase},
-    departed::DepartedWait,
     frames::{Announcement, Class, Decoded, Frame, Open, Signal},
     identity::Identity,
     key::{End, Prover},
@@ -121,7 +118,6 @@ pub(super) struct Bonds {
     pinned: BTreeSet<PeerId>,
     awaited: AwaitedPeers,
     stored: StoredPeers,
-    departed: DepartedWait,
     zone: ZoneAccess,
     liveness: Liveness,
     /// The number of bonds that are up.
@@ -145,8 +141,7 @@ impl Bonds {
             peers: SortedMap::new(),
             pinned: BTreeSet::new(),
             awaited: AwaitedPeers::default(),
-            stored: StoredPeers::new(config),
-            departed: DepartedWait::default(),
+            stored: StoredPeers::default(),
             zone: ZoneAccess::default(),
             liveness: Liveness::default(),
             up: 0,
@@ -349,7 +344,6 @@ impl Bonds {
     /// Closes all bonds permanently.
     pub(super) fn close_all(&mut self, code: CloseCode, cx: &mut Cx<'_>) {
         self.mine = None;
-        self.stored.suspend(cx);
         cx.set_timer(Timer::Recheck(self.group, cx.me), None);
         self.pin(BTreeSet::new(), cx);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
@@ -448,9 +442,8 @@ impl Bonds {
             bond.phase = Phase::Up;
             bond.since = cx.now();
             self.up += 1;
-            // The announcement says what the peer has, which is all that these waits were for.
+            // The announcement says what the peer has, which is all that the wait was for.
             self.awaited.remove(&peer);
-            self.stored.on_bonded(&peer);
             self.send_heartbeat(&peer, cx);
             cx.set_timer(Timer::Bond(self.group, peer), None);
             cx.count(Counter::Bonds(self.group, self.up));

@@ -237,14 +237,8 @@ impl ClusterState {
     }
 
     /// Records which voting members are currently connected.
-    pub(super) fn note_members(
-        &mut self,
-        config: &GroupConfig,
-        autopilot: bool,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) {
-        self.known_members.note(config, autopilot, bonds, cx);
+    pub(super) fn note_members(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
+        self.known_members.note(config, bonds, cx);
         let mut voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         voters.retain(|voter| self.boots.is_durable(voter));
         self.roster.note(bonds, &voters, cx.now());

@@ -9,13 +9,17 @@ use super::{
     existing_network::ExistingNetwork,
     known_stores::{KnownStores, ReportedStores},
     leader_probes::Probes,
+    lifecycle::Stopwatch,
     optional_events::{MissingSeeds, Report},
     seed_confirmations::SeedConfirmations,
     tombstones::Tombstones,
 };
 use crate::{
     core::Outbox,
-    discovery::{Abilities, PeerEntry, SearchObstacles, StoredGroup},
+    discovery::{
+        Abilities, PeerEntry, SearchObstacles, StoredGroup,
+        known_data::{HolderId, padded},
+    },
     ids::{ChannelId, GroupId, LinkId, PeerId},
     limits,
     rng::Rng,
@@ -27,7 +31,7 @@ use crate::{
         sorted::SortedMap,
         title::Title,
     },
-    time::{Instant, TimerQueue},
+    time::{Instant, TimerQueue, UnixMillis},
     wire::{CloseCode, Head, Protocol},
 };
 
@@ -46,8 +50,6 @@ pub(super) enum Timer {
     Tombstones(PeerId),
     /// A lease on a lock of a deleted group may have ended.
     DeletedLeases,
-    /// The store of a departed peer is due to be forgotten.
-    ExpireStores,
     /// The known stores may have changed since they were saved.
     SaveStores,
     /// This node's record is due to list a group that was joined.
@@ -79,14 +81,6 @@ pub(super) struct Link {
     pub(super) binding: [u8; 32],
 }
 
-/// GRP-91: a wait for a store that a peer does not name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct UnnamedWait {
-    /// The peer's incarnation at the start of the wait.
-    pub(super) incarnation: u64,
-    pub(super) waited: core::time::Duration,
-}
-
 /// State that belongs to all groups of a node together.
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -101,6 +95,10 @@ pub(super) struct Shared {
     /// The seeds that the node has to reach before a group bootstraps.
     pub(super) seeds: Option<MissingSeeds>,
     pub(super) obstacles: SearchObstacles,
+    /// The processes of this host that run, and do not answer (GRP-182).
+    pub(super) silent_processes: BTreeSet<PeerId>,
+    /// True once this node knows that its network was founded (DISC-82).
+    pub(super) is_founded: bool,
     /// True once a group of this node has entered a lineage that was restored or recovered.
     pub(super) is_rolled_back: bool,
     /// The id of this run of the node, if the driver can prove the end of others.
@@ -126,8 +124,7 @@ pub(super) struct Shared {
     pub(super) concerned: ByPeer<GroupId>,
     /// The reports of the current step, which are output at its end.
     pub(super) reports: Vec<Report>,
-    /// The longest unanswered wait in the latest incarnation of each peer.
-    unnamed_stores: SortedMap<PeerId, UnnamedWait>,
+    unnamed_waits: SortedMap<(HolderId, UnixMillis), Stopwatch>,
     next_serial: u64,
 }
 
@@ -142,6 +139,8 @@ impl Shared {
             search: Search::Unknown,
             seeds: None,
             obstacles: SearchObstacles::NONE,
+            silent_processes: BTreeSet::new(),
+            is_founded: false,
             is_rolled_back: false,
             process: None,
             repeated: None,
@@ -158,32 +157,26 @@ impl Shared {
             scratch: Vec::new(),
             concerned: ByPeer::new(),
             reports: Vec::new(),
-            unnamed_stores: SortedMap::new(),
+            unnamed_waits: SortedMap::new(),
             next_serial: 0,
         }
     }
 
-    /// GRP-91: records an unanswered wait for a store that this peer does not name.
-    pub(super) fn record_unnamed_wait(&mut self, peer: PeerId, wait: UnnamedWait) {
-        if self.unnamed_stores.len() >= limits::BONDS && !self.unnamed_stores.contains_key(&peer) {
-            self.unnamed_stores.pop_first();
+    /// GRP-91: returns the time that this node's groups have spent on a claim that names no group.
+    pub(super) fn unnamed_wait(&mut self, holder: HolderId, claim: UnixMillis) -> &mut Stopwatch {
+        let key = (holder, claim);
+        if self.unnamed_waits.len() >= limits::BONDS && !self.unnamed_waits.contains_key(&key) {
+            self.unnamed_waits.pop_first();
         }
-        let longest = self.unnamed_stores.entry(peer).or_insert(wait);
-        *longest = wait.max(*longest);
+        self.unnamed_waits.entry(key).or_default()
     }
 
-    /// Forgets that wait once the peer lists no such store, because a later one is another store.
+    /// Forgets that time once the peer lists no such store, because a later one is another store.
     pub(super) fn reset_unnamed_wait(&mut self, entry: &PeerEntry) {
         let unnamed = [StoredGroup::Unlisted, StoredGroup::InZone];
         if !unnamed.iter().any(|item| entry.stores(&item.id())) {
-            self.unnamed_stores.remove(&entry.id());
+            self.unnamed_waits.remove(&(padded(entry.id().as_bytes()), entry.started()));
         }
-    }
-
-    /// Returns how long this node has waited for such a store since the peer started.
-    pub(super) fn unnamed_wait(&self, peer: &PeerId, incarnation: u64) -> core::time::Duration {
-        let wait = self.unnamed_stores.get(peer).filter(|it| it.incarnation == incarnation);
-        wait.map(|it| it.waited).unwrap_or_default()
     }
 
     /// Records that this node or the peer refused the other as a member, and logs it once.

@@ -443,12 +443,7 @@ impl Group {
         let member = &mut self.member;
         if member.changes.take(Changes::BONDS) {
             member.changes |= Changes::CLUSTER_AND_STATUS;
-            member.cluster.note_members(
-                &member.config,
-                member.options.autopilot,
-                &member.bonds,
-                cx,
-            );
+            member.cluster.note_members(&member.config, &member.bonds, cx);
             self.deletion.note_outdated_voters(member, cx);
             Eligibility::link_members(member, cx);
         }

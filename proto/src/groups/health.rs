@@ -212,14 +212,17 @@ pub enum Blocked {
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
         "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or \
-         check their addresses and that {} traffic reaches them",
+         check their addresses and that {} traffic reaches them. A new network needs every seed, and a \
+         founded one a majority that remembers it. If a seed is permanently gone, remove it from the \
+         list, or run `mosaik recover --group NAME` (or call `recover`) to start without its data",
         .0.reached, .0.needed, .0.missing.join(", "), transports(&.0.missing)
     )]
     AwaitingSeeds(MissingSeeds),
-    /// The group does not bootstrap while peers that advertised it have not responded: they may have its data.
+    /// The group does not bootstrap while peers that advertised it, or processes of this host, have not
+    /// responded: they may have its data.
     #[error(
-        "waiting for known members before bootstrapping: {}; if they are running, `mosaik why NAME` \
-         shows why they have not joined. Only if they are permanently gone, run `mosaik recover --group \
+        "waiting for known members before bootstrapping: {}; resume or end those that are suspended \
+         processes of this host, and for others `mosaik why NAME` shows why they have not joined. Only if they are permanently gone, run `mosaik recover --group \
          NAME` (or call `recover`) to start without their data",
         list(.0)
     )]
@@ -238,14 +241,20 @@ pub enum Blocked {
         missing: Vec<PeerId>,
     },
     /// The group accepts no first write while peers that may have it on their disks have not opened it.
-    #[error("{}", awaiting_stores(peers, *timeout))]
+    #[error("{}", awaiting_stores(peers, departed, *timeout))]
     #[non_exhaustive]
     AwaitingStores {
-        /// The peers that advertise a store. Empty if it is only known from nodes that are down or cut off.
+        /// The peers that advertise a store, and have not joined.
         peers: Vec<PeerId>,
-        /// How long each of them is awaited: `dead_voter_timeout`.
-        timeout: core::time::Duration,
+        /// The short ids of those that had one, and are down or cut off.
+        departed: Vec<String>,
+        /// `None` if a store is known to be this group's. Otherwise the wait ends after `dead_voter_timeout`.
+        timeout: Option<core::time::Duration>,
     },
+    /// This node may meet other hosts, and has neither seeds nor a fixed port. It joins a group that
+    /// exists, but starts one only with founders.
+    #[error("{}", super::Rejection::UnstatedFounders)]
+    UnstatedFounders,
     /// A seed or member that this member needs is running, but one of the two nodes refuses the
     /// other, for example because of its secret or ticket. The member resumes once that is fixed.
     #[error("cannot connect to peer {peer}: {}", refusal.advise())]
@@ -291,7 +300,7 @@ pub enum Blocked {
          entries. It then catches up by itself"
     )]
     MemoryFull,
-    /// With autopilot, the group does not bootstrap while the node's DHT has never answered.
+    /// The group does not bootstrap while the node's DHT has never answered.
     #[error(
         "waiting up to {timeout:?} for the DHT to list a peer or confirm that there is none; if that \
          takes over 30 s, check that UDP traffic reaches its bootstrap nodes, or the group then \
@@ -309,20 +318,28 @@ fn list(peers: &[PeerId]) -> String {
 }
 
 /// Formats the message of [`Blocked::AwaitingStores`].
-fn awaiting_stores(peers: &[PeerId], timeout: core::time::Duration) -> String {
-    if peers.is_empty() {
-        return format!(
-            "waiting up to {timeout:?} for nodes that may have this group's data on disk, and are down \
-             or cut off; start them, or the group then starts empty, and becomes read-only if that data \
-             returns. If it is lost, `mosaik recover --group NAME` (or `recover`) ends the wait"
-        );
+fn awaiting_stores(
+    peers: &[PeerId],
+    departed: &[String],
+    timeout: Option<core::time::Duration>,
+) -> String {
+    let present = peers.iter().map(|peer| format!("{peer}"));
+    let absent = departed.iter().map(|peer| format!("{peer} (down or cut off)"));
+    let holders = present.chain(absent).collect::<Vec<_>>().join(", ");
+    match timeout {
+        None => format!(
+            "waiting for nodes that have this group's data on disk: {holders}; start or reconnect \
+             them, and open it there. Only if that data is lost, run `mosaik recover --group NAME` (or \
+             call `recover`) on one member to start empty. If it is unwanted, run `mosaik forget` on \
+             its node"
+        ),
+        Some(timeout) => format!(
+            "waiting up to {timeout:?} for nodes that may have this group's data on disk: {holders}; \
+             open it there, or the group then starts empty, and becomes read-only if that data \
+             returns. A node that only lacks its ticket for the zone can be awaited for longer. \
+             `mosaik recover --group NAME` (or `recover`) ends the wait"
+        ),
     }
-    format!(
-        "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
-         open it there, or the group then starts empty, and becomes read-only if that data returns. \
-         A node that only lacks its ticket for the zone can be awaited for longer",
-        list(peers)
-    )
 }
 
 /// Names the transports over which these seeds are dialled.

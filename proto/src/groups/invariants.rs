@@ -48,7 +48,6 @@ impl Invariants for GroupsCore {
                 Timer::Recheck(..)
                 | Timer::Probe(_)
                 | Timer::Tombstones(_)
-                | Timer::ExpireStores
                 | Timer::SaveStores
                 | Timer::DeletedLeases => true,
             };

@@ -12,7 +12,7 @@ use crate::{
     core::Outbox,
     discovery::{
         Abilities, Catalog,
-        known_data::{KnownStore, StoreTag},
+        known_data::{KnownStore, StoreRole, StoreTag},
     },
     ids::PeerId,
     limits,
@@ -57,15 +57,19 @@ impl GroupsCore {
         }
         let cx = &mut self.context(env, out);
         let (stores, evidence) = cx.known_stores();
-        for store in &saved {
+        for store in saved.iter().filter(|store| **store != KnownStore::FOUNDED) {
             stores.remember(*store, evidence);
         }
-        cx.shared.reported_stores.saved = saved;
         cx.review_known_stores();
+        // After the stores, so that no record vouches for the network without listing them.
+        if saved.contains(&KnownStore::FOUNDED) {
+            cx.on_founded();
+        }
+        cx.shared.reported_stores.saved = saved;
         self.wake_blank_groups(env, out);
     }
 
-    fn wake_blank_groups(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
+    pub(super) fn wake_blank_groups(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
         let blank = self.groups.iter().filter(|(_, group)| group.member.cluster.is_blank());
         for id in blank.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.with_group(env, id, out, |group, _| group.on_search());
@@ -78,14 +82,13 @@ impl Cx<'_> {
     pub(super) fn review_known_stores(&mut self) {
         let (stores, evidence) = self.known_stores();
         stores.forget_obsolete(evidence);
-        let expiry = stores.next_expiry(evidence.now);
-        let passes_on = expiry.is_some() && is_witness(evidence.catalog);
-        let listed: Vec<_> = stores.departed().take_while(|_| passes_on).collect();
+        let mut listed = stores.all_missing();
+        let passes_on = !listed.is_empty() && is_witness(evidence.catalog);
+        listed.truncate(if passes_on { limits::LISTED_DEPARTED_STORES } else { 0 });
         if listed != self.shared.reported_stores.listed {
             self.shared.reported_stores.listed.clone_from(&listed);
             self.shared.reports.push(Report::DepartedStores(listed));
         }
-        self.set_timer(Timer::ExpireStores, expiry.map(|time| self.now() + time));
         let has_disk =
             self.env.catalog.local().is_some_and(|it| it.abilities().has(Abilities::DATA_DIR));
         if has_disk && self.shared.timers.at(&Timer::SaveStores).is_none() {
@@ -93,10 +96,31 @@ impl Cx<'_> {
         }
     }
 
+    /// DISC-82: advertises and saves that the network was founded.
+    pub(super) fn on_founded(&mut self) {
+        if self.reports_data() && !core::mem::replace(&mut self.shared.is_founded, true) {
+            self.review_known_stores();
+            self.shared.reports.push(Report::Founded);
+        }
+    }
+
+    /// GRP-181: voids the claims on the groups with this tag, up to the one that was `listed` last. A floor
+    /// does that on all nodes and across restarts, and makes the next lineage skip their indexes.
+    pub(super) fn give_up_stores(&mut self, tag: [u8; 8], listed: UnixMillis) {
+        let at = listed.max(self.env.now.wall);
+        let floors = &mut self.shared.tombstones.floors;
+        let above = floors.last(tag).map_or(0, |last| last + 1);
+        let floor = floors.raise(tag, above.max(at.0.saturating_mul(1_000)), at);
+        self.shared.reports.push(Report::IndexFloors(floor.into_iter().collect()));
+        self.resend_floors();
+        self.review_known_stores();
+    }
+
     /// GRP-169: has the driver save the known stores, if they have changed.
     pub(super) fn save_known_stores(&mut self) {
+        let mark = self.shared.is_founded.then_some(KnownStore::FOUNDED);
         let (stores, evidence) = self.known_stores();
-        let stores = stores.to_save(evidence);
+        let stores: Vec<_> = mark.into_iter().chain(stores.to_save(evidence)).collect();
         let comparable = |store: &KnownStore| KnownStore {
             listed: evidence.floors.deleted_at(store.tag).unwrap_or(UnixMillis(0)),
             ..*store
@@ -127,26 +151,33 @@ impl LocalMember {
         if !last.is_zero() && cx.shared.existing.on_commands() && cx.reports_data() {
             cx.shared.reports.push(Report::HasCommands);
         }
-        if !(self.config.durable && self.options.autopilot) {
+        if !self.config.durable {
             return;
         }
-        // A cache holds back no bootstrap, and nobody awaits a member that retires whenever it leaves.
-        let keeps_data = !last.is_zero()
-            && (self.config.can_vote || self.cluster.holds())
-            && !self.options.retires_on_leave
-            && !self.withdrawn;
-        if self.keeps_data.replace(keeps_data) != Some(keeps_data) && cx.reports_data() {
+        let role = if last.is_zero() || self.withdrawn {
+            StoreRole::Dispensable
+        } else if !self.config.can_vote && !self.cluster.holds() {
+            StoreRole::Copy
+        } else if self.options.retires_on_leave {
+            StoreRole::Dispensable
+        } else {
+            StoreRole::Data
+        };
+        if self.store_role.replace(role) != Some(role) && cx.reports_data() {
             let zone = StoreTag::of_zone(&self.config.validators);
-            cx.shared.reports.push(Report::KeptStore { group: self.config.id, keeps_data, zone });
+            cx.shared.reports.push(Report::KeptStore { group: self.config.id, role, zone });
         }
     }
 }
 
 /// GRP-168: true if this node is among those that pass stores on. A node cannot tell whether it is a
-/// seed of others, but every seed passes these records on.
+/// seed of others, but every seed passes these records on. Diskless nodes displace none that has saved
+/// the stores.
 fn is_witness(catalog: &Catalog) -> bool {
-    let before = catalog.signed_peers().take_while(|it| it.id() < catalog.local_id());
-    let mut able = before.filter(|it| it.abilities().has(Abilities::KNOWN_DATA) && !it.is_guest());
-    catalog.local().is_some_and(|own| !own.is_guest())
-        && able.nth(limits::STORE_WITNESSES - 1).is_none()
+    let Some(own) = catalog.local().filter(|own| !own.is_guest()) else { return false };
+    let disk = own.abilities().has(Abilities::DATA_DIR).then_some(Abilities::DATA_DIR);
+    let needed = Abilities::KNOWN_DATA.and(disk.unwrap_or(Abilities::NONE));
+    let before = catalog.signed_peers().take_while(|it| it.id() < own.id());
+    let mut able = before.filter(|it| it.abilities().has(needed) && !it.is_guest());
+    able.nth(limits::STORE_WITNESSES - 1).is_none()
 }

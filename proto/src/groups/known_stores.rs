@@ -1,54 +1,40 @@
-//! The stores that a node's peers have listed, and those whose last holder is gone (GRP-167).
+//! The stores that a node's peers have listed, including those of peers that are gone (GRP-167).
 //!
 //! A record leaves the catalog with its peer. Without this table, a node that starts during an outage
 //! of all durable members would find no trace of their groups.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::index_floors::IndexFloors;
 use crate::{
     discovery::{
-        Catalog, PeerEntry,
-        known_data::{KnownStore, StoreTag},
+        Abilities, Catalog, PeerEntry,
+        known_data::{HolderId, KnownStore, StoreTag},
     },
     ids::PeerId,
     limits,
     support::sorted::SortedMap,
-    time::{Instant, UnixMillis},
+    time::UnixMillis,
 };
 
-/// The stores that are known to exist. No tag is both `held` and `departed`.
+/// The stores that are known to exist.
 #[derive(Debug)]
 pub(super) struct KnownStores {
     /// The nodes in the catalog that list tags, and this one if it does.
     holders: SortedMap<PeerId, Holder>,
-    /// At most [`limits::KNOWN_STORES`].
-    held: SortedMap<StoreTag, Held>,
-    /// At most [`limits::DEPARTED_STORES`].
-    departed: SortedMap<StoreTag, Departed>,
+    /// The number of those nodes for each of at most [`limits::KNOWN_STORES`] tags.
+    held: SortedMap<StoreTag, usize>,
+    /// At most [`limits::DEPARTED_STORES`]. Each holder has its own entry, so that none can withdraw
+    /// the claim of another.
+    departed: SortedMap<(StoreTag, HolderId), KnownStore>,
 }
 
 #[derive(Debug, Default)]
 struct Holder {
-    /// The start of its process.
-    started: UnixMillis,
+    /// The time of its record.
+    listed: UnixMillis,
     /// The tags for which it counts in `held`.
     tags: Vec<StoreTag>,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Held {
-    holders: usize,
-    /// The time of the latest record that listed the tag.
-    listed: UnixMillis,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Departed {
-    store: KnownStore,
-    /// When a group of this node first waited for it.
-    awaited: Option<Instant>,
 }
 
 /// What can show that a store no longer matters.
@@ -68,23 +54,40 @@ impl KnownStores {
         self.held.is_empty() && self.departed.is_empty()
     }
 
-    pub(super) fn departed(&self) -> impl Iterator<Item = KnownStore> {
-        self.departed.values().map(|it| it.store)
+    /// Returns the departed stores with this tag, unless a node in the catalog lists it.
+    pub(super) fn missing(&self, tag: StoreTag) -> impl Iterator<Item = KnownStore> {
+        let is_missing = !self.held.contains_key(&tag);
+        let stores = self.departed.range((tag, [0; 8])..=(tag, [u8::MAX; 8]));
+        stores.map(|(_, store)| *store).filter(move |_| is_missing)
     }
 
-    /// Returns the time until the next store of a departed peer is forgotten.
-    pub(super) fn next_expiry(&self, now: UnixMillis) -> Option<Duration> {
-        self.departed().map(|store| remaining(&store, now)).min()
+    /// Returns the latest store of each tag that only departed peers have.
+    pub(super) fn all_missing(&self) -> Vec<KnownStore> {
+        let mut latest: Vec<KnownStore> = Vec::new();
+        for store in self.departed.values().filter(|it| !self.held.contains_key(&it.tag)) {
+            match latest.last_mut().filter(|last| last.tag == store.tag) {
+                Some(last) if last.listed < store.listed => *last = *store,
+                Some(_) => {}
+                None => latest.push(*store),
+            }
+        }
+        latest
+    }
+
+    /// Returns the stores with this tag that nodes in the catalog list.
+    pub(super) fn present(&self, tag: StoreTag) -> impl Iterator<Item = (PeerId, KnownStore)> {
+        let holders = self.holders.iter().filter(move |(_, it)| it.tags.contains(&tag));
+        holders.map(move |(node, it)| (*node, KnownStore::new(tag, node, it.listed)))
     }
 
     /// GRP-169: returns what to know after a restart. That includes the stores of running peers, which may
     /// lose their power together with this node, but not those of which its own disk tells.
     pub(super) fn to_save(&self, evidence: Evidence<'_>) -> Vec<KnownStore> {
         let mut stores = SortedMap::new();
-        for (holder, Holder { tags, .. }) in &self.holders {
-            for tag in tags {
-                let store = || KnownStore::new(*tag, holder, self.held[tag].listed);
-                stores.entry(*tag).or_insert_with(store);
+        for (node, Holder { listed, tags }) in &self.holders {
+            let listed = tags.iter().map(|tag| KnownStore::new(*tag, node, *listed));
+            for store in listed.filter(|store| !evidence.is_given_up(store)) {
+                stores.entry(store.tag).or_insert(store);
             }
         }
         for own in
@@ -92,8 +95,8 @@ impl KnownStores {
         {
             stores.remove(own);
         }
-        let held = stores.into_values().filter(|store| !evidence.is_deleted(store));
-        self.departed().chain(held).take(limits::DEPARTED_STORES).collect()
+        let all = self.all_missing().into_iter().chain(stores.into_values());
+        all.take(limits::DEPARTED_STORES).collect()
     }
 
     /// Notes a node's current record, or that it has none. Returns true if a departed store is new.
@@ -114,81 +117,54 @@ impl KnownStores {
                 }
             }
         }
-        let is_same_run = entry.is_some_and(|it| it.started() == before.started);
+        let kept = self.holders.get(&node).map(|it| it.tags.clone()).unwrap_or_default();
         for tag in before.tags {
-            let Some(held) = self.held.get_mut(&tag) else { continue };
-            held.holders -= 1;
-            if held.holders == 0 {
-                let store = KnownStore::new(tag, &node, held.listed);
-                self.held.remove(&tag);
-                // A last holder that withdraws the tag while it runs has deleted the data, or given it up.
-                is_new |= !is_same_run && self.remember(store, evidence);
+            match self.held.get_mut(&tag) {
+                Some(holders) if *holders > 1 => *holders -= 1,
+                _ => _ = self.held.remove(&tag),
+            }
+            if !kept.contains(&tag) {
+                is_new |= self.remember(KnownStore::new(tag, &node, before.listed), evidence);
             }
         }
         is_new
     }
 
-    /// Keeps the store of a departed peer, in place of the oldest. Returns true if it is news.
+    /// Keeps the store of a departed peer. Returns true if it is news.
     pub(super) fn remember(&mut self, mut store: KnownStore, evidence: Evidence<'_>) -> bool {
-        // A time in the future would postpone the expiry.
         store.departed = Some(store.departed.map_or(evidence.now, |at| at.min(evidence.now)));
-        let known = self.departed.get(&store.tag).copied();
-        if known.is_some_and(|it| it.store.listed >= store.listed)
-            || self.held.contains_key(&store.tag)
+        let key = (store.tag, store.holder);
+        if self.departed.get(&key).is_some_and(|known| known.listed >= store.listed)
             || evidence.is_obsolete(&store)
         {
             return false;
         }
-        self.departed
-            .insert(store.tag, Departed { store, awaited: known.and_then(|it| it.awaited) });
-        // All nodes evict in the same order, so that they do not keep undoing each other's choice.
+        self.departed.insert(key, store);
         if self.departed.len() > limits::DEPARTED_STORES {
-            let oldest = self.departed().min_by_key(|it| (it.tag.is_wildcard(), it.listed, it.tag));
-            self.departed.remove(&oldest.unwrap_or(store).tag);
+            // A store that a running node also has is the first to go.
+            let worth = |it: &&KnownStore| {
+                (!self.held.contains_key(&it.tag), it.tag.is_wildcard(), it.listed, it.tag)
+            };
+            let least = *self.departed.values().min_by_key(worth).unwrap_or(&store);
+            self.departed.remove(&(least.tag, least.holder));
         }
-        self.departed.contains_key(&store.tag)
+        self.departed.contains_key(&key)
     }
 
     pub(super) fn forget_obsolete(&mut self, evidence: Evidence<'_>) {
-        self.departed.retain(|_, it| !evidence.is_obsolete(&it.store));
-    }
-
-    /// Returns since when this node has awaited a departed store, if one with this tag was listed after
-    /// the group was last `deleted`. All groups share that time, also those that are opened again.
-    pub(super) fn wait_for(
-        &mut self,
-        tag: StoreTag,
-        deleted: Option<UnixMillis>,
-        now: Instant,
-    ) -> Option<Instant> {
-        let departed = self.departed.get_mut(&tag).filter(|it| Some(it.store.listed) > deleted)?;
-        Some(*departed.awaited.get_or_insert(now))
-    }
-
-    /// Returns true if a tag was listed after the group was last `deleted`, but by no node that `is_reached`.
-    pub(super) fn is_out_of_reach(
-        &self,
-        tag: StoreTag,
-        deleted: Option<UnixMillis>,
-        is_reached: impl Fn(&PeerId) -> bool,
-    ) -> bool {
-        self.held.get(&tag).is_some_and(|it| Some(it.listed) > deleted)
-            && !self.holders.iter().any(|(node, it)| is_reached(node) && it.tags.contains(&tag))
+        self.departed.retain(|_, store| !evidence.is_obsolete(store));
     }
 
     fn hold(&mut self, entry: &PeerEntry) {
         let mut tags = Vec::new();
         for tag in entry.kept_stores() {
-            self.departed.remove(&tag);
             if self.held.len() < limits::KNOWN_STORES || self.held.contains_key(&tag) {
-                let held = self.held.entry(tag).or_default();
-                held.holders += 1;
-                held.listed = held.listed.max(entry.wall());
+                *self.held.entry(tag).or_default() += 1;
                 tags.push(tag);
             }
         }
         if !tags.is_empty() {
-            self.holders.insert(entry.id(), Holder { started: entry.started(), tags });
+            self.holders.insert(entry.id(), Holder { listed: entry.wall(), tags });
         }
     }
 }
@@ -209,27 +185,27 @@ impl ReportedStores {
 }
 
 impl Evidence<'_> {
-    fn is_deleted(&self, store: &KnownStore) -> bool {
+    /// True if the group has been deleted since the store was listed, or an operator has started it anew.
+    fn is_given_up(&self, store: &KnownStore) -> bool {
         self.floors.deleted_at(store.tag) >= Some(store.listed)
     }
 
+    /// True if the store was given up, or its holder is back and either lists it or has withdrawn it.
     fn is_obsolete(&self, store: &KnownStore) -> bool {
-        // A holder that has restarted without the store may have lost its disk, which others have not.
+        // A holder that has restarted without the store may only lack its volume.
         let has_withdrawn = |entry: &PeerEntry| {
-            entry.wall() >= store.listed
-                && (entry.started() <= store.listed || store.tag.is_wildcard())
+            entry.started() <= store.listed
+                || store.tag.is_wildcard()
+                || entry.abilities().has(Abilities::FORGOT_STORES)
+        };
+        let has_answered = |entry: &PeerEntry| {
+            entry.wall() >= store.listed && has_withdrawn(entry)
+                || entry.kept_stores().any(|tag| tag == store.tag)
         };
         let own = self.catalog.local().filter(|it| it.id().as_bytes().starts_with(&store.holder));
         let holder = own.or_else(|| self.catalog.signed_by_prefix(&store.holder));
-        holder.is_some_and(|it| has_withdrawn(it.entry()))
-            || self.is_deleted(store)
-            || remaining(store, self.now).is_zero()
+        holder.is_some_and(|it| has_answered(it.entry())) || self.is_given_up(store)
     }
-}
-
-fn remaining(store: &KnownStore, now: UnixMillis) -> Duration {
-    let age = now.0.saturating_sub(store.departed.unwrap_or(now).0);
-    limits::DEPARTED_STORE_LIFE.saturating_sub(Duration::from_millis(age))
 }
 
 #[cfg(test)]
@@ -242,7 +218,7 @@ mod tests {
         support::fixtures::peer,
     };
 
-    const DAY_MS: u64 = 24 * 3_600_000;
+    const YEAR_MS: u64 = 365 * 24 * 3_600_000;
 
     fn tag(number: usize) -> StoreTag {
         StoreTag::of_key(&UniqueId::from_usize(number))
@@ -260,26 +236,25 @@ mod tests {
     }
 
     #[test]
-    fn grp_167_departed_stores_are_bounded_and_passing_them_on_does_not_extend_their_life() {
+    fn grp_167_departed_stores_are_bounded_and_do_not_expire() {
         let catalog = Catalog::new(NetworkId::from("n"), peer(9));
         let floors = IndexFloors::new();
         let at = |ms| Evidence { catalog: &catalog, floors: &floors, now: UnixMillis(ms) };
         let mut first = KnownStores::new();
-        for (key, numbers) in [(1, 0..300), (2, 300..600)] {
+        for key in 0..5 {
+            let numbers = usize::from(key) * 300..usize::from(key + 1) * 300;
             let holder = record(key, &numbers.map(tag).collect::<Vec<_>>(), &[]);
             assert!(holder.kept_stores().any(|it| it == StoreTag::UNLISTED));
-            assert!(!first.on_record(holder.id(), Some(&holder), at(DAY_MS)));
-            assert!(first.on_record(holder.id(), None, at(DAY_MS)));
+            assert!(!first.on_record(holder.id(), Some(&holder), at(YEAR_MS)));
+            assert!(first.on_record(holder.id(), None, at(YEAR_MS)));
         }
-        let stores: Vec<_> = first.departed().collect();
-        assert_eq!(stores.len(), limits::DEPARTED_STORES);
+        assert_eq!(first.departed.len(), limits::DEPARTED_STORES);
 
-        let witness = record(3, &[], &stores);
+        let stores = &first.all_missing()[..limits::STORED_GROUPS];
+        let witness = record(7, &[], stores);
         let mut second = KnownStores::new();
-        second.on_record(witness.id(), Some(&witness), at(2 * DAY_MS - 1));
-        assert!(second.departed().eq(stores));
-        second.forget_obsolete(at(2 * DAY_MS));
-        assert!(!second.on_record(witness.id(), Some(&witness), at(2 * DAY_MS)));
-        assert!(second.is_empty());
+        second.on_record(witness.id(), Some(&witness), at(2 * YEAR_MS));
+        second.forget_obsolete(at(3 * YEAR_MS));
+        assert_eq!(second.all_missing(), stores);
     }
 }

@@ -15,12 +15,14 @@
 
 mod joining;
 mod recovery;
+mod store_wait;
 mod view;
 mod waiting;
 
 use alloc::vec::Vec;
 
-pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
+pub(super) use self::store_wait::{Claim, Stopwatch, StoreWait, Verdict};
+pub(super) use self::view::{Census, Fate, MemberState, Quorum, ReplicaState, View, Waits};
 use crate::{ids::PeerId, raft::Lineage};
 
 /// What a member does next.
@@ -87,7 +89,7 @@ pub(super) enum Blocker {
     Network,
     /// This member or a connected one has commands.
     Commands,
-    /// A peer has the group on its disk, and has not opened it.
+    /// A peer without a bond may have the group on its disk.
     Stores,
     /// A known member is neither connected nor proven dead.
     Members,
@@ -110,6 +112,8 @@ pub(super) enum Blocker {
     // Too few members are present.
     /// Less than half of the known members are reachable.
     Minority,
+    /// Neither seeds nor founders say how many members there are.
+    UnstatedFounders,
     /// Too few writers are ready to store the first command, or to be the founders.
     Writers,
     /// It is for another member to lead, or to start a cluster.
@@ -146,20 +150,19 @@ impl Decision {
 }
 
 /// Decides what a member does next. See the module documentation.
-pub(super) fn decide(view: &View, policy: &Policy) -> Decision {
+pub(super) fn decide(view: &View) -> Decision {
     if let Some(step) = joining::defer_restore(view) {
         return Decision { step, may_lead: false };
     }
     // A founder that has stepped down has nothing to lose, and acts as a learner does.
     let steps_down = waiting::founder_steps_down(view);
     let is_voter = view.own.holds && !steps_down;
-    let step =
-        joining::join(view, is_voter).unwrap_or_else(|| start_or_wait(view, policy, is_voter));
+    let step = joining::join(view, is_voter).unwrap_or_else(|| start_or_wait(view, is_voter));
     // GRP-130: a replica that has outlived a deletion stays in its lineage.
     Decision { step, may_lead: !steps_down && !view.replica.is_deleted_elsewhere }
 }
 
-fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
+fn start_or_wait(view: &View, is_voter: bool) -> Step {
     let own = &view.own;
     let unless_blocked = |blockers: Vec<Blocker>, step| {
         if blockers.is_empty() { step } else { Step::Wait(blockers) }
@@ -172,7 +175,7 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
         if view.replica.needs_new_id && !view.waits.stores {
             return Step::Start(Origin::Empty);
         }
-        return unless_blocked(waiting::first_write(view, policy), Step::Stay);
+        return unless_blocked(waiting::first_write(view), Step::Stay);
     }
     if own.follows {
         return Step::Stay;

@@ -37,6 +37,7 @@ use crate::{
     admission::MemberMemory,
     core::{Core as _, Outbox},
     discovery::Abilities,
+    discovery::known_data::StoreRole,
     ids::{PeerId, RequestId},
     raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, Role, Seat},
     rng::Rng,
@@ -73,7 +74,9 @@ pub(super) struct LocalMember {
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
     pub(super) withdrawn: bool,
     /// The value of the last [`Report::KeptStore`](super::Report::KeptStore).
-    pub(super) keeps_data: Option<bool>,
+    pub(super) store_role: Option<StoreRole>,
+    /// GRP-180: true while the last decision lacked only stated founders.
+    needs_founders: bool,
     /// The abilities that a member needs to apply this replica's log (COL-15, QUE-21).
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
@@ -113,7 +116,8 @@ impl LocalMember {
             leaving: Leaving::No,
             retention: Retention::default(),
             withdrawn: false,
-            keeps_data: None,
+            store_role: None,
+            needs_founders: false,
             required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
             replaced_by: None,
@@ -395,6 +399,8 @@ impl LocalMember {
             Some(Rejection::StoreFailed)
         } else if !self.config.can_vote && !self.options.writes_without_vote {
             Some(Rejection::ReadOnly)
+        } else if self.needs_founders {
+            Some(Rejection::UnstatedFounders)
         } else {
             (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed)
         };

@@ -4,7 +4,7 @@
 //! a deletion needs its tombstone stored, for example. `docs/internals/hosting-groups.md` says which
 //! feature needs which. Unlike `Input` and `Output`, these enums can gain variants.
 
-use alloc::{string::String, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::{
     collections::Session,
     discovery::{
         Abilities, SearchObstacles,
-        known_data::{KnownStore, StoreTag},
+        known_data::{KnownStore, StoreRole, StoreTag},
     },
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
@@ -37,8 +37,12 @@ pub enum Fact {
     AwaitingSeeds(Option<MissingSeeds>),
     /// A peer has begun or ceased to refuse this node, which may change a status (GRP-99).
     Refusals,
-    /// What may hide a cluster from the search. With autopilot, it delays a bootstrap (GRP-162).
+    /// What may hide a cluster from the search. It delays a bootstrap (GRP-162).
     Obstacles(SearchObstacles),
+    /// The processes of this host that run, and do not answer. A bootstrap awaits them (GRP-182).
+    SilentProcesses(BTreeSet<PeerId>),
+    /// The seeds have shown that the network was founded (DISC-82).
+    Founded,
     /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
     Options {
         /// The id of the group.
@@ -333,7 +337,7 @@ pub enum Fact {
     },
     /// The driver responds to [`Report::RepeatSearch`], so automatic recoveries wait for that (GRP-172).
     RepeatsSearch,
-    /// The number of [`Report::ConfirmSeeds`] that a majority of the seeds has answered. Once this is
+    /// The number of [`Report::ConfirmSeeds`] that enough seeds have answered. Once this is
     /// reported, each bootstrap waits for a further one (GRP-174).
     SeedsConfirmed(u64),
     /// The time that the node's shutdown has left. A handover that makes progress may use it instead
@@ -628,24 +632,26 @@ pub enum Report {
     /// A member of this node has commands for the first time. Only a driver that advertises this in the
     /// node's record gets it (GRP-164).
     HasCommands,
-    /// Whether peers should remember the store of a durable member with autopilot. Only a driver that
-    /// lists such stores in the node's record gets this and the next two reports (GRP-166).
+    /// Whether peers should remember the store of a durable member. Only a driver that
+    /// lists such stores in the node's record gets this and the next three reports (GRP-166).
     KeptStore {
         /// The id of the group.
         group: GroupId,
-        /// True if the store has commands that the group relies on.
-        keeps_data: bool,
+        /// What the store is to its group.
+        role: StoreRole,
         /// The tag to list if the group is in a zone.
         zone: StoreTag,
     },
     /// The stores of departed peers that the node's record should list from now on (GRP-168).
     DepartedStores(Vec<KnownStore>),
+    /// The node's record should say from now on that the network was founded (DISC-82).
+    Founded,
     /// The stores of peers that the driver should save, in place of the earlier ones (GRP-169).
     KnownStores(Vec<KnownStore>),
     /// Asks the driver to read its address sources again, and then to report [`Fact::Looking`] with
     /// `false`. Needs [`Fact::RepeatsSearch`].
     RepeatSearch,
-    /// Asks for a sync with a majority of the seeds, and then for [`Fact::SeedsConfirmed`]. A node
+    /// Asks for a sync with the seeds, and then for [`Fact::SeedsConfirmed`]. A node
     /// handles this itself.
     ConfirmSeeds,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
@@ -695,6 +701,8 @@ pub struct MemberOptions {
     pub autopilot: bool,
     /// The member does not bootstrap until this node or a peer has stored commands (GRP-165).
     pub existing_network: bool,
+    /// The member does not bootstrap unless its group has founders (GRP-180).
+    pub requires_founders: bool,
     /// The set of hosts that may fail together with this one. Voters are spread over such sets
     /// (RAFT-40).
     pub failure_domain: Option<UniqueId>,

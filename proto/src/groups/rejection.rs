@@ -87,4 +87,51 @@ pub enum Rejection {
         "this node already has the group or collection open without this handle's `require` or `require_ticket`; give the first handle the same requirements, or clone that handle"
     )]
     OtherRequirements,
+    /// The group is new, and this node could not tell whether other hosts start it too; see
+    /// [`Blocked::UnstatedFounders`](super::Blocked::UnstatedFounders).
+    #[error(
+        "this node may meet other hosts but has no seeds, so it starts a new group only with founders; \
+         set `with_founders` or MOSAIK_FOUNDERS to a majority of the members (1 for a single node), or \
+         give all nodes the same seeds (`with_bootstrap`)"
+    )]
+    UnstatedFounders,
+    /// The command timed out while the group waited to bootstrap. A retry succeeds once the wait has ended.
+    #[error(
+        "the group has not started, because it waits for {0}. The log, `status().blocked` and `mosaik \
+         why` have the details"
+    )]
+    Awaiting(Awaited),
+}
+
+/// What a group without writes waits for. Its [`Blocked`](super::Blocked) status has the details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum Awaited {
+    /// See [`Blocked::AwaitingSeeds`](super::Blocked::AwaitingSeeds).
+    #[error("its seeds; start or reconnect them, or remove those that are gone from the list")]
+    Seeds,
+    /// See [`Blocked::AwaitingStores`](super::Blocked::AwaitingStores).
+    #[error(
+        "a node that has its data on disk; open it there or, if that data is lost, run `mosaik recover \
+         --group NAME` (or call `recover`)"
+    )]
+    Stores,
+    /// See [`Blocked::AwaitingMembers`](super::Blocked::AwaitingMembers).
+    #[error(
+        "a member or a suspended process of this host that may have its data; reconnect, resume or \
+         end it, or run `mosaik recover --group NAME` (or call `recover`)"
+    )]
+    Members,
+    /// See [`Blocked::AwaitingNetwork`](super::Blocked::AwaitingNetwork).
+    #[error(
+        "the existing network (`with_existing_network`); start a node that has data, or run `mosaik \
+         recover --group NAME` (or call `recover`)"
+    )]
+    Network,
+    /// See [`Blocked::OutsideZone`](super::Blocked::OutsideZone).
+    #[error("a valid ticket for its zone; give this node one")]
+    Zone,
+    /// See [`Blocked::AwaitingDht`](super::Blocked::AwaitingDht).
+    #[error("the DHT; check that UDP traffic reaches its bootstrap nodes")]
+    Dht,
 }

@@ -23,6 +23,10 @@ impl RootCause<'_> {
             Blocked::AwaitingMembers(peers) | Blocked::Copied { missing: peers } => {
                 self.first_refused(peers.iter().copied(), cx)
             }
+            // A holder that this member refuses is awaited only for a while.
+            Blocked::AwaitingStores { peers, timeout: None, .. } => {
+                self.first_refused(peers.iter().copied(), cx)
+            }
             Blocked::NoQuorum { .. } | Blocked::NoLeader | Blocked::HistoryAway { .. } => {
                 self.refused_voter(cx).or_else(|| {
                     let elects = blocked == Blocked::NoLeader && self.has_voting_peer();

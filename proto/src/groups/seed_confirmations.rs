@@ -1,4 +1,4 @@
-//! The confirmation of the seeds that precedes a bootstrap with the preset (GRP-174).
+//! The confirmation of the seeds that precedes a bootstrap (GRP-174).
 
 use alloc::{collections::BTreeSet, vec::Vec};
 

@@ -351,7 +351,9 @@ impl View<'_> {
     }
 
     fn awaits_data(&self) -> bool {
-        self.waits_for(Blocker::Stores) || self.waits_for(Blocker::Network)
+        [Blocker::Stores, Blocker::Network, Blocker::UnstatedFounders]
+            .into_iter()
+            .any(|blocker| self.waits_for(blocker))
     }
 
     /// Returns the status for the most telling of the reasons why this member starts no history.
@@ -364,11 +366,10 @@ impl View<'_> {
             None
         } else if self.waits_for(Blocker::Seeds) {
             self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(|| self.obstacle.clone())
-        } else if self.waits_for(Blocker::Stores)
-            && (!self.waits_for(Blocker::Network) || self.bonds.awaited_stores().next().is_some())
-        {
-            let peers = self.bonds.awaited_stores().collect();
-            Some(Blocked::AwaitingStores { peers, timeout: self.config.timing.dead_voter_timeout })
+        } else if self.waits_for(Blocker::Stores) {
+            Some(self.bonds.awaited_stores(self.config))
+        } else if self.waits_for(Blocker::UnstatedFounders) {
+            Some(Blocked::UnstatedFounders)
         } else if self.waits_for(Blocker::Members) && self.bonds.awaited().len() > 0 {
             Some(Blocked::AwaitingMembers(self.bonds.awaited().collect()))
         } else {

@@ -66,6 +66,14 @@ impl Cx<'_> {
         }
     }
 
+    /// Sends the floors to the connected peers again, because an operator has raised one.
+    pub(super) fn resend_floors(&mut self) {
+        self.shared.tombstones.deliveries.values_mut().for_each(|it| it.has_floors = false);
+        for peer in self.shared.links.keys().copied().collect::<Vec<_>>() {
+            self.send_tombstones(peer);
+        }
+    }
+
     /// Sends a peer the tombstones that are due, and connects to it if its record names one.
     pub(super) fn send_tombstones(&mut self, peer: PeerId) {
         self.send_leases(peer);

@@ -141,14 +141,16 @@ pub const GROUPS: usize = 4_096;
 pub const STORED_GROUPS: usize = 256;
 /// The distinct stores of the peers in its catalog that a node keeps track of.
 pub(crate) const KNOWN_STORES: usize = 4_096;
-/// The stores of departed peers that a node remembers: the whole list of one. They take 8 KiB.
-pub(crate) const DEPARTED_STORES: usize = STORED_GROUPS + 1;
-/// How long the store of a departed peer is remembered.
-pub(crate) const DEPARTED_STORE_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// The stores of departed peers that a node remembers.
+pub(crate) const DEPARTED_STORES: usize = 1_024;
+/// Those that a record passes on: the whole list of one peer. They take 8 KiB.
+pub(crate) const LISTED_DEPARTED_STORES: usize = STORED_GROUPS + 1;
+/// How long after its holder's departure a store that names no group still delays new groups.
+pub(crate) const UNNAMED_STORE_LIFE: Duration = Duration::from_secs(24 * 3600);
 /// The nodes of a network that list such stores in their records.
 pub(crate) const STORE_WITNESSES: usize = 32;
 /// The time in which changes of the known stores are collected for one write to the disk.
-pub(crate) const KNOWN_STORES_SAVE: Duration = Duration::from_secs(1);
+pub(crate) const KNOWN_STORES_SAVE: Duration = Duration::from_millis(200);
 /// How long a bootstrap still waits for a peer that stopped advertising its store: time for the
 /// advertisement within a zone to arrive.
 pub const STORED_GRACE: Duration = Duration::from_secs(2);

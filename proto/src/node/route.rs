@@ -351,6 +351,9 @@ impl Router {
             let fact = groups::Fact::SeedsConfirmed(count);
             self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
         }
+        if now.is_founded != before.is_founded {
+            self.queue.push_front(Groups(groups::CoreInput::Fact(groups::Fact::Founded)));
+        }
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
             let request = streams::Request::Searching(looking);
@@ -371,7 +374,9 @@ impl Router {
         } else {
             [obstacles, looking, seeds]
         };
-        for fact in facts.into_iter().flatten().rev() {
+        let processes = (now.silent_processes != before.silent_processes)
+            .then_some(groups::Fact::SilentProcesses(now.silent_processes));
+        for fact in processes.into_iter().chain(facts.into_iter().flatten()).rev() {
             self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
         }
     }

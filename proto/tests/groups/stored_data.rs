@@ -69,7 +69,8 @@ fn grp_91_empty_members_wait_for_a_store_that_opens_late() {
         let stored = if seed < 4 { StoredGroup::Id(group()) } else { StoredGroup::Unlisted };
         start_empty_hosts(&mut cluster, stored, seed % 2 == 1);
         let new = cluster.execute(1);
-        cluster.run(20 * SECOND);
+        // Only the wait for an unnamed store has a timeout.
+        cluster.run(if seed < 4 { 600 * SECOND } else { 20 * SECOND });
         assert!(waits(&cluster) && !cluster.committed(1, new), "{}", cluster.describe());
         reopen(&mut cluster);
         settles(&mut cluster, "one cluster", 5 * SECOND, &[old]);
@@ -77,10 +78,10 @@ fn grp_91_empty_members_wait_for_a_store_that_opens_late() {
 }
 
 #[test]
-fn grp_91_a_store_that_opens_after_the_timeout_still_wins() {
+fn grp_91_an_unnamed_store_that_opens_after_the_timeout_still_wins() {
     for seed in 0..6 {
         let (mut cluster, old) = closed_store(seed);
-        start_empty_hosts(&mut cluster, StoredGroup::Id(group()), seed % 2 == 1);
+        start_empty_hosts(&mut cluster, StoredGroup::Unlisted, seed % 2 == 1);
         cluster.run(59 * SECOND);
         assert!(waits(&cluster));
         cluster.run(10 * SECOND);

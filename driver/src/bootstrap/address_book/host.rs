@@ -296,7 +296,7 @@ impl AddressBook for HostBook {
         let token = {
             let requests = &mut *lock(&self.inner.requests);
             let token = requests.token();
-            requests.networks.insert(token, (network, self.details));
+            requests.networks.insert(token, (network, self.details.clone()));
             token
         };
         self.set(token, Some(record));
@@ -364,13 +364,14 @@ impl Inner {
             .collect();
         let own = files.nodes.values().map(|node| node.name.clone()).collect();
         let mut records = 0;
-        self.read("", &own, |Contents { record, .. }, same_netns| {
+        self.read("", &own, |Contents { record, details, .. }, same_netns| {
             records += 1;
-            if same_netns
-                && let Some(listing) = record.network.and_then(|network| listed.get_mut(&network))
-                && !record.addrs.is_empty()
-            {
-                listing.entry(record.peer).or_default().extend(record.addrs);
+            let is_reachable = same_netns && !record.addrs.is_empty();
+            let Some(network) = record.network.filter(|_| is_reachable) else { return };
+            for id in details.member_ids.iter().chain([&network]) {
+                if let Some(listing) = listed.get_mut(id) {
+                    listing.entry(record.peer).or_default().extend(&record.addrs);
+                }
             }
         });
         // Reuse the `Arc` of an unchanged listing, so that subscriptions can compare by pointer.
@@ -391,7 +392,7 @@ impl Inner {
         let dir = self.directories.create_first()?;
         let (record, network, netns) = (node.record.clone(), node.network, self.netns.clone());
         let inspection_key = node.details.inspection_key.filter(|_| directories::hides_files(dir));
-        let details = Details { inspection_key, ..node.details };
+        let details = Details { inspection_key, ..node.details.clone() };
         let text = file::compose(&Contents { record, network, netns, details });
         let name = node.name.successor();
         let locked_file = file::write(dir, &name, &text)?;

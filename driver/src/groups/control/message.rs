@@ -239,6 +239,7 @@ impl GroupState {
                 | Blocked::AwaitingStores { .. }
                 | Blocked::Copied { .. }
                 | Blocked::OutsideZone
+                | Blocked::UnstatedFounders
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,

@@ -137,6 +137,7 @@ fn reason(view: &View) -> &'static str {
         | Blocked::NeedsRecovery { .. }
         | Blocked::DeletedElsewhere { .. } => "no_quorum",
         Blocked::Founders
+        | Blocked::UnstatedFounders
         | Blocked::AwaitingNetwork
         | Blocked::HistoryAway { .. }
         | Blocked::AwaitingSeeds(_)

@@ -4,7 +4,7 @@ use std::fmt;
 
 use mosaik_proto::{
     PeerId,
-    groups::{Blocked, Rejection, Status},
+    groups::{Awaited, Blocked, Rejection, Status},
 };
 
 /// A member does not know which voters had a disk, and a restart brings back only those.
@@ -94,6 +94,12 @@ pub(crate) const fn timeout_cause(status: &Status) -> Rejection {
     match &status.blocked {
         Some(Blocked::Refused { refusal, .. }) => Rejection::NotAdmitted(*refusal),
         Some(Blocked::Alone) if !status.can_vote => Rejection::NoMembers,
+        Some(Blocked::AwaitingSeeds(_)) => Rejection::Awaiting(Awaited::Seeds),
+        Some(Blocked::AwaitingStores { .. }) => Rejection::Awaiting(Awaited::Stores),
+        Some(Blocked::AwaitingMembers(_)) => Rejection::Awaiting(Awaited::Members),
+        Some(Blocked::AwaitingNetwork) => Rejection::Awaiting(Awaited::Network),
+        Some(Blocked::OutsideZone) => Rejection::Awaiting(Awaited::Zone),
+        Some(Blocked::AwaitingDht { .. }) => Rejection::Awaiting(Awaited::Dht),
         _ => Rejection::Offline,
     }
 }

@@ -13,6 +13,7 @@ use mosaik_proto::{
     discovery::{Draft, StoredGroup},
     ids::{GroupId, UniqueId},
     internal::{
+        abilities,
         closed_stores::Summary,
         known_data::{self, KnownStore, StoreTag},
         sorted::{SortedMap, SortedSet},
@@ -23,7 +24,7 @@ use mosaik_storage::internal::{Background, Directory};
 
 use crate::{
     data_dir::{
-        known_stores_file,
+        copy_mark, known_stores_file,
         schema::{Record, has_commands},
         store_label::{About, Label, StoreKind, store_id},
         store_removal,
@@ -43,6 +44,10 @@ pub(crate) struct StoredGroups {
     /// The items of eventual collections, which get the room that groups leave. At most
     /// [`limits::STORED_GROUPS`].
     eventual: SortedMap<GroupId, StoredGroup>,
+    /// The stores that are marked as a reader's copy.
+    copies: BTreeSet<GroupId>,
+    /// True if the directory had stores at the start that an operator has set aside.
+    has_forgotten: bool,
     /// True once the program has opened a durable group.
     pub(crate) has_opened: bool,
     /// The open groups that have commands while this node is outside their zone (GRP-91).
@@ -107,7 +112,10 @@ impl StoredGroups {
         entry.set_stored_groups(self.advertised());
         // A network whose groups were all deleted still exists.
         if self.stores.values().any(Store::is_closed) || !self.tombstones.tombstones.is_empty() {
-            known_data::set_has_commands(entry);
+            known_data::set_flag(entry, abilities::HAS_COMMANDS);
+        }
+        if self.has_forgotten {
+            known_data::set_flag(entry, abilities::FORGOT_STORES);
         }
     }
 
@@ -120,6 +128,15 @@ impl StoredGroups {
     /// Sets the tag under which peers should remember an open store. Returns true if that changed.
     pub(crate) fn set_tag(&mut self, group: &GroupId, tag: Option<StoreTag>) -> bool {
         self.stores.get_mut(group).is_some_and(|it| std::mem::replace(&mut it.tag, tag) != tag)
+    }
+
+    /// Sets whether an open store is a reader's copy. Returns true if that changed.
+    pub(crate) fn set_copy(&mut self, group: GroupId, is_copy: bool) -> bool {
+        if is_copy { self.copies.insert(group) } else { self.copies.remove(&group) }
+    }
+
+    pub(crate) fn is_copy(&self, group: &GroupId) -> bool {
+        self.copies.contains(group)
     }
 
     /// Returns what to advertise. Closed stores come first, because nothing else reveals them.
@@ -247,6 +264,7 @@ impl StoredGroups {
 
     /// Records that a store was removed. Returns true if it was known.
     pub(crate) fn on_removed(&mut self, name: &GroupId) -> bool {
+        self.copies.remove(name);
         self.stores.remove(name).is_some() | self.eventual.remove(name).is_some()
     }
 
@@ -261,6 +279,8 @@ impl StoredGroups {
         let Some((name, family, store)) = found else { return false };
         if family.is_none_or(|family| group.family() == Some(group.key.group_of(&family))) {
             // The store of another version of the types is about to be renamed.
+            let is_copy = self.copies.remove(&name);
+            self.set_copy(group.id, is_copy);
             self.stores.remove(&name);
         } else {
             // The store of other types stays, and the program is no longer expected to open it.
@@ -278,8 +298,11 @@ impl StoredGroups {
         let of_peers = known_stores_file::load(&Directory::read_only(dir));
         let mut found = Self { tombstones, of_peers, ..Self::default() };
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-            let Some(name) = store_id(&entry.file_name()) else { continue };
             let path = entry.path();
+            found.has_forgotten |= store_removal::is_aside(&path);
+            let Some(name) = store_id(&entry.file_name()) else { continue };
+            let is_copy = copy_mark::is_set(&path);
+            found.set_copy(name, is_copy);
             let item = match About::read(&path).kind() {
                 Some(StoreKind::Eventual) => continue,
                 Some(StoreKind::ListedEventual) => {
@@ -294,7 +317,7 @@ impl StoredGroups {
             if found.stores.len() > limits::STORED_GROUPS || is_large(&path) || has_commands(&path)
             {
                 let family = Record::read(&path).map(|record| record.family);
-                let tag = Some(match item {
+                let tag = (!is_copy).then(|| match item {
                     StoredGroup::Id(key) => StoreTag::of_key(&key),
                     _ => StoreTag::IN_ZONE,
                 });

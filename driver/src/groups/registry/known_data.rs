@@ -4,14 +4,16 @@
 use std::sync::{Arc, Mutex};
 
 use mosaik_proto::{
+    discovery::Abilities,
     groups::Fact,
-    internal::known_data::{self, KnownStore, StoreTag},
+    ids::GroupId,
+    internal::known_data::{self, KnownStore, StoreRole, StoreTag},
 };
 use mosaik_storage::internal::Directory;
 
 use super::{Registry, deletion::NO_GROUP};
 use crate::{
-    data_dir::known_stores_file,
+    data_dir::{copy_mark, known_stores_file},
     groups::{config::GroupConfig, persist::stored_groups},
     shared::Shared,
     sync::{event_source::Source, watch::lock},
@@ -42,27 +44,41 @@ impl SavedStores {
 }
 
 impl Registry {
-    /// GRP-164: advertises that this node has stored commands.
-    pub(in crate::groups) fn on_commands(&self) {
-        // The flag takes no room in the record.
-        let _ = self.shared.edit(known_data::set_has_commands);
-    }
-
-    /// GRP-88: advertises that this node has refused to open a log.
-    pub(in crate::groups) fn on_refused_log(&self) {
-        let _ = self.shared.edit(known_data::set_refused_log);
+    /// Adds a flag to this node's record.
+    pub(in crate::groups) fn set_flag(&self, flag: Abilities) {
+        // A flag takes no room, so this cannot fail.
+        let _ = self.shared.edit(|entry| known_data::set_flag(entry, flag));
     }
 
     /// GRP-166: lists or withdraws the tag of an open store.
     pub(in crate::groups) fn on_kept_store(
-        &self,
+        self: &Arc<Self>,
         group: &GroupConfig,
-        keeps_data: bool,
+        role: StoreRole,
         zone: StoreTag,
     ) {
         let tag =
             if group.is_zoned() { zone } else { StoreTag::of_key(&stored_groups::key(group)) };
-        self.change_stored(|stored| stored.set_tag(&group.id, keeps_data.then_some(tag)));
+        let tag = (role == StoreRole::Data).then_some(tag);
+        self.change_stored(|stored| stored.set_tag(&group.id, tag));
+        if group.store_dir.is_some()
+            && self.stored(|it| it.set_copy(group.id, role == StoreRole::Copy))
+        {
+            let this = Arc::clone(self);
+            let group = group.id;
+            self.shared.background.run(move || this.save_copy_mark(group));
+        }
+    }
+
+    /// Records whether a store is a reader's copy, which the next start cannot tell from its log.
+    fn save_copy_mark(&self, group: GroupId) {
+        let _writing = lock(&self.known_stores.writing);
+        let is_copy = self.stored(|stored| stored.is_copy(&group));
+        if let Some(dir) = &self.shared.data_dir
+            && let Err(error) = copy_mark::set(&dir.dir().join(group.to_string()), is_copy)
+        {
+            tracing::debug!(%group, %error, "cannot record whether the store is a reader's copy");
+        }
     }
 
     /// GRP-168: lists the stores of departed peers. A full record leaves that to other nodes.

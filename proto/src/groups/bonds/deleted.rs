@@ -86,7 +86,9 @@ impl Bonds {
             return Ok(());
         }
         self.awaited.remove(peer);
-        self.stored.on_bonded(peer);
+        if let Some(entry) = cx.env.catalog.get(peer) {
+            self.stored.on_deleted_lineage(entry);
+        }
         Err(CloseCode::GROUP_NOT_FOUND)
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::key::{GroupKey, Prover};
 use crate::{
-    discovery::{PeerEntry, StoredGroup},
+    discovery::{Abilities, PeerEntry, StoredGroup, known_data::StoreTag},
     groups::{GroupConfig, Tombstone, context::Cx},
     ids::{GroupId, PeerId, UniqueId},
     raft::Lineage,
@@ -20,21 +20,28 @@ pub(super) struct Identity {
     /// The id that all groups of this key share. A node knows it for a store that it has not
     /// opened, whichever version of a collection's types wrote that store.
     key: GroupId,
+    /// The tag of that id, and then those of the legacy ids, which stores without a label have.
+    tags: Vec<StoreTag>,
 }
 
 impl Identity {
     pub(super) fn new(config: &GroupConfig) -> Self {
         let provers = alloc::vec![Prover::new(config.id, &config.secret)];
         let key = GroupKey::new(config.secret).group_of(&UniqueId::zero());
-        Self { group: config.id, provers, key }
+        Self { group: config.id, provers, key, tags: alloc::vec![StoreTag::of_key(&key)] }
     }
 
     pub(super) fn add_legacy_id(&mut self, former: GroupId, config: &GroupConfig) {
         self.provers.push(Prover::new(former, &config.secret));
+        self.tags.push(StoreTag::of_key(&former));
     }
 
     pub(super) const fn key(&self) -> UniqueId {
         self.key
+    }
+
+    pub(super) fn tags(&self) -> &[StoreTag] {
+        &self.tags
     }
 
     pub(super) fn prover(&self, id: GroupId) -> Option<Prover> {
@@ -61,6 +68,22 @@ impl Identity {
         deleted.is_some_and(|at| cx.env.catalog.get(peer).is_some_and(|entry| entry.wall() < at))
     }
 
+    /// True if a record shows that its peer has this very group on its disk, and not just a copy.
+    pub(super) fn keeps_data(&self, entry: &PeerEntry) -> bool {
+        // A tag stands for all groups of a key, so the record has to name the group too.
+        let has_tag = |tag| self.tags.contains(&tag);
+        if self.names_store(entry) {
+            !entry.abilities().has(Abilities::FIRST_VOTERS)
+                || entry.kept_stores().any(|tag| has_tag(tag) || tag == StoreTag::UNLISTED)
+        } else {
+            self.common(entry).is_some() && entry.kept_stores().any(has_tag)
+        }
+    }
+
+    pub(super) fn may_keep_data(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+        self.keeps_data(entry) || self.lists_unnamed_store(entry, own)
+    }
+
     pub(super) fn may_store(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
         self.names_store(entry) || self.lists_unnamed_store(entry, own)
     }
@@ -76,7 +99,7 @@ impl Identity {
         shows_group && entry.stores(&StoredGroup::InZone.id())
     }
 
-    pub(super) fn names_store(&self, entry: &PeerEntry) -> bool {
+    fn names_store(&self, entry: &PeerEntry) -> bool {
         entry.stores(&self.key) || self.provers.iter().any(|it| entry.stores(&it.group))
     }
 }

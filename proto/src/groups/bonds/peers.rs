@@ -3,14 +3,12 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use super::{
-    Bonds, Peer, awaited::AwaitedPeers, bond::Bond, departed::DepartedWait, frames::Announcement,
-};
+use super::{Bonds, Peer, bond::Bond, frames::Announcement, stored};
 use crate::{
     authorization::Stage,
-    discovery::PeerEntry,
+    discovery::{PeerEntry, known_data::padded},
     groups::{
-        GroupConfig,
+        Blocked, DeletionClaim, GroupConfig,
         context::{Cx, Timer},
     },
     ids::PeerId,
@@ -158,6 +156,8 @@ impl Bonds {
             && !self.mine().is_some_and(Announcement::is_durable);
         if !announced.left && announced.holds && (announced.commands > 0 || guest) {
             self.awaited.add(peer, now);
+        } else if !announced.can_vote && !announced.holds {
+            self.awaited.excuse(peer);
         }
     }
 
@@ -168,79 +168,92 @@ impl Bonds {
         self.awaited.peers()
     }
 
-    /// GRP-56, GRP-91: ends the waits for members and stores that are due.
-    pub(in crate::groups) fn expire_awaited(&mut self, config: &GroupConfig, cx: &mut Cx<'_>) {
-        let writers = 1 + self.peers().filter(|(_, announced)| announced.can_vote).count();
-        // Only a wait that is still running can be renewed.
-        self.stored.renew_for_tickets(writers, &self.identity, &self.admission, cx);
-        self.stored.expire(&self.identity, cx);
-        self.awaited.expire(writers, config, cx);
-    }
-
-    /// Stops waiting for any peer.
-    pub(in crate::groups) fn clear_awaited(&mut self) {
-        self.awaited = AwaitedPeers::default();
-        self.stored.clear();
-        self.departed.cancel();
-    }
-
-    /// Returns the peers that a bootstrap and the first command wait for.
-    pub(in crate::groups) fn awaited_stores(&self) -> impl Iterator<Item = PeerId> + '_ {
-        self.stored.awaited()
-    }
-
-    pub(in crate::groups) fn awaits_store(&self) -> bool {
-        self.stored.awaited().next().is_some() || self.departed.is_running()
-    }
-
-    /// Returns true if a peer with a store did not join in time.
-    pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
-        self.stored.has_expired() || self.departed.has_expired()
-    }
-
-    /// GRP-132: returns the peers without a bond that may have a store of the group.
-    pub(in crate::groups) fn peers_with_stores(&self, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
-        let is_bonded = |peer: &PeerId| self.get(peer).is_some();
-        self.stored.holders(is_bonded, &self.identity, &self.admission, cx)
-    }
-
-    /// Returns true if a peer has shown what it stores, or an operator chose to continue without it.
-    pub(in crate::groups) fn is_store_settled(&self, peer: &PeerId) -> bool {
-        self.stored.is_settled(peer)
-    }
-
-    /// Returns true if this peer may have a store of the group, and is not tracked yet or may have
-    /// got its ticket.
-    pub(in crate::groups) fn is_new_store(
-        &self,
-        entry: &PeerEntry,
-        own: Option<&PeerEntry>,
-    ) -> bool {
-        self.stored.is_new(entry, own, &self.identity)
-    }
-
-    /// Starts to wait for the peers in the catalog that advertise a store of the group.
-    pub(in crate::groups) fn note_stores(&mut self, cx: &mut Cx<'_>) {
-        let catalog = cx.env.catalog;
-        for entry in catalog.peers().filter(|entry| entry.has_stores()) {
-            let is_bonded = self.get(&entry.id()).is_some();
-            self.stored.note(entry, is_bonded, &self.identity, &self.admission, cx);
+    /// GRP-56: begins and ends the waits for members.
+    pub(in crate::groups) fn update_awaited(
+        &mut self,
+        config: &GroupConfig,
+        is_blank: bool,
+        cx: &Cx<'_>,
+    ) {
+        self.awaited.expire(self.writers(), config, cx);
+        if is_blank {
+            self.awaited.await_processes(config, &self.identity, cx);
         }
     }
 
-    /// Begins, continues or ends the wait of a member without commands.
-    pub(in crate::groups) fn await_departed_stores(
+    /// GRP-91: begins and ends the waits for stores, for a member without commands.
+    pub(in crate::groups) fn await_stores(
         &mut self,
         config: &GroupConfig,
         has_leader: bool,
         cx: &mut Cx<'_>,
     ) {
-        self.departed.update(self.identity.key(), config, has_leader, cx);
+        let member = stored::Member {
+            config,
+            identity: &self.identity,
+            admission: &self.admission,
+            bonded: self.peers().map(|(peer, _)| padded(peer.as_bytes())).collect(),
+            writers: self.writers(),
+            has_leader,
+        };
+        self.stored.update(&member, cx);
     }
 
-    /// Forgets that wait, because the member has commands.
-    pub(in crate::groups) fn forget_departed_stores(&mut self) {
-        self.departed = DepartedWait::default();
+    /// Forgets those waits, because the member has commands.
+    pub(in crate::groups) fn forget_stores(&mut self) {
+        self.stored = stored::StoredPeers::default();
+    }
+
+    /// GRP-181: ends all waits on an operator's request, and those of other nodes for the same stores.
+    pub(in crate::groups) fn give_up_absent_data(&mut self, cx: &mut Cx<'_>) {
+        self.awaited.clear();
+        if let Some(listed) = self.stored.override_waits() {
+            cx.give_up_stores(DeletionClaim::tag_of(&self.key()), listed);
+        }
+    }
+
+    /// Returns true if an operator chose to continue without the stores of others.
+    pub(in crate::groups) const fn is_overridden(&self) -> bool {
+        self.stored.is_overridden()
+    }
+
+    pub(in crate::groups) fn awaits_store(&self) -> bool {
+        self.stored.is_waiting()
+    }
+
+    /// Returns the status that names the holders of the awaited stores.
+    pub(in crate::groups) fn awaited_stores(&self, config: &GroupConfig) -> Blocked {
+        self.stored.status(config.timing.dead_voter_timeout)
+    }
+
+    /// Returns true if the member continues although a store may exist.
+    pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
+        self.stored.has_given_up()
+    }
+
+    /// Returns true if a record claims a store that a member without commands would wait for.
+    pub(in crate::groups) fn may_await(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+        self.identity.may_keep_data(entry, own)
+    }
+
+    /// GRP-132: returns the peers without a bond that may have a closed store of the group.
+    pub(in crate::groups) fn peers_with_stores(&self, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
+        let catalog = cx.env.catalog;
+        let own = catalog.local().map(|own| own.entry());
+        let holders = catalog.peers().filter(|entry| self.identity.may_store(entry, own));
+        let mut peers: BTreeSet<PeerId> = holders.map(PeerEntry::id).collect();
+        peers.retain(|peer| {
+            // The record of a connected peer is current, whatever its clock says.
+            let is_current =
+                cx.shared.links.contains_key(peer) || !self.identity.predates_deletion(peer, cx);
+            is_current && self.get(peer).is_none() && self.admission.would_admit(peer, cx)
+        });
+        peers
+    }
+
+    /// Returns the number of connected writers, including this member.
+    fn writers(&self) -> usize {
+        1 + self.peers().filter(|(_, announced)| announced.can_vote).count()
     }
 
     /// Returns true if peers may have the group without showing it to this node.

@@ -1,251 +1,216 @@
-//! Tracks the peers that have the group on their disk but have not joined it yet (GRP-91).
+//! Collects the claims of peers, present or departed, that they have the group on their disk (GRP-91).
+//! [`StoreWait`] decides how long each is awaited.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{string::ToString as _, vec::Vec};
 use core::time::Duration;
 
 use super::{admission::Admission, identity::Identity};
 use crate::{
+    Short,
     authorization::{Denial, Stage},
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        known_data::{HolderId, KnownStore, StoreTag, padded},
+    },
     groups::{
-        GroupConfig,
-        context::{Cx, UnnamedWait},
+        Blocked, GroupConfig,
+        context::Cx,
+        lifecycle::{Claim, Stopwatch, StoreWait, Verdict},
     },
     ids::PeerId,
     limits,
-    support::sorted::SortedMap,
-    time::Instant,
+    support::sorted::{SortedMap, SortedSet},
+    time::UnixMillis,
 };
 
-/// The peers that advertise a store of the group.
-#[derive(Debug)]
+/// The stores that a member without commands knows of.
+#[derive(Debug, Default)]
 pub(super) struct StoredPeers {
-    timeout: Duration,
-    waits: SortedMap<PeerId, Wait>,
-    /// The peers in `waits` that lack a ticket (GRP-91).
-    unadmitted: BTreeSet<PeerId>,
-    /// The common end of their waits, once one has begun.
-    unadmitted_until: Option<Instant>,
+    /// A peer's claim outlasts its record, because it may be restarting.
+    holders: SortedMap<HolderId, Holder>,
+    wait: StoreWait,
+    /// True if an operator chose to continue without any store.
+    is_overridden: bool,
 }
 
-/// The wait for one peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
-    Until {
-        since: Instant,
-        at: Instant,
-        /// The peer's incarnation at the start of the wait, if it does not name the store.
-        unnamed: Option<u64>,
-    },
-    /// The peer did not join in time.
-    Expired,
-    /// The peer has joined, or an operator chose to continue without it.
-    Over,
+#[derive(Clone, Copy, Debug)]
+struct Holder {
+    claim: Claim,
+    verdict: Verdict,
+    /// The id of the holder, while it is in the catalog.
+    peer: Option<PeerId>,
+    /// The time of the record that made the claim.
+    listed: UnixMillis,
+    /// Identifies a claim that does not name the group, and so concerns other groups too.
+    unnamed: Option<UnixMillis>,
+}
+
+/// What [`StoredPeers`] has to know about the rest of the member.
+pub(super) struct Member<'a> {
+    pub(super) config: &'a GroupConfig,
+    pub(super) identity: &'a Identity,
+    pub(super) admission: &'a Admission,
+    /// The members with a bond, whose announcements say what they have.
+    pub(super) bonded: SortedSet<HolderId>,
+    /// The number of connected writers, including this member.
+    pub(super) writers: usize,
+    pub(super) has_leader: bool,
 }
 
 impl StoredPeers {
-    pub(super) fn new(config: &GroupConfig) -> Self {
-        Self {
-            timeout: config.timing.dead_voter_timeout,
-            waits: SortedMap::new(),
-            unadmitted: BTreeSet::new(),
-            unadmitted_until: None,
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.is_overridden && self.awaited().next().is_some()
+    }
+
+    /// True if the member continues although a store may exist.
+    pub(super) fn has_given_up(&self) -> bool {
+        let is_given_up = |it: &Holder| it.verdict == Verdict::Expired || self.is_overridden;
+        self.holders.values().any(|it| it.verdict != Verdict::Void && is_given_up(it))
+    }
+
+    pub(super) const fn is_overridden(&self) -> bool {
+        self.is_overridden
+    }
+
+    /// Returns the status of a member that waits.
+    pub(super) fn status(&self, timeout: Duration) -> Blocked {
+        let departed = self.awaited().filter(|(_, it)| it.peer.is_none());
+        let is_endless = self.awaited().any(|(_, it)| it.claim == Claim::Exact);
+        Blocked::AwaitingStores {
+            peers: self.awaited().filter_map(|(_, it)| it.peer).collect(),
+            departed: departed.map(|(id, _)| Short(&id[..]).to_string()).collect(),
+            timeout: (!is_endless).then_some(timeout),
         }
     }
 
-    /// Ends the wait for a peer whose announcement is known.
-    pub(super) fn on_bonded(&mut self, peer: &PeerId) {
-        self.waits.entry(*peer).and_modify(|wait| *wait = Wait::Over);
-        self.unadmitted.remove(peer);
+    /// Ends all waits. Returns the time of the latest claim that was awaited.
+    pub(super) fn override_waits(&mut self) -> Option<UnixMillis> {
+        self.is_overridden = true;
+        self.awaited().map(|(_, it)| it.listed).max()
     }
 
-    /// GRP-91: returns the latest end of a new wait for a peer that lacks a ticket, if one may begin.
-    /// Anybody can claim a store, so such peers share one timeout, and leave room for the others.
-    fn note_unadmitted(&mut self, peer: PeerId, now: Instant) -> Option<Instant> {
-        let end = *self.unadmitted_until.get_or_insert(now + self.timeout);
-        let is_allowed = now < end && self.unadmitted.len() < limits::BONDS / 2;
-        (is_allowed && self.unadmitted.insert(peer)).then_some(end)
+    /// GRP-119: notes that the current record of a peer stands for a deleted lineage.
+    pub(super) fn on_deleted_lineage(&mut self, entry: &PeerEntry) {
+        self.holders.insert(padded(entry.id().as_bytes()), Holder::of_peer(entry, Claim::Deleted));
     }
 
-    /// Ends all waits.
-    pub(super) fn clear(&mut self) {
-        self.waits.values_mut().for_each(|wait| *wait = Wait::Over);
-        self.unadmitted.clear();
-    }
-
-    pub(super) fn awaited(&self) -> impl Iterator<Item = PeerId> + '_ {
-        let waits = self.waits.iter();
-        waits.filter(|(_, wait)| matches!(wait, Wait::Until { .. })).map(|(peer, _)| *peer)
-    }
-
-    pub(super) fn has_expired(&self) -> bool {
-        self.waits.values().any(|wait| *wait == Wait::Expired)
-    }
-
-    pub(super) fn is_settled(&self, peer: &PeerId) -> bool {
-        self.waits.get(peer) == Some(&Wait::Over)
-    }
-
-    pub(super) fn is_new(
-        &self,
-        entry: &PeerEntry,
-        own: Option<&PeerEntry>,
-        identity: &Identity,
-    ) -> bool {
-        let peer = entry.id();
-        (!self.waits.contains_key(&peer) || self.unadmitted.contains(&peer))
-            && identity.may_store(entry, own)
-    }
-
-    /// GRP-132: returns the peers without a bond that may have a store of the group.
-    pub(super) fn holders(
-        &self,
-        is_bonded: impl Fn(&PeerId) -> bool,
-        identity: &Identity,
-        admission: &Admission,
-        cx: &mut Cx<'_>,
-    ) -> BTreeSet<PeerId> {
-        let catalog = cx.env.catalog;
-        let expired = self.waits.iter().filter(|(_, wait)| **wait == Wait::Expired);
-        let mut peers: BTreeSet<PeerId> = expired.map(|(peer, _)| *peer).collect();
-        peers.retain(|peer| !self.unadmitted.contains(peer));
-        for entry in catalog.peers() {
-            let peer = entry.id();
-            // The record of a connected peer is current, whatever its clock says.
-            let is_current =
-                || cx.shared.links.contains_key(&peer) || !identity.predates_deletion(&peer, cx);
-            if peer == cx.me || is_bonded(&peer) || !identity.may_store(entry, own_record(cx)) {
-                peers.remove(&peer);
-            } else if is_current() && admission.would_admit(&peer, cx) {
-                peers.insert(peer);
-            }
-        }
-        peers
-    }
-
-    /// Starts to wait for a peer if it may have a store of the group, and would be admitted or only
-    /// lacks a ticket (GRP-91).
-    pub(super) fn note(
-        &mut self,
-        entry: &PeerEntry,
-        is_bonded: bool,
-        identity: &Identity,
-        admission: &Admission,
-        cx: &mut Cx<'_>,
-    ) {
-        let (peer, now) = (entry.id(), cx.now());
-        if peer == cx.me
-            || self.waits.len() >= limits::BONDS
-            || !self.is_new(entry, own_record(cx), identity)
-        {
-            return;
-        }
-        // GRP-119: an old record names the deleted store. An unnamed item can stand for the next
-        // generation's, because a peer that already lists it signs no new record.
-        let is_old = identity.predates_deletion(&peer, cx);
-        let is_connected = cx.shared.links.contains_key(&peer);
-        if is_old && !(is_connected && identity.lists_unnamed_store(entry, own_record(cx))) {
-            return;
-        }
-        let outcome = admission.check(entry, Stage::New, cx).outcome;
-        let lacks_ticket = matches!(outcome, Err(Denial::Ticket(_)));
-        let is_outside_zone = lacks_ticket && !is_old && identity.has_data_in_zone(entry);
-        let is_named = is_outside_zone || !is_old && identity.names_store(entry);
-        let limit = if outcome.is_ok() || is_outside_zone {
-            self.unadmitted.remove(&peer);
-            now + self.timeout
-        } else if lacks_ticket
-            && (is_named || admission.has_some_tickets(entry, cx))
-            && let Some(end) = self.note_unadmitted(peer, now)
-        {
-            end
-        } else {
-            return;
-        };
-        // A store without a name may belong to any group. One that stays closed delays this node
-        // once, and not every group that the node ever creates. A restart may follow a restore.
-        let (incarnation, timeout) = (entry.update_version().incarnation, self.timeout);
-        let unnamed = (!is_named).then_some(incarnation);
-        let waited = unnamed.map(|it| cx.shared.unnamed_wait(&peer, it)).unwrap_or_default();
-        let at = limit.min(now + timeout.saturating_sub(waited));
-        let wait = if is_bonded { Wait::Over } else { Wait::Until { since: now, at, unnamed } };
-        self.waits.insert(peer, wait);
-    }
-
-    /// GRP-91: restarts the waits for connected peers that have the group open and only lack their
-    /// tickets. As in GRP-56, that does not apply if the `writers` outnumber them.
-    pub(super) fn renew_for_tickets(
-        &mut self,
-        writers: usize,
-        identity: &Identity,
-        admission: &Admission,
-        cx: &mut Cx<'_>,
-    ) {
-        let catalog = cx.env.catalog;
-        let mut holders: Vec<PeerId> = self.awaited().collect();
-        holders.retain(|peer| {
-            cx.shared.links.contains_key(peer)
-                && catalog.get(peer).is_some_and(|entry| identity.has_data_in_zone(entry))
-                && !admission.would_admit(peer, cx)
-        });
-        if holders.len() < writers {
-            return;
-        }
-        let (now, timeout) = (cx.now(), self.timeout);
-        for peer in holders {
-            // The record does not say which group the store belongs to, so the wait has to end.
-            if let Some(Wait::Until { since, at, .. }) = self.waits.get_mut(&peer) {
-                *at = (now + timeout).min(*since + timeout.saturating_mul(limits::TICKET_WAITS));
-            }
-        }
-    }
-
-    /// Ends the waits that are due. A peer that is down is still awaited, as it may be restarting.
-    pub(super) fn expire(&mut self, identity: &Identity, cx: &mut Cx<'_>) {
+    /// Updates the claims and their verdicts.
+    pub(super) fn update(&mut self, member: &Member<'_>, cx: &mut Cx<'_>) {
         let now = cx.now();
-        for (peer, wait) in self.waits.clone() {
-            let withdrawn = cx.env.catalog.get(&peer).is_some_and(|entry| {
-                !identity.may_store(entry, own_record(cx)) && identity.common(entry).is_none()
-            });
-            let next = match wait {
-                Wait::Until { at, .. } if at <= now && withdrawn => None,
-                Wait::Until { at, unnamed, .. } if at <= now => {
-                    if let Some(incarnation) = unnamed {
-                        let waited = self.timeout;
-                        cx.shared.record_unnamed_wait(peer, UnnamedWait { incarnation, waited });
-                    }
-                    Some(Wait::Expired)
+        // An unused group that is online does not stop for a store that may be any other's.
+        let heeds_unnamed = !member.has_leader || !self.holders.is_empty();
+        let mut current = departed_claims(member, heeds_unnamed, cx);
+        current.extend(present_claims(member, cx));
+        let deleted = cx.shared.tombstones.floors.deleted_at(member.identity.tags()[0]);
+        for (id, before) in core::mem::take(&mut self.holders) {
+            let is_gone = before.peer.is_some_and(|peer| cx.env.catalog.get(&peer).is_none());
+            let next = match (before.claim, current.get(&id)) {
+                (Claim::Deleted, Some(next)) if next.listed == before.listed => before,
+                (Claim::Unchecked, Some(_)) if is_gone => before,
+                (_, Some(next)) => *next,
+                (Claim::Withdrawn(_), None) => before,
+                (_, None) if is_gone && Some(before.listed) > deleted => before,
+                (_, None) if before.verdict != Verdict::Awaited => continue,
+                (_, None) => {
+                    Holder { claim: Claim::Withdrawn(now + limits::STORED_GRACE), ..before }
                 }
-                // A wait that was cut short does not count for other groups.
-                Wait::Until { since, at, .. } if withdrawn => Some(Wait::Until {
-                    since,
-                    at: at.min(now + limits::STORED_GRACE),
-                    unnamed: None,
-                }),
-                Wait::Expired if withdrawn => None,
-                _ => continue,
             };
-            if let Some(next) = next {
-                self.waits.insert(peer, next);
-            } else {
-                self.waits.remove(&peer);
-                self.unadmitted.remove(&peer);
-            }
+            current.insert(id, next);
         }
+        current.retain(|id, _| !member.bonded.contains(id));
+        for (id, holder) in &mut current {
+            let mut own = Stopwatch::default();
+            let of_node = holder.unnamed.map_or(&mut own, |it| cx.shared.unnamed_wait(*id, it));
+            let timeout = member.config.timing.dead_voter_timeout;
+            holder.verdict = self.wait.judge(holder.claim, of_node, timeout, now);
+        }
+        current.retain(|_, it| it.verdict != Verdict::Void || it.claim == Claim::Deleted);
+        self.holders = current;
     }
 
-    /// Records how long the waits for unnamed stores have run when the group closes. A program that
-    /// keeps reopening it would otherwise never see them expire.
-    pub(super) fn suspend(&self, cx: &mut Cx<'_>) {
-        for (peer, wait) in &self.waits {
-            if let Wait::Until { at, unnamed: Some(incarnation), .. } = *wait {
-                let waited = self.timeout.saturating_sub(at.since(cx.now()));
-                cx.shared.record_unnamed_wait(*peer, UnnamedWait { incarnation, waited });
-            }
-        }
+    fn awaited(&self) -> impl Iterator<Item = (&HolderId, &Holder)> {
+        self.holders.iter().filter(|(_, it)| it.verdict == Verdict::Awaited)
     }
 }
 
-fn own_record<'a>(cx: &Cx<'a>) -> Option<&'a PeerEntry> {
-    cx.env.catalog.local().map(|own| own.entry())
+impl Holder {
+    fn of_peer(entry: &PeerEntry, claim: Claim) -> Self {
+        let peer = Some(entry.id());
+        Self { claim, verdict: Verdict::Void, peer, listed: entry.wall(), unnamed: None }
+    }
+
+    fn of_store(store: &KnownStore, claim: Claim) -> Self {
+        let unnamed = (claim != Claim::Exact).then_some(store.listed);
+        Self { claim, verdict: Verdict::Void, peer: None, listed: store.listed, unnamed }
+    }
+}
+
+/// GRP-168: returns the claims of the holders that are out of reach.
+fn departed_claims(
+    member: &Member<'_>,
+    heeds_unnamed: bool,
+    cx: &Cx<'_>,
+) -> SortedMap<HolderId, Holder> {
+    let known = &cx.shared.known_stores;
+    let mut unnamed: Vec<_> = known.missing(StoreTag::UNLISTED).collect();
+    if cx.env.catalog.local().is_some_and(|own| own.hides_group(&member.config.id)) {
+        let zone = StoreTag::of_zone(&member.config.validators);
+        unnamed.extend(known.missing(StoreTag::IN_ZONE).chain(known.missing(zone)));
+        // Only a connection shows a peer's groups in a zone. Its crash may not be detected yet.
+        let is_reached = |node: &PeerId| *node == cx.me || cx.shared.links.contains_key(node);
+        if !known.present(zone).any(|(node, _)| is_reached(&node)) {
+            unnamed.extend(known.present(zone).map(|(_, store)| store));
+        }
+    }
+    unnamed.retain(|it| heeds_unnamed && it.absence(cx.env.now.wall) < limits::UNNAMED_STORE_LIFE);
+    let named = member.identity.tags().iter().flat_map(|tag| known.missing(*tag));
+    let claims = unnamed.into_iter().map(|store| (store, Claim::Unchecked));
+    let claims = claims.chain(named.map(|store| (store, Claim::Exact)));
+    let deleted = cx.shared.tombstones.floors.deleted_at(member.identity.tags()[0]);
+    let mut holders = SortedMap::new();
+    for (store, claim) in claims.filter(|(store, _)| Some(store.listed) > deleted) {
+        holders.insert(store.holder, Holder::of_store(&store, claim));
+    }
+    holders
+}
+
+/// Returns the claims of the peers in the catalog that would be admitted, or only lack a ticket.
+fn present_claims(member: &Member<'_>, cx: &mut Cx<'_>) -> Vec<(HolderId, Holder)> {
+    let Member { identity, admission, .. } = *member;
+    let catalog = cx.env.catalog;
+    let own = catalog.local().map(|own| own.entry());
+    let mut holders = Vec::new();
+    for entry in catalog.peers() {
+        let id = padded(entry.id().as_bytes());
+        if !identity.may_keep_data(entry, own) || member.bonded.contains(&id) {
+            continue;
+        }
+        // GRP-119: an old record names the deleted store. An unnamed item can stand for the next
+        // generation's, because a peer that already lists it signs no new record.
+        let is_old = identity.predates_deletion(&entry.id(), cx);
+        let is_connected = cx.shared.links.contains_key(&entry.id());
+        if is_old && !(is_connected && identity.lists_unnamed_store(entry, own)) {
+            continue;
+        }
+        let is_named = !is_old && identity.keeps_data(entry);
+        let shows_group = !is_old && identity.has_data_in_zone(entry);
+        let claim = match admission.check(entry, Stage::New, cx).outcome {
+            Ok(_) if is_named => Claim::Exact,
+            Ok(_) => Claim::Coarse,
+            Err(Denial::Ticket(_)) if shows_group => Claim::LateTicket { is_outnumbered: false },
+            Err(Denial::Ticket(_)) if is_named || admission.has_some_tickets(entry, cx) => {
+                Claim::Unchecked
+            }
+            Err(_) => continue,
+        };
+        // A restart may follow a restore, so it makes a new claim.
+        let unnamed = (!is_named).then(|| entry.started());
+        holders.push((id, Holder { unnamed, ..Holder::of_peer(entry, claim) }));
+    }
+    let is_late = |it: &Holder| matches!(it.claim, Claim::LateTicket { .. });
+    let is_outnumbered = holders.iter().filter(|(_, it)| is_late(it)).count() < member.writers;
+    for (_, holder) in holders.iter_mut().filter(|(_, it)| is_late(it)) {
+        holder.claim = Claim::LateTicket { is_outnumbered };
+    }
+    holders
 }

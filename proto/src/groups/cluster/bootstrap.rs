@@ -69,6 +69,7 @@ impl ClusterState {
         // A delay has not passed in vain if storage has to be wiped, or the seeds or a survivor are late.
         let is_kept = matches!(decision.step, Step::Start(_))
             || decision.waits_for(Blocker::SeedConfirmation)
+            || decision.waits_for(Blocker::UnstatedFounders)
             || is_lost && self.timer.elapsed() == Some(Delay::Recovery);
         if wanted == self.timer.delay || wanted.is_none() && is_kept {
             return;
@@ -97,7 +98,9 @@ impl ClusterState {
         let default = timing.bootstrap_delay == ConsensusConfig::default().bootstrap_delay;
         // A member that was in a lineage gives its leader the full time to return.
         if default && cx.shared.search == Search::Done && self.tenure == 0 {
-            return limits::MEETING;
+            // A writer that may found the group gets the time to do so first.
+            let defers = view.waits.unstated_founders && view.peers.iter().any(|it| it.can_vote);
+            return limits::MEETING * if defers { 4 } else { 1 };
         }
         let jitter = u64::try_from(timing.election_timeout_jitter.as_nanos()).unwrap_or(u64::MAX);
         // Connected members that lose their leader together take turns. Two random times can

@@ -5,8 +5,8 @@
 //! member that lost its leader bootstraps again only if it reaches at least half of them (GRP-10).
 //! At most one side of a partition can satisfy its condition.
 //!
-//! With the autopilot preset, the majority is one of those whom the first command would give a vote
-//! (GRP-171). Workers that come and go then cannot stop the servers.
+//! The majority is one of those whom the first command would give a vote (GRP-171).
+//! Workers that come and go then cannot stop the servers.
 
 use crate::{
     discovery::Abilities,
@@ -32,7 +32,7 @@ enum Reachability {
 struct Writer {
     is_durable: bool,
     is_named_founder: bool,
-    /// False if it has no autopilot. Majorities of different sets exclude nothing.
+    /// False if it lacks [`Abilities::FIRST_VOTERS`]. Majorities of different sets exclude nothing.
     counts_first_voters: bool,
 }
 
@@ -61,20 +61,13 @@ pub(super) struct KnownMembers {
 
 impl KnownMembers {
     /// Records which voting members are currently connected.
-    pub(super) fn note(
-        &mut self,
-        config: &GroupConfig,
-        autopilot: bool,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) {
+    pub(super) fn note(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.founders = config.founders.count();
         let local = cx.env.catalog.local();
         self.own = Writer {
             is_durable: config.durable,
             is_named_founder: config.founders.names(&cx.me),
-            counts_first_voters: autopilot
-                && config.can_vote
+            counts_first_voters: config.can_vote
                 && local.is_none_or(|ours| ours.abilities().has(Abilities::FIRST_VOTERS)),
         };
         let mut here = SortedMap::new();

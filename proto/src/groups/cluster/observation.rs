@@ -22,9 +22,12 @@ impl ClusterState {
     pub(in crate::groups) fn observe(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.forced &= self.is_loading() || self.is_blank();
         self.guard.has_seen_commands |= bonds.peers().any(|(_, it)| it.commands > 0);
+        // A reader's copy may be all that is left of a group in memory.
+        let shows_cluster =
+            |it: &Announcement| it.established && it.lineage.is_some() && (it.can_vote || it.holds);
         if self.holds() {
             self.guard = BootstrapGuard::new();
-        } else if bonds.peers().any(|(_, it)| it.established && it.lineage.is_some()) {
+        } else if bonds.peers().any(|(_, it)| shows_cluster(it)) {
             self.guard.meet();
         }
         let Some((raft, leader)) = self.raft().zip(self.leader()) else { return };
@@ -57,6 +60,7 @@ impl ClusterState {
             network: self.guard.has_seen_commands || !cx.shared.existing.is_found(cx.now()),
             seeds: cx.shared.seeds.is_some(),
             search: cx.shared.search == Search::Running,
+            unstated_founders: config.founders == Founders::Anybody,
             stores: bonds.awaits_store(),
             zone: bonds.may_be_hidden(),
             members: bonds.awaited().len() > 0,

@@ -236,7 +236,10 @@ impl ClusterState {
             return None;
         }
         let knows = |(peer, announced): (PeerId, &Announcement)| {
-            (announced.established || announced.commands > 0 || announced.leads).then_some(peer)
+            let has_data = announced.established || announced.commands > 0 || announced.leads;
+            let is_stranded_reader =
+                !announced.can_vote && !announced.holds && announced.follows.is_none();
+            (has_data && !is_stranded_reader).then_some(peer)
         };
         Some(
             bonds

@@ -103,7 +103,7 @@ impl Group {
             return false;
         }
         if self.delays_first_command(cx) {
-            self.member.bonds.expire_awaited(&self.member.config, cx);
+            self.member.bonds.update_awaited(&self.member.config, true, cx);
             return submitted;
         }
         while let Some(proposal) = self.member.commands.next_proposal(leader, cx.now()) {

@@ -70,7 +70,7 @@ impl Recovery {
         {
             if result.is_ok() {
                 member.cluster.force_bootstrap(&decision);
-                member.bonds.clear_awaited();
+                member.bonds.give_up_absent_data(cx);
                 // An empty replica is discarded first, which is asynchronous for a durable member.
                 member.found(cx);
             }
@@ -128,7 +128,7 @@ impl Recovery {
         let result = result.filter(|_| member.config.durable);
         let result = result.unwrap_or(Err(OperatorError::NothingToRecover));
         if result.is_ok() {
-            member.bonds.clear_awaited();
+            member.bonds.give_up_absent_data(cx);
             cx.shared.reports.push(Report::Salvage { group: member.config.id });
             member.discard_replica(Discard::Empty, cx);
         }

@@ -52,7 +52,7 @@ fn step_if(own: MemberState, peers: &[MemberState], edit: impl Fn(&mut View)) ->
         is_forced: false,
     };
     edit(&mut view);
-    decide(&view, &Policy::default()).step
+    decide(&view).step
 }
 
 fn step(own: MemberState, peers: &[MemberState]) -> Step {

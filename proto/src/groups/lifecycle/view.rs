@@ -25,12 +25,6 @@ pub(in crate::groups) struct View {
     pub(in crate::groups) is_forced: bool,
 }
 
-/// The settings of a member that its life cycle depends on.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::groups) struct Policy {
-    pub(in crate::groups) autopilot: bool,
-}
-
 /// The announced state of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::groups) struct MemberState {
@@ -121,7 +115,7 @@ pub(in crate::groups) struct ReplicaState {
     pub(in crate::groups) replaced_by: Option<Lineage>,
 }
 
-/// The evidence that a cluster may exist out of reach. Each source has its own expiry (GRP-56).
+/// The evidence that a cluster may exist out of reach. GRP-56 says what ends each wait.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Waits {
     /// The member has lost storage with commands, or has seen an established lineage.
@@ -131,6 +125,8 @@ pub(in crate::groups) struct Waits {
     /// Seeds are missing, or an obstacle may hide a cluster from the search (GRP-162).
     pub(in crate::groups) seeds: bool,
     pub(in crate::groups) search: bool,
+    /// Other hosts may exist, and neither seeds nor founders are set (GRP-180).
+    pub(in crate::groups) unstated_founders: bool,
     pub(in crate::groups) stores: bool,
     pub(in crate::groups) zone: bool,
     /// A peer has advertised the group or had its data, and has no bond.
@@ -141,7 +137,7 @@ pub(in crate::groups) struct Waits {
     pub(in crate::groups) possible_voters: bool,
     /// No search has begun and ended since a recovery became possible (GRP-172).
     pub(in crate::groups) fresh_search: bool,
-    /// Most seeds have not answered since a bootstrap became possible (GRP-174).
+    /// Too few seeds have answered since a bootstrap became possible (GRP-174).
     pub(in crate::groups) seed_confirmation: bool,
 }
 

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use super::{Blocker, Delay, MemberState, Policy, View};
+use super::{Blocker, Delay, MemberState, View};
 
 /// Returns what keeps a member without a leader from starting an empty cluster.
 pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
@@ -25,9 +25,15 @@ pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
         (Blocker::AnotherMember, is_taken || !own.can_vote),
     ]);
     blockers.extend(search(view));
-    let has_waited = is_free || view.elapsed == Some(Delay::Bootstrap) || goes_first(view);
+    let has_waited = is_free
+        || view.elapsed == Some(Delay::Bootstrap)
+        || goes_first(view) && !waits.unstated_founders;
     if blockers.is_empty() && !has_waited {
         blockers.push(Blocker::Delay(Delay::Bootstrap));
+    }
+    // After the delay, in which another member may found the group, because this fails the writes.
+    if blockers.is_empty() && waits.unstated_founders && !is_free {
+        blockers.push(Blocker::UnstatedFounders);
     }
     // Last, so that the seeds are asked after every other wait.
     if blockers.is_empty() && waits.seed_confirmation && !view.is_forced {
@@ -38,18 +44,17 @@ pub(super) fn bootstrap(view: &View) -> Vec<Blocker> {
 
 /// Returns what keeps the leader of an empty log from accepting a command. Until then others may
 /// replace its lineage, so a majority of them has to be ready to store that command.
-pub(super) fn first_write(view: &View, policy: &Policy) -> Vec<Blocker> {
+pub(super) fn first_write(view: &View) -> Vec<Blocker> {
     let View { waits, census, .. } = view;
     let lacks_majority = census.ready * 2 <= census.reachable + census.unreachable + census.awaited;
     let mut blockers = rows([
         (Blocker::Network, waits.network && !view.is_forced),
         (Blocker::Stores, waits.stores),
         (Blocker::Members, waits.members && lacks_majority),
+        (Blocker::UnstatedFounders, waits.unstated_founders && !view.is_forced),
         (Blocker::Writers, lacks_majority || census.is_calling_roll),
     ]);
-    if census.ready == 1 || policy.autopilot {
-        blockers.extend(search(view));
-    }
+    blockers.extend(search(view));
     blockers
 }
 

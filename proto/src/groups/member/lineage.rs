@@ -4,12 +4,12 @@ use super::{LocalMember, write_time::WriteTime};
 use crate::{
     discovery::Abilities,
     groups::{
-        Blocked, Index, Notice, Output,
+        Blocked, Index, Notice, Output, Rejection,
         cluster::Replica,
         commit_point::CommitReports,
         context::Cx,
         dirty_flags::Changes,
-        lifecycle::{self, Decision, Discard, Origin, Policy, Step, View},
+        lifecycle::{self, Blocker, Decision, Discard, Origin, Step, View},
         precedence,
     },
     raft::{self, Kind, Lineage, Snapshot},
@@ -30,7 +30,7 @@ impl LocalMember {
 
     /// GRP-162: returns what may hide a cluster from this member, which awaits it like a seed.
     pub(in crate::groups) fn search_obstacle(&self, cx: &Cx<'_>) -> Option<Blocked> {
-        let obstacles = self.options.autopilot.then_some(&cx.shared.obstacles)?;
+        let obstacles = &cx.shared.obstacles;
         // One misconfigured newcomer must not stop a working cluster that has had no write yet.
         if let Some(raft) = self.cluster.raft().filter(|raft| raft.leader().is_some())
             && self.bonds.peers().any(|(_, peer)| peer.lineage == Some(raft.lineage()))
@@ -54,15 +54,12 @@ impl LocalMember {
             self.cluster.replacing_restore(self.options.housekeeping, &self.bonds, cx);
         let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
         self.bonds.check_zone(has_commands, cx);
-        if self.cluster.is_blank() {
-            self.bonds.note_stores(cx);
-        }
         if has_commands {
-            self.bonds.forget_departed_stores();
-        } else if self.options.autopilot && self.cluster.is_blank() {
-            self.bonds.await_departed_stores(&self.config, self.cluster.leader().is_some(), cx);
+            self.bonds.forget_stores();
+        } else if self.cluster.is_blank() {
+            self.bonds.await_stores(&self.config, self.cluster.leader().is_some(), cx);
         }
-        self.bonds.expire_awaited(&self.config, cx);
+        self.bonds.update_awaited(&self.config, !has_commands, cx);
         if self.cluster.is_loading() || self.leaving.has_begun() || self.withdrawn {
             self.cluster.stop_waiting();
             return false;
@@ -79,6 +76,7 @@ impl LocalMember {
             let needed = &mut self.cluster.needed_confirmation;
             needed.follow(self.config.id, &decision, confirmations, &mut cx.shared.reports);
         }
+        self.refuse_without_founders(decision.waits_for(Blocker::UnstatedFounders), cx);
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
@@ -93,6 +91,18 @@ impl LocalMember {
         }
         self.negotiate_conflicts(cx);
         decision.step == Step::Start(Origin::OwnLog)
+    }
+
+    /// GRP-180: fails writes at once while only a change of the settings would let them succeed.
+    fn refuse_without_founders(&mut self, needs_founders: bool, cx: &mut Cx<'_>) {
+        if core::mem::replace(&mut self.needs_founders, needs_founders) == needs_founders {
+            return;
+        }
+        if needs_founders {
+            self.fail_pending(Rejection::UnstatedFounders, cx);
+        }
+        self.update_rejection();
+        self.changes |= Changes::STATUS;
     }
 
     pub(super) fn update_established(&mut self) {
@@ -115,8 +125,8 @@ impl LocalMember {
             replica.is_some_and(|it| it.is_expendable(&self.config, self.options.housekeeping));
         view.waits.seeds |= self.search_obstacle(cx).is_some();
         view.waits.network &= self.options.existing_network;
-        let policy = Policy { autopilot: self.options.autopilot };
-        (lifecycle::decide(&view, &policy), view)
+        view.waits.unstated_founders &= self.options.requires_founders;
+        (lifecycle::decide(&view), view)
     }
 
     fn has_only_own_commands(&self) -> bool {

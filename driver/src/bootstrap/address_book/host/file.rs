@@ -8,6 +8,7 @@
 //! netns net:[4026531833]                   (only on systems with network namespaces)
 //! inspect <64 hexadecimal digits>          (a secret; only with local inspection)
 //! admits user                              (or `without-secret`; absent if the node has a secret)
+//! member <64 hexadecimal digits>           (one for each secret; absent for a monitoring client)
 //! addr 127.0.0.1:4433                      (up to ADDRS_MAX lines)
 //! ```
 //!
@@ -110,11 +111,13 @@ pub(super) struct Contents {
 }
 
 /// What a record tells the tools of its user.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Details {
     /// The key with which a reader may inspect the node (INS-10).
     pub(crate) inspection_key: Option<Digest>,
     pub(crate) admits: Admits,
+    /// Further ids under which a listed node is found, by the nodes that it would admit (DISC-83).
+    pub(crate) member_ids: Vec<NetworkId>,
 }
 
 /// The proof that a node expected when it started, so that a client without a secret can match it.
@@ -236,6 +239,7 @@ pub(super) fn compose(Contents { record, network, netns, details }: &Contents) -
         Admits::User => line("admits", &"user"),
         Admits::WithoutSecret => line("admits", &"without-secret"),
     }
+    details.member_ids.iter().for_each(|id| line("member", id));
     record.addrs.iter().take(ADDRS_MAX).for_each(|addr| line("addr", addr));
     text
 }
@@ -264,6 +268,7 @@ fn parse_text(text: &str) -> Option<Contents> {
             ("inspect", value) => details.inspection_key = hex(value).map(Digest::from_bytes),
             ("admits", "user") => details.admits = Admits::User,
             ("admits", "without-secret") => details.admits = Admits::WithoutSecret,
+            ("member", value) => details.member_ids.push(NetworkId::from_bytes(hex(value)?)),
             ("addr", value) => {
                 let addr: SocketAddr = value.parse().ok()?;
                 // Skip addresses that cannot be dialled.
@@ -306,7 +311,11 @@ mod tests {
                     record,
                     network,
                     netns: netns.map(str::to_owned),
-                    details: Details { inspection_key: listed, admits: Admits::User },
+                    details: Details {
+                        inspection_key: listed,
+                        admits: Admits::User,
+                        member_ids: Vec::from_iter(listed),
+                    },
                 };
                 assert_eq!(parse_text(&compose(&text)), Some(text));
             }
@@ -322,7 +331,11 @@ mod tests {
             network: Some(NetworkId::from_bytes([8; 32])),
         };
         let (network, netns) = (record.network, Some("net:[18446744073709551615]".to_owned()));
-        let details = Details { inspection_key: network, admits: Admits::WithoutSecret };
+        let details = Details {
+            inspection_key: network,
+            admits: Admits::WithoutSecret,
+            member_ids: vec![NetworkId::zero(); mosaik_proto::limits::SECRETS],
+        };
         let text = compose(&Contents { record, network, netns, details });
         assert!(text.len() as u64 <= SIZE_MAX, "{}", text.len());
         assert_eq!(parse_text(&text).unwrap().record.addrs.len(), ADDRS_MAX);

@@ -188,7 +188,6 @@ impl Side {
                 | Timer::Probe(_)
                 | Timer::Tombstones(_)
                 | Timer::DeletedLeases
-                | Timer::ExpireStores
                 | Timer::Listing(_)
                 | Timer::SaveStores => {}
             });

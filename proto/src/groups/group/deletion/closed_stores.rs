@@ -53,7 +53,7 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
         let beginning = member.lineage().and_then(Beginning::of);
         if member.cluster.is_blank() || beginning == Some(Beginning::DespiteStore) {
             peers = member.bonds.peers_with_stores(cx);
-            peers.retain(|peer| !is_voter(peer) && !member.bonds.is_store_settled(peer));
+            peers.retain(|peer| !is_voter(peer) && !member.bonds.is_overridden());
         }
         peers.extend(closed_quorum(member, cx));
     } else if !member.cluster.is_loading() {

@@ -2,9 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use crate::groups::lifecycle::{
-    Census, Decision, MemberState, Policy, ReplicaState, View, Waits, decide,
-};
+use crate::groups::lifecycle::{Census, Decision, MemberState, ReplicaState, View, Waits, decide};
 
 /// Sets one input to its default.
 pub(super) type Mask = fn(&mut View);
@@ -14,7 +12,7 @@ pub(super) type Mask = fn(&mut View);
 pub(super) struct Probe {
     mask: Option<Mask>,
     is_recording: bool,
-    first: Option<(View, Policy)>,
+    first: Option<View>,
     /// The inputs that have had a second value.
     varied: BTreeSet<&'static str>,
 }
@@ -28,19 +26,18 @@ impl Probe {
         Self { mask: Some(mask), ..Self::default() }
     }
 
-    pub(super) fn decide(&mut self, mut view: View, policy: Policy) -> Decision {
+    pub(super) fn decide(&mut self, mut view: View) -> Decision {
         if let Some(mask) = self.mask {
             mask(&mut view);
         }
         if self.is_recording {
-            let inputs = (view.clone(), policy);
-            compare(self.first.get_or_insert_with(|| inputs.clone()), &inputs, |name, differs| {
+            compare(self.first.get_or_insert_with(|| view.clone()), &view, |name, differs| {
                 if differs {
                     self.varied.insert(name);
                 }
             });
         }
-        decide(&view, &policy)
+        decide(&view)
     }
 
     pub(super) fn constant_inputs(&self) -> Vec<&'static str> {
@@ -52,21 +49,19 @@ impl Probe {
 }
 
 /// Reports for each input whether it differs. A field that is missing here does not compile.
-fn compare(a: &(View, Policy), b: &(View, Policy), mut report: impl FnMut(&'static str, bool)) {
+fn compare(a: &View, b: &View, mut report: impl FnMut(&'static str, bool)) {
     macro_rules! fields {
         ($a:expr, $b:expr, $name:ident: $($field:ident)*) => {{
             let $name { $($field),* } = $b;
             $(report(stringify!($name.$field), $a.$field != *$field);)*
         }};
     }
-    fields!(a.1, &b.1, Policy: autopilot);
-    let (a, b) = (&a.0, &b.0);
     fields!(a.replica, &b.replica, ReplicaState:
         last_write quorum accepts_loss is_expendable abandoned_by is_sole_voter has_stepped_down
         needs_new_id is_deleted_elsewhere has_stale_leader unused_restore replaced_by);
     fields!(a.waits, &b.waits, Waits:
         knows_cluster network seeds search stores zone members handshakes possible_voters
-        fresh_search seed_confirmation);
+        fresh_search seed_confirmation unstated_founders);
     fields!(a.census, &b.census, Census:
         reachable unreachable awaited ready is_calling_roll lacks_founders);
     // Each peer is the `own` of another call.

@@ -8,6 +8,7 @@ mod hidden_data;
 mod merging;
 mod restores;
 mod seeds;
+mod store_timers;
 mod stranded;
 mod survivors;
 mod world;
@@ -49,12 +50,13 @@ trait Model: Copy + Debug + Ord {
 
 type Search = fn(&mut Probe) -> Result<(), String>;
 
-const MODELS: [(Search, &[Mask]); 7] = [
+const MODELS: [(Search, &[Mask]); 8] = [
     model::<founding::Founding>(),
     model::<hidden_data::HiddenData>(),
     model::<merging::Merging>(),
     model::<restores::Restores>(),
     model::<seeds::Seeds>(),
+    model::<store_timers::StoreTimers>(),
     model::<stranded::Stranded>(),
     model::<survivors::Survivors>(),
 ];

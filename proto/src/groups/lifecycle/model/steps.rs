@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     groups::{
-        lifecycle::{Decision, Discard, Origin, Policy, Step},
+        lifecycle::{Decision, Discard, Origin, Step},
         precedence::{Beginning, wins_by_age},
         split_brain::{Negotiation, Weight},
     },
@@ -25,8 +25,7 @@ const LIVELOCK: u8 = 40;
 
 impl State {
     pub(super) fn decision(&self, at: usize, setup: &Setup, probe: &mut Probe) -> Decision {
-        let policy = Policy { autopilot: setup.autopilot };
-        probe.decide(self.view(at, setup), policy)
+        probe.decide(self.view(at, setup))
     }
 
     /// Carries out a decision. Returns false if it changes nothing.

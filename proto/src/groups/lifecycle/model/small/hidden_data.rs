@@ -26,6 +26,7 @@ enum Sign {
     Zone,
     Store,
     Handshake,
+    UnstatedFounders,
 }
 
 impl Model for HiddenData {
@@ -34,6 +35,7 @@ impl Model for HiddenData {
         |view| view.waits.seeds = false,
         |view| view.waits.search = false,
         |view| view.waits.zone = false,
+        |view| view.waits.unstated_founders = false,
         |view| view.waits.stores = false,
         |view| view.waits.members = false,
         |view| view.census.awaited = 0,
@@ -42,12 +44,11 @@ impl Model for HiddenData {
     ];
 
     fn initial() -> Vec<World<Self>> {
-        let worlds = flags().map(|[is_durable, autopilot]| {
+        let worlds = flags().map(|[is_durable]| {
             let facts = Self { sign: Some(Sign::ExistingNetwork), ..Self::default() };
             let mut world =
                 World::new(facts, [Member::empty(0), Member::distant_leader(1, lineage(1), 1)]);
             world.members[0].state.is_durable = is_durable;
-            world.autopilot = autopilot;
             world
         });
         worlds.collect()
@@ -61,6 +62,7 @@ impl Model for HiddenData {
             Some(Sign::ExistingNetwork) => view.waits.network = true,
             Some(Sign::Seeds) => view.waits.seeds = true,
             Some(Sign::Search) => view.waits.search = true,
+            Some(Sign::UnstatedFounders) => view.waits.unstated_founders = true,
             Some(Sign::Zone) => view.waits.zone = true,
             Some(Sign::Store) => view.waits.stores = true,
             Some(Sign::Handshake) => {
@@ -80,6 +82,7 @@ impl Model for HiddenData {
             Sign::Zone,
             Sign::Store,
             Sign::Handshake,
+            Sign::UnstatedFounders,
         ];
         let mut events = signs.map(|sign| world.with(|it| it.facts.sign = Some(sign))).to_vec();
         events.extend([

@@ -20,7 +20,6 @@ impl Model for Seeds {
     fn initial() -> Vec<World<Self>> {
         let mut world = World::new(Self::default(), (0..3).map(Member::empty));
         world.members[0].side = 1;
-        world.autopilot = true;
         vec![world]
     }
 

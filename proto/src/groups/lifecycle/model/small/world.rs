@@ -7,8 +7,8 @@ use super::{Model, Probe, Violation, require};
 use crate::{
     groups::{
         lifecycle::{
-            Blocker, Census, Decision, Delay, Discard, MemberState, Origin, Policy, ReplicaState,
-            Step, View, Waits,
+            Blocker, Census, Decision, Delay, Discard, MemberState, Origin, ReplicaState, Step,
+            View, Waits,
             model::state::{position, seat},
         },
         log_extent::LogExtent,
@@ -26,7 +26,6 @@ const DELAYS: [Delay; 3] = [Delay::Bootstrap, Delay::Restore, Delay::Recovery];
 pub(super) struct World<M> {
     pub(super) facts: M,
     pub(super) members: Vec<Member>,
-    pub(super) autopilot: bool,
     /// The number of lineages that members have started.
     pub(super) starts: u8,
     joins: u8,
@@ -120,13 +119,7 @@ impl Member {
 
 impl<M: Model> World<M> {
     pub(super) fn new(facts: M, members: impl IntoIterator<Item = Member>) -> Self {
-        Self {
-            facts,
-            members: members.into_iter().collect(),
-            autopilot: false,
-            starts: 0,
-            joins: 0,
-        }
+        Self { facts, members: members.into_iter().collect(), starts: 0, joins: 0 }
     }
 
     pub(super) fn with(&self, change: impl FnOnce(&mut Self)) -> Self {
@@ -192,7 +185,7 @@ impl<M: Model> World<M> {
             is_forced: false,
         };
         M::observe(self, at, &mut view);
-        probe.decide(view, Policy { autopilot: self.autopilot })
+        probe.decide(view)
     }
 
     /// Returns what a member does about a decision, in the order of `LocalMember::decide`.
