@@ -8,7 +8,7 @@ kind: Secret
 metadata:
   name: mosaik
 ---
-# The name `mosaik` resolves to all pods, which are the seeds of each other and of clients.
+# Gives each pod a name such as `mosaik-0.mosaik`. The first three are the seeds of all pods and clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -90,19 +90,14 @@ spec:
           env:
             - name: MOSAIK_NETWORK
               value: mosaik
+            # Each pod by its own name, because the name of the Service hides those that do not run.
+            # The first start needs all three. Keep the list when you add pods.
             - name: MOSAIK_BOOTSTRAP
-              value: mosaik:4400
-            # A majority of the replicas with which the cluster first starts.
-            - name: MOSAIK_SERVE_FOUNDERS
-              value: "2"
+              value: mosaik-0.mosaik:4400,mosaik-1.mosaik:4400,mosaik-2.mosaik:4400
             # Pods that stop hand over their votes. Without this, an update that also lowers `replicas`
             # stops a majority of the voters at once.
             - name: MOSAIK_AUTOPILOT
               value: "on"
-            # Turn this on after the first write. Pods with new volumes then wait for one that has the
-            # data, instead of starting an empty cluster; see docs/forming-a-cluster.md.
-            - name: MOSAIK_EXISTING
-              value: "off"
             # The voters are spread over the zones. Kubernetes copies this label from the node if its
             # feature PodTopologyLabelsAdmission is on. Otherwise the pod has no failure domain; use
             # `spec.nodeName` then, to spread the voters over the nodes.
