@@ -95,10 +95,6 @@ spec:
             # A majority of the replicas with which the cluster first starts.
             - name: MOSAIK_SERVE_FOUNDERS
               value: "2"
-            # Pods that stop hand over their votes. Without this, an update that also lowers `replicas`
-            # stops a majority of the voters at once.
-            - name: MOSAIK_AUTOPILOT
-              value: "on"
             # Turn this on after the first write. Pods with new volumes then wait for one that has the
             # data, instead of starting an empty cluster; see docs/forming-a-cluster.md.
             - name: MOSAIK_EXISTING

@@ -43,7 +43,7 @@ impl SnapshotMachine for Counter {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let dir = std::env::args().nth(1).unwrap_or_else(|| "data/count".into()); // one for each member
-    let network = Network::builder("my-app").with_data_dir(dir).with_autopilot().build().await?;
+    let network = Network::builder("my-app").with_data_dir(dir).build().await?;
     let group = network
         .groups()
         .with_key(GroupKey::from_secret("only members know this"))

@@ -87,8 +87,7 @@ async fn show(group: &Group<Counter>) -> Result<(), Box<dyn Error + Send + Sync>
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let network =
-        Network::builder("counter").with_data_dir(data_dir()?).with_autopilot().build().await?;
+    let network = Network::builder("counter").with_data_dir(data_dir()?).build().await?;
     let group = network
         .groups()
         .with_key(GroupKey::from_secret("the counter of the example"))

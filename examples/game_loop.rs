@@ -16,7 +16,7 @@ fn main() -> Result<()> {
     let mut driver = Driver::new(socket.local_addr()?, threads);
     driver.on_wake(move || drop(waker.wake()));
     let builder = driver.builder("game").with_data_dir(dir).with_bootstrap(seeds.as_str());
-    let network = builder.with_founders(3).with_autopilot().build().wait()?;
+    let network = builder.with_founders(3).build().wait()?;
     let mut moves = network.streams().consume::<u64>();
     let scores = Map::<String, u64>::new(&network, "scores");
     let level = network.functions().caller::<u64, u64, ()>().build();

@@ -24,7 +24,6 @@ async fn main() -> anyhow::Result<()> {
         .with_addresses(addr.parse::<SocketAddr>()?)
         .with_bootstrap(seeds.as_str())
         .with_founders(3)
-        .with_autopilot()
         .build()
         .await?;
     let moves = network.streams().produce::<u64>();

@@ -55,7 +55,7 @@ async fn main() -> anyhow::Result<()> {
         _ => anyhow::bail!("usage: kv serve DIR"),
     };
     // Seeds, addresses and metrics come from the variables such as MOSAIK_BOOTSTRAP.
-    let builder = Network::builder("kv").with_env().with_data_dir(dir).with_autopilot();
+    let builder = Network::builder("kv").with_env().with_data_dir(dir);
     let network = builder.build().await?;
     let stop = async {
         tokio::select! {

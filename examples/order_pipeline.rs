@@ -77,7 +77,6 @@ impl Shop {
         let config = if votes { config } else { config.non_voting() };
         let store = <Store>::writer_with_config(network, "shop", config);
         store.when().online().await;
-        store.enable_sessions().await?;
         Ok(Self {
             orders: store.map("orders"),
             shipments: store.queue("shipments").await?,
@@ -218,7 +217,7 @@ async fn demo() -> anyhow::Result<()> {
 async fn main() -> anyhow::Result<()> {
     let Some(role) = Args::parse().role else { return demo().await };
     let discovery = Config::builder().with_local_discovery(true);
-    let mut builder = Network::builder("order-pipeline").with_discovery(discovery).with_autopilot();
+    let mut builder = Network::builder("order-pipeline").with_discovery(discovery);
     if let Role::Serve { dir } = &role {
         builder = builder.with_data_dir(dir);
     }

@@ -5,7 +5,7 @@ use mosaik::prelude::*;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     // Seeds, a secret and a data directory come from variables such as MOSAIK_BOOTSTRAP=a,b,c.
-    let network = Network::builder("shop").with_autopilot().with_env().build().await?;
+    let network = Network::builder("shop").with_env().build().await?;
     let stock = Map::<String, u64>::new(&network, "stock"); // replicated by all who open it
     stock.insert("apples".into(), 3).await?; // returns once a majority has it
     println!("{} apples", stock.get("apples").unwrap_or(0));

@@ -55,9 +55,8 @@ pub(crate) struct Serve {
     /// MOSAIK_FOUNDERS, or else a majority of --bootstrap and at least 2, or 1 without it]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
     founders: Option<u8>,
-    /// Manage the voters without an operator: a member that stops gives up its vote if three remain,
-    /// and a new cluster waits for a majority of --bootstrap; set it on all members
-    #[arg(long, env = "MOSAIK_AUTOPILOT")]
+    /// Move votes without an operator, which is the default; MOSAIK_AUTOPILOT=off on all members stops that
+    #[arg(long, env = "MOSAIK_AUTOPILOT", default_value_t = true)]
     autopilot: bool,
     /// Join the existing cluster, and never start an empty one while no node with data is reachable;
     /// set it on all members after the first write
@@ -174,8 +173,8 @@ impl Serve {
         if let Some(founders) = self.founders.map(usize::from).or(default) {
             builder = builder.with_founders(founders);
         }
-        if self.autopilot {
-            builder = builder.with_autopilot();
+        if !self.autopilot {
+            builder = builder.without_autopilot();
         }
         if self.existing {
             builder = builder.with_existing_network();

@@ -13,8 +13,8 @@
 //! that its author had seen. [`WriteFuture`] describes the order, durability and failure of writes.
 //!
 //! A collection here is distinct from a Raft collection of the same name. Without a data directory,
-//! a node forgets the content when it drops its last handle, and warns if no other member has it.
-//! With autopilot, it keeps such a replica until the collection is empty.
+//! a node forgets the content when it drops its last handle, if another member has it. Otherwise it
+//! keeps the replica until the collection is empty.
 //!
 //! # Sync before writing
 //!

@@ -22,8 +22,7 @@ use crate::{
 
 /// A bounded, replicated log of events, which any number of consumers read at their own pace.
 ///
-/// Each entry has an *offset*. Offsets increase, but are not consecutive. With the
-/// [autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) they start at the time in
+/// Each entry has an *offset*. Offsets increase, but are not consecutive. They start at the time in
 /// microseconds, so that they are not reused even after the loss of all copies. When the log exceeds its
 /// [limit](Self::set_max_bytes), the oldest entries are removed, and a reader that had not reached
 /// them gets [`LogError::Trimmed`]. Every member keeps all entries in memory.

@@ -171,8 +171,8 @@ impl<T: Value> Queue<T, true> {
     }
 
     /// Sets for how long the queue remembers the [`once`](NewJob::once) keys that this handle
-    /// pushes. The default is 10 minutes. It counts from the push. After
-    /// [`enable_sessions`](Self::enable_sessions), a key lasts at least as long as its job's delay.
+    /// pushes. The default is 10 minutes. It counts from the push. A key lasts at least as long
+    /// as its job's delay.
     #[must_use]
     pub const fn with_dedup_window(mut self, window: Duration) -> Self {
         self.1.dedup_window = window;

@@ -174,7 +174,7 @@ pub(crate) struct Shared {
     pub(crate) control: Arc<Watched<control_demand::ControlDemand>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
-    /// The options that all members on this node have: the preset and the failure domain.
+    /// The options that all members on this node have, such as the failure domain.
     pub(crate) member_options: MemberOptions,
     /// The timing of groups and the backoff of consumers that do not set their own.
     pub(crate) timing: mosaik_proto::groups::ConsensusConfig,

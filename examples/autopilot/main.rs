@@ -4,7 +4,7 @@
 //! cargo run --example autopilot    # a few minutes, mostly spent waiting
 //! ```
 //!
-//! Each member has only a secret, seeds, a failure domain, a directory and `with_autopilot()`; see
+//! Each member has only a secret, seeds, a failure domain and a directory; see
 //! `member.rs`. All of them write all the time. This file is the platform that starts, stops and
 //! kills them. Between two steps it waits for `online()` and `redundant()`, as a readiness check would.
 

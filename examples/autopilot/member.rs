@@ -22,7 +22,6 @@ pub(crate) async fn run() -> Result<()> {
         .with_bootstrap(env::var("SEEDS")?)
         .with_failure_domain(env::var("ZONE")?)
         .with_data_dir(env::var("DIR")?)
-        .with_autopilot()
         .with_addresses(env::var("LISTEN")?.parse::<SocketAddr>()?)
         .build()
         .await?;

@@ -30,7 +30,6 @@ pub(crate) async fn run() -> Result {
     let requests = requests();
     let network = Network::builder("exchange")
         .with_addresses(([127, 0, 0, 1], 0))
-        .with_autopilot()
         .with_env() // the secret, the seed, the tags and the directory
         .build()
         .await?;

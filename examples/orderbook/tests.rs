@@ -190,7 +190,7 @@ fn start_matcher(cluster: &mut Cluster, replicas: Replicas) -> HostId {
     let host = cluster.add_host(Role::Server, move |host, builder| {
         let replicas = Arc::clone(&replicas);
         async move {
-            let network = builder.with_tags("matcher").with_autopilot().build().await?;
+            let network = builder.with_tags("matcher").build().await?;
             let group = Arc::new(exchange::join(&network));
             replicas.lock().expect("not poisoned").insert(host.id(), Arc::clone(&group));
             let stop = host.stopping().then(|()| network.shutdown());

@@ -174,7 +174,7 @@ fn a_collection_reopens_with_other_requirements_after_its_last_handle() {
 #[test]
 fn a_replica_that_is_kept_in_memory_does_not_give_way() {
     let mut sim = modelled(7);
-    let node = sim.start_node(|builder| builder.with_autopilot()).network;
+    let node = sim.start_node(|builder| builder).network;
     let map = |config| Map::<u8, u8>::new_with_config(&node, "map", config);
     let earlier = map(without("a"));
     sim.wait(earlier.insert(1, 1)).unwrap();

@@ -22,7 +22,7 @@ const SETTLE: Duration = Duration::from_secs(8);
 
 fn start<const N: usize>(seed: u64) -> (Cluster, [Node; N]) {
     let mut sim = modelled(seed);
-    let nodes = [(); N].map(|()| sim.start_node(|builder| builder.with_autopilot()));
+    let nodes = [(); N].map(|()| sim.start_node(|builder| builder));
     (sim, nodes)
 }
 
@@ -191,20 +191,30 @@ fn locks_sessions_and_unused_collections_end_with_their_handles() {
 }
 
 #[test]
-fn without_autopilot_the_last_member_reports_the_loss() {
+fn a_handle_for_each_request_erases_nothing_even_without_autopilot() {
+    let mut sim = modelled(1);
+    let node = sim.start_node(|builder| builder.without_autopilot());
+    sim.wait(map(&node).insert(1, 1)).expect("committed");
+    sim.wait(crdt(&node).insert(1, 1)).expect("applied");
+    sim.pass(SETTLE);
+    assert_eq!((map(&node).get(&1), crdt(&node).get(&1)), (Some(1), Some(1)));
+}
+
+#[test]
+fn grp_148_the_last_member_that_leaves_reports_the_loss() {
     let mut sim = modelled(1);
     let nodes = sim.connected::<2>();
-    let maps = nodes.each_ref().map(|node| Map::<u64, u64>::new(node, "grp-148"));
-    sim.wait(maps[0].insert(1, 1)).expect("committed");
+    let groups = nodes.each_ref().map(|node| counter::join(node, GroupKey::from_secret("grp-148")));
+    sim.wait(groups[0].execute(1)).expect("committed");
     sim.pass(SETTLE);
-    for (map, is_last) in maps.into_iter().zip([false, true]) {
-        let mut notices = map.admin().notices();
-        drop(map.insert(2, 2));
-        drop(map);
+    for (group, is_last) in groups.into_iter().zip([false, true]) {
+        let mut notices = group.admin().notices();
+        let id = mosaik::proto::Short(group.id()).to_string();
+        sim.wait(group.leave());
         sim.pass(SETTLE);
         let notice = notices.next().now_or_never().flatten().and_then(Result::ok);
         assert_eq!(notice, is_last.then_some(Notice::HandoverFailed));
-        let is_loss = |line: &str| line.contains("grp-148") && line.contains("they are lost");
+        let is_loss = |line: &str| line.contains(&id) && line.contains("they are lost");
         assert_eq!(log::warnings().lines().any(is_loss), is_last);
     }
 }
@@ -269,7 +279,6 @@ fn another_version_replaces_the_replica_only_while_it_waits() {
 #[tokio::test]
 async fn a_join_with_storage_does_not_adopt_a_kept_replica() -> anyhow::Result<()> {
     let network = mosaik::Network::builder(mosaik::NetworkId::random())
-        .with_autopilot()
         .with_addresses(([127, 0, 0, 1], 0))
         .build()
         .await?;

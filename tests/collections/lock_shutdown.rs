@@ -35,8 +35,7 @@ struct Times {
 /// Starts three voters with a handle to the lock, which is standalone for even seeds.
 fn voters(seed: u64) -> (Cluster, [Network; 3], [Lock; 3]) {
     let mut cluster = Cluster::empty(seed);
-    let hosts =
-        [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_autopilot().with_founders(2)));
+    let hosts = [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_founders(2)));
     let nodes = hosts.map(|host| cluster.start(host));
     let locks = array::from_fn(|at| match seed % 2 {
         0 => Lock::new(&nodes[at], "billing").with_session_timeout(SESSION),

@@ -469,6 +469,8 @@ async fn a_restart_frees_the_lock_and_tokens_keep_rising() {
     collection!(Reindex = Lock, "reindex");
     let open =
         |node: &driver::Network| [Reindex::writer(node), <Store>::new(node, "app").lock("a")];
+    // The runtimes run at the same time, each with its own node.
+    let tokens = std::sync::Mutex::new(std::collections::BTreeMap::new());
     let before = async |node: &driver::Network| {
         let mut guards = Vec::new();
         for lock in open(node) {
@@ -477,15 +479,16 @@ async fn a_restart_frees_the_lock_and_tokens_keep_rising() {
         let reader: LockReader = Reindex::reader(node);
         assert!(reader.is_locked());
         node.shutdown().await;
-        for guard in guards {
+        for (at, guard) in guards.into_iter().enumerate() {
             guard.lost().await;
-            assert_eq!(guard.token(), 1);
+            tokens.lock().unwrap().insert((node.local().id(), at), guard.token());
         }
         Ok(())
     };
     let after = async |node: &driver::Network| {
-        for lock in open(node) {
-            assert!(lock.lock().await?.token() > 1);
+        for (at, lock) in open(node).into_iter().enumerate() {
+            let earlier = tokens.lock().unwrap()[&(node.local().id(), at)];
+            assert!(lock.lock().await?.token() > earlier);
         }
         Ok(())
     };

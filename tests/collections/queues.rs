@@ -1,9 +1,9 @@
 //! The job queue, standalone and in a store, over real connections.
 
-mod autopilot;
 mod deadlines;
 mod deployments;
 mod faults;
+mod first_use;
 mod refusals;
 mod rules;
 mod sessions;
@@ -197,7 +197,7 @@ async fn que_08_a_restored_backup_has_its_jobs_and_reuses_no_id() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_of_a_newer_type_waits_as_a_dead_letter_for_a_newer_worker() -> anyhow::Result<()> {
+async fn a_job_of_a_newer_type_waits_for_a_newer_worker() -> anyhow::Result<()> {
     mod old {
         #[derive(Clone, Debug, super::Serialize, super::Deserialize)]
         pub(super) enum Task {
@@ -216,11 +216,9 @@ async fn a_job_of_a_newer_type_waits_as_a_dead_letter_for_a_newer_worker() -> an
     }
     for (new, old) in soon(both::<Task>(&n1)).await?.map(|it| it.with_retries(0)).iter().zip(older)
     {
-        let id = soon(new.push_many([Task::Ship, Task::Pack])).await?[0];
+        soon(new.push_many([Task::Ship, Task::Pack])).await?;
         soon(old.worker(1).take(2).for_each(|job| job.confirm().map(|it| _ = it.unwrap()))).await;
-        let letter = old.dead_letters().remove(0);
-        assert!(letter.id == id && letter.job.is_err() && letter.cause == JobFailure::Undecodable);
-        soon(new.revive(id)).await?;
+        assert!(old.dead_letters().is_empty());
         assert_eq!(*next(&mut new.worker(1)).await, Task::Ship);
     }
     Ok(())

@@ -51,7 +51,7 @@ async fn writes_to_other_collections_do_not_wake_a_watch(site: Deployment) -> Re
         files.any(|file| file.path().extension().is_some_and(|it| it == "snap"))
     };
     while !has_snapshot() {
-        assert!(*pad.write("x".repeat(1 << 20)).await? < mosaik::groups::Index(500));
+        assert!(pad.write("x".repeat(1 << 20)).await?.0.0 < version.0.0 + 500);
     }
     soon(node.shutdown()).await;
     let node = site.durable(&[]).await;

@@ -1,20 +1,25 @@
-//! With autopilot, a group that has lost all its copies starts again without repeating an index (GRP-146).
+//! A group that has lost all its copies starts again without repeating an index (GRP-146).
 
 use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
+    GroupKey,
     collections::{Change, Lock, Log, LogError, Map, Store},
     driver::Network,
 };
 use mosaik_sim::{Cluster, HostId, Role};
+use mosaik_testkit::soon;
 
-use crate::common::simulated_nodes::{Nodes as _, modelled};
+use crate::common::{
+    counter,
+    simulated_nodes::{Nodes as _, modelled},
+};
 
-/// Starts a node that keeps its groups in memory.
+/// Starts a node that keeps its groups in memory. The rule does not depend on autopilot.
 fn start() -> (Cluster, HostId, Network) {
     let mut cluster = modelled(1);
-    let host = cluster.add_node(Role::Client, |builder| builder.with_autopilot());
+    let host = cluster.add_node(Role::Client, |builder| builder.without_autopilot());
     let network = cluster.start(host);
     (cluster, host, network)
 }
@@ -58,7 +63,7 @@ fn grp_146_a_log_resets_the_cursor_of_its_lost_predecessor() {
 }
 
 #[test]
-fn grp_146_with_autopilot_versions_and_tokens_rise_and_watches_are_reset() {
+fn grp_146_versions_and_tokens_rise_and_watches_are_reset() {
     let (mut cluster, host, mut network) = start();
     let (mut version, mut token) = (None, 0);
     for _ in 0..2 {
@@ -81,4 +86,29 @@ fn grp_146_with_autopilot_versions_and_tokens_rise_and_watches_are_reset() {
         token = next;
         network = restart(&mut cluster, host);
     }
+}
+
+#[test]
+fn grp_146_an_own_state_machine_counts_from_the_time_on_a_node_that_may_meet_other_hosts() {
+    let (mut cluster, _, network) = start();
+    let group = counter::join(&network, GroupKey::random());
+    assert!(cluster.wait(group.execute(1)).expect("committed").0 > 1 << 50);
+}
+
+#[tokio::test]
+async fn grp_146_on_one_host_only_an_own_state_machine_counts_from_one() -> anyhow::Result<()> {
+    for is_requested in [false, true] {
+        let builder = mosaik::Network::builder(mosaik::NetworkId::random());
+        let builder = if is_requested { builder.with_autopilot() } else { builder };
+        let network = builder.build().await?;
+        let first = soon(counter::join(&network, GroupKey::random()).execute(1)).await?;
+        assert_eq!(first == 1, !is_requested, "{first}");
+        let version = soon(Map::<u8, u8>::new(&network, "map").insert(1, 1)).await?;
+        assert!(version.0.0 > 1 << 50);
+        let version = soon(<Store>::new(&network, "store").map("map").insert(1_u8, 1_u8)).await?;
+        assert!(version.0.0 > 1 << 50);
+        let token = network.groups().singleton(GroupKey::random(), async |token| token);
+        assert!(soon(token).await.is_some_and(|token| token > 1_u64 << 50));
+    }
+    Ok(())
 }

@@ -122,7 +122,8 @@ async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
 
     // A version from the future causes a reset, whose positions count the undecodable items.
     new.vec("vec").push_back(paid).await?;
-    let mut reset = vec.changes_since(collections::Version(groups::Index(1_000))).with_errors();
+    let future = collections::Version(groups::Index(version.0.0 + 1_000));
+    let mut reset = vec.changes_since(future).with_errors();
     let Some(Ok(Change::Reset { entries, .. })) = soon(reset.next()).await else {
         panic!("a reset")
     };

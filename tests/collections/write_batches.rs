@@ -17,6 +17,7 @@ fn col_40_a_batch_writes_in_order_to_collections_and_groups() -> Result<(), Batc
     let rows = store.vec::<u8>("rows");
     let notes = eventual::Vec::<u8>::new(&network, "notes");
     let group = network.groups().with_key(mosaik::GroupKey::from_secret("plain")).join();
+    let first = cluster.wait(group.execute(())).expect("committed");
     cluster.wait(async {
         let mut batch = WriteBatch::new();
         for row in 0..100 {
@@ -28,7 +29,7 @@ fn col_40_a_batch_writes_in_order_to_collections_and_groups() -> Result<(), Batc
         batch.finish().await
     })?;
     assert!(rows.iter().eq(0..=100) && notes.iter().eq(0..100));
-    assert_eq!(group.committed().0, 100);
+    assert_eq!(group.committed().0, first.0 + 100);
     Ok(())
 }
 

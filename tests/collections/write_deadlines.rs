@@ -24,8 +24,7 @@ struct Site {
 impl Site {
     fn new(seed: u64) -> Self {
         let mut cluster = Cluster::empty(seed);
-        let hosts = [(); 3]
-            .map(|()| cluster.add_node(Role::Server, |it| it.with_autopilot().with_founders(2)));
+        let hosts = [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_founders(2)));
         let nodes = hosts.map(|host| cluster.start(host));
         let stores = nodes.each_ref().map(|node| <Store>::new(node, "shop"));
         let maps = stores.each_ref().map(|store| store.map("addresses"));

@@ -36,7 +36,7 @@ fn node_02_a_successor_gets_the_time_of_the_shutdown_even_if_the_network_is_drop
 #[test]
 fn node_06_the_preset_reports_closed_stores_that_need_the_node() {
     let mut cluster = modelled(2);
-    let host = cluster.add_node(Role::Server, |builder| builder.with_autopilot());
+    let host = cluster.add_node(Role::Server, |builder| builder);
     let network = cluster.start(host);
     let [open, closed] = ["node-06-open", "node-06-closed"].map(|name| {
         let map = Map::<u8, u8>::new(&network, name);

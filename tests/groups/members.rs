@@ -129,17 +129,17 @@ fn the_status_lists_voters_and_their_progress() {
     sim.wait(online(&groups));
     assert_eq!(groups[0].config().consensus().bootstrap_delay.as_secs(), 3);
     assert_eq!(groups[0].config().group_id(), groups[0].id());
-    sim.wait(groups[0].execute(1)).expect("the command commits");
+    let index = sim.wait(groups[0].execute(1)).expect("the command commits");
     let leader = sim.wait(leader_of(&groups));
-    let full = groups[leader].when().status_is(|status| {
+    let full = groups[leader].when().status_is(move |status| {
         let known = status.voters.iter().all(|member| member.lag.is_some() && member.linked);
         let full = status.tolerates == 1 && status.voters.len() == 3;
-        (full && known && status.committed == 1).then_some(status.clone())
+        (full && known && status.committed == index).then_some(status.clone())
     });
     let status = sim.wait(full);
     assert_eq!((status.role, status.tolerates, status.blocked), (Role::Leader, 1, None));
     assert!(status.lineage.is_some() && status.online);
-    assert_eq!(groups[leader].log_position().index(), 1);
+    assert_eq!(groups[leader].log_position().index(), index);
 }
 
 #[test]

@@ -118,13 +118,10 @@ impl Seeders {
 
 #[test]
 fn seeds_keep_exactly_one_run_in_every_state() {
-    for (window, has_sessions) in [(SECOND, false), (PERIOD, true), (600 * SECOND, false)] {
+    for window in [SECOND, PERIOD, 600 * SECOND] {
         let mut cluster = modelled(1);
         let hosts = [(); 3].map(|()| cluster.add_node(Role::Server, |it| it.with_founders(3)));
         let mut site = Seeders::start(cluster, hosts, window);
-        if has_sessions {
-            site.cluster.wait(site.queues[0].enable_sessions()).expect("enabled");
-        }
         let first = site.seed_for(SECOND);
         assert_eq!(first.len(), 1);
 
@@ -235,7 +232,7 @@ fn the_schedule_survives_deployments_and_faults() {
             .with_environment(faults.into_iter().fold(Environment::default(), Environment::with))
             .with_workload(Reports(Arc::clone(&runs)));
         let mut cluster = builder.start(move |host, builder| async move {
-            let builder = if seed % 2 == 0 { builder.with_autopilot() } else { builder };
+            let builder = if seed % 2 == 0 { builder } else { builder.without_autopilot() };
             let network = builder.build().await?;
             host.stopping().await;
             network.shutdown().await;

@@ -79,7 +79,7 @@ impl Site {
     fn in_cluster(mut cluster: Cluster, scenario: Scenario) -> Self {
         OUTPUT.take();
         let servers = [(); 3].map(|()| {
-            let host = cluster.add_node(Role::Server, |it| it.with_autopilot().with_founders(2));
+            let host = cluster.add_node(Role::Server, |it| it.with_founders(2));
             cluster.start(host)
         });
         Self { servers, instances: Vec::new(), cluster, scenario }
@@ -123,7 +123,7 @@ impl Site {
         };
         for role in roles {
             let host = self.cluster.add_host(role, move |_, builder| async move {
-                let network = builder.with_autopilot().with_founders(2).build().await?;
+                let network = builder.with_founders(2).build().await?;
                 let run = main(Network::clone(&network));
                 run.await;
                 println!("exit");

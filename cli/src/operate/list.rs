@@ -224,8 +224,8 @@ fn print_index_note(groups: &[GroupState]) {
     };
     if groups.iter().any(has_skipped) {
         errln!(
-            "note: a very large index is normal: autopilot, a restore, a recovery or a yield has \
-             advanced the index to the time in microseconds"
+            "note: a very large index is normal: a new group starts at the time in microseconds, \
+             and a restore, a recovery or a yield advances the index to it"
         );
     }
 }

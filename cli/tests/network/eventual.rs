@@ -38,11 +38,11 @@ async fn eventual_collections_are_shown_and_backed_up() {
 async fn why_warns_of_a_key_with_many_concurrent_values() {
     let host = Host::new();
     let server = host.node("server", &[]).await;
-    let job = host.node("job", &[&server]).await;
     let reports = Map::<u8, u8>::reader(&server, "reports");
-    // Each handle starts empty, and writes before it has synced.
+    // Each job starts empty, and writes before it has synced.
     soon(async {
         while reports.conflicts(&0).len() < 16 {
+            let job = host.node("job", &[&server]).await;
             let map = Map::<u8, u8>::new(&job, "reports");
             reports.when().reaches(map.insert(0, 0).await.expect("written")).await;
         }

@@ -133,7 +133,7 @@ impl When {
     ///
     /// Without a data directory, these writes are lost unless a member that was not connected has
     /// them. With one, they are passed on when the collection is opened again.
-    /// With autopilot, a replica that would lose entries stays open until it is empty.
+    /// While its node runs, a replica that would lose entries stays open until it is empty.
     pub fn closed(&self) -> GroupFuture<u64> {
         let (observer, closed) = (self.0.clone(), self.until(|view| view.closed));
         Box::pin(async move {

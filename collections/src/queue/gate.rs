@@ -24,8 +24,9 @@ use crate::{
 const ENABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Store<true> {
-    /// Enables the current job rules for all queues of this store, permanently. Call it at each start,
-    /// before you open the queues. It returns at once if they are enabled, and otherwise needs a quorum.
+    /// Enables the current job rules for all queues of this store, permanently. It returns at once if
+    /// they are enabled, and otherwise needs a quorum. A writer does this by itself once a queue is
+    /// in use, so programs need not call it.
     ///
     /// From then on:
     ///
@@ -36,10 +37,8 @@ impl Store<true> {
     /// - a dead letter cannot be confirmed;
     /// - [`postpone`](crate::Job::postpone), [`pause`](Queue::pause) and [`replace`](Queue::replace) work.
     ///
-    /// A node [with the autopilot preset](mosaik_driver::NetworkBuilder::with_autopilot) does this by
-    /// itself once a queue is in use. Until then, `postpone`, `pause` and
-    /// `replace` try it first, and so send nothing unless they are awaited. A `pause` or `replace`
-    /// that is dropped then fails the next awaited write.
+    /// Until then, `postpone`, `pause` and `replace` try it first, and so send nothing unless they are
+    /// awaited. A `pause` or `replace` that is dropped then fails the next awaited write.
     ///
     /// # Cancel safety
     /// If the future is dropped, the rules may or may not be enabled.
@@ -112,16 +111,16 @@ impl<T: Value> Handle<Jobs<T>> {
         })
     }
 
-    /// Starts a write that needs the gate. With the autopilot preset it first tries to pass the gate,
-    /// because this may be the first use of the queue (QUE-32).
+    /// Starts a write that needs the gate. It first tries to pass the gate, because this may be the
+    /// first use of the queue (QUE-32).
     pub(super) fn after_gate<I: 'static, R: 'static>(
         &self,
         write: impl FnOnce() -> WriteFuture<I, R> + Send + Sync + 'static,
     ) -> WriteFuture<I, R> {
-        let admin = self.admin();
-        if self.has_sessions() || !admin.has_autopilot() {
+        if self.has_sessions() {
             return write();
         }
+        let admin = self.admin();
         let enabled = self.enable_sessions();
         let mut unsent = self.unsent_write();
         // A deadline counts from this call, although the write is queued later.
@@ -142,7 +141,7 @@ impl<T: Value> Handle<Jobs<T>> {
         &self,
         input: I,
     ) -> WriteFuture<I, R> {
-        let why = "this call needs the current job rules; await `enable_sessions()` of the store or the queue first";
+        let why = "this call needs the current job rules, and no quorum has enabled them yet; retry when the queue is online";
         self.refuse(Error::Unavailable(input, why.into()))
     }
 }

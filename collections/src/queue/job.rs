@@ -117,8 +117,8 @@ impl<T: Value> Job<T> {
     /// effects.
     ///
     /// It is refused if a write to the store [was dropped and failed](mosaik_driver::groups::Group#write-order)
-    /// while the job ran. If another task made that write, the job runs again after a backoff, and with
-    /// [`enable_sessions`](super::Queue::enable_sessions) this delivery does not count.
+    /// while the job ran. If another task made that write, the job runs again after a backoff, and this
+    /// delivery does not count.
     ///
     /// # Errors
     /// [`Error::JobLost`] if the job was delivered again or removed, or another [`Error`] if the
@@ -134,8 +134,7 @@ impl<T: Value> Job<T> {
     /// delivery, so a job can wait for a condition as often as it has to.
     ///
     /// # Errors
-    /// As [`retry_after`](Self::retry_after). Without [`enable_sessions`](super::Queue::enable_sessions),
-    /// it fails with [`Error::Unavailable`], and the job counts as dropped.
+    /// As [`retry_after`](Self::retry_after). After [`Error::Unavailable`], the job counts as dropped.
     #[doc(alias = "snooze")]
     pub fn postpone(self, delay: Duration) -> WriteFuture<JobId> {
         Arc::clone(&self.claim.handle).after_gate(move || self.send_postpone(delay))

@@ -53,8 +53,7 @@ impl<T: Value> Queue<T, true> {
     /// assigned already still run, pushes are accepted, and delays keep running.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without [`enable_sessions`](Self::enable_sessions), or another [`Error`]
-    /// if the write fails.
+    /// [`Error`] if the write fails.
     pub fn pause(&self) -> WriteFuture<()> {
         self.set_paused(true)
     }
@@ -75,8 +74,7 @@ impl<T: Value> Queue<T, true> {
     /// stopped, even with the same order key. Repeating the call after [`Error::Unknown`] can run the job twice.
     ///
     /// # Errors
-    /// As [`push`](Self::push), and [`Error::Unavailable`] without
-    /// [`enable_sessions`](Self::enable_sessions). The earlier job then stays.
+    /// As [`push`](Self::push). The earlier job then stays.
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
         let queue = Self(self.0.clone(), self.1);

@@ -12,7 +12,7 @@
 //! | [`LocalWorkers`] | Shared with the replica's upkeep, which runs on the group's executor. That repeats commands until they take effect (QUE-12), and ends the workers at a shutdown (QUE-30). |
 //! | [`Claim`] | Owns one delivery, and returns the job if it is dropped. |
 //!
-//! A queue follows one of two sets of rules. `enable_sessions` selects the second permanently,
+//! A queue follows one of two sets of rules. Its first use selects the second permanently (QUE-32),
 //! possibly while a worker runs, so each read checks again (QUE-23):
 //!
 //! | | without session rules | with them |
@@ -190,7 +190,7 @@ impl<T: Value> Worker<T> {
     }
 
     /// Makes a job a dead letter when it has been running on this many workers that were lost, at
-    /// least one. The default is 5. It applies after [`enable_sessions`](super::Queue::enable_sessions).
+    /// least one. The default is 5.
     pub fn with_max_crashes(mut self, crashes: u8) -> Self {
         self.leave();
         self.max_crashes = NonZeroU8::new(crashes).unwrap_or(NonZeroU8::MIN);
@@ -215,9 +215,7 @@ impl<T: Value> Worker<T> {
     /// was deleted or has incompatible types. Without a quorum it keeps waiting, even if jobs were
     /// assigned to it before.
     ///
-    /// A job that cannot be decoded is skipped. After
-    /// [`enable_sessions`](super::Queue::enable_sessions) it is left to other workers; before, that
-    /// counts as a failed delivery.
+    /// A job that cannot be decoded is left to other workers.
     ///
     /// Until another worker takes such a job, it is listed as ready with the cause `Undecodable`,
     /// and blocks its order key.

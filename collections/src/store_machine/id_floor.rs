@@ -62,11 +62,11 @@ impl Command {
 mod tests {
     use mosaik_driver::{
         Datum,
-        groups::{Group, GroupKey, StateMachine},
+        groups::{ApplyContext, Group, GroupKey, LogReplaySync, StateMachine},
     };
     use mosaik_driver_tokio::Network;
     use mosaik_proto::{
-        NetworkId,
+        NetworkId, UniqueId,
         collections::{Blob, log},
     };
     use mosaik_testkit::soon;
@@ -74,6 +74,30 @@ mod tests {
     use super::*;
     use crate::content::{Kind, log::LogContent};
     use crate::{key::Raw, part_id::Part, store_machine::StoreMachine};
+
+    /// A store that is not a collection, so that the indexes of each group begin at 1 (GRP-146).
+    struct Plain(StoreMachine);
+
+    impl StateMachine for Plain {
+        type Command = Command;
+        type Query = ();
+        type QueryResult = ();
+        type StateSync = LogReplaySync<Self>;
+
+        fn signature(&self) -> UniqueId {
+            self.0.signature()
+        }
+
+        fn state_sync(&self) -> Self::StateSync {
+            LogReplaySync::default()
+        }
+
+        fn apply(&mut self, command: Command, context: &dyn ApplyContext) {
+            self.0.apply(command, context);
+        }
+
+        fn query(&self, (): ()) {}
+    }
 
     fn part() -> Part {
         Part::new(Kind::Log, "events".into(), "types".into())
@@ -85,13 +109,9 @@ mod tests {
     }
 
     /// Appends so many entries, deletes the log, and appends one more.
-    async fn recreate(
-        node: &Network,
-        count: usize,
-        form: fn(Command) -> Command,
-    ) -> Group<StoreMachine> {
+    async fn recreate(node: &Network, count: usize, form: fn(Command) -> Command) -> Group<Plain> {
         let groups = node.groups().with_key(GroupKey::random());
-        let group = groups.with_state_machine(StoreMachine::new(true, [0; 8])).join();
+        let group = groups.with_state_machine(Plain(StoreMachine::new(true, [0; 8]))).join();
         soon(group.when().online()).await;
         soon(group.execute(append(count))).await.unwrap();
         let delete = Command::Delete { prefix: Blob::from(&b"family"[..]), part: Some(part()) };
@@ -100,8 +120,8 @@ mod tests {
         group
     }
 
-    fn last_offset(group: &Group<StoreMachine>) -> u64 {
-        let read = |machine: &StoreMachine| {
+    fn last_offset(group: &Group<Plain>) -> u64 {
+        let read = |Plain(machine): &Plain| {
             machine.read::<LogContent<Raw>, _>(&part(), |log| log.content().log.last_offset())
         };
         group.read(read)
@@ -117,7 +137,7 @@ mod tests {
             recreate(&node, 50, |delete| Command::Since(Index::ZERO, Box::new(delete))),
         );
         assert_eq!([&plain, &unneeded, &needed, &since_zero].map(last_offset), [3, 3, 52, 52]);
-        let state = |machine: &StoreMachine| {
+        let state = |Plain(machine): &Plain| {
             (machine.digest(), machine.pieces().flatten().collect::<Vec<u8>>())
         };
         assert_eq!(plain.read(state), unneeded.read(state));

@@ -62,8 +62,6 @@ pub(super) struct Member {
     /// True once a handle that can write was opened.
     pub(super) has_writer: AtomicBool,
     leases: Mutex<Leases>,
-    /// EVT-46: true if the core may keep the replica without a lease.
-    may_stay: bool,
 }
 
 /// The settings with which a collection was opened.
@@ -138,7 +136,6 @@ impl Member {
                 shared.clock.clone(),
             )),
             budget: Budget::shared(&shared.monitor),
-            may_stay: shared.member_options.autopilot && !settings.config.durable,
             _title: HeldTitle::new(settings.id, settings.title()),
             settings,
             view: RwLock::default(),
@@ -184,11 +181,11 @@ impl Member {
         lock(&self.leases).count == 0
     }
 
-    /// Returns another lease, unless the member is closing. Only one that `may_stay` outlasts its leases.
+    /// Returns another lease, unless the member is closing. Only one in memory outlasts its leases (EVT-46).
     pub(super) fn lease(self: &Arc<Self>) -> Option<Lease> {
         {
             let leases = &mut *lock(&self.leases);
-            if leases.count == 0 && !self.may_stay || !leases.usage.reopen() {
+            if leases.count == 0 && self.settings.config.durable || !leases.usage.reopen() {
                 return None;
             }
             leases.count += 1;
@@ -205,7 +202,7 @@ impl Member {
     pub(super) fn next_unused(&self) -> Option<Unused> {
         let leases = &mut *lock(&self.leases);
         let is_unused = leases.count == 0 && !self.writes.has_unapplied();
-        if is_unused { leases.usage.next_unused(self.may_stay) } else { None }
+        if is_unused { leases.usage.next_unused(!self.settings.config.durable) } else { None }
     }
 
     pub(super) fn on_dispensable(&self) {

@@ -329,13 +329,6 @@ impl Admin {
 }
 
 impl Admin {
-    /// Returns true if the node was built `with_autopilot`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_autopilot(&self) -> bool {
-        self.member.has_autopilot()
-    }
-
     /// Returns the node's monotonic time.
     #[doc(hidden)]
     #[must_use]

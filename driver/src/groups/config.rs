@@ -36,6 +36,8 @@ pub struct GroupConfig {
     pub(crate) name: Option<Arc<str>>,
     /// The member gives up its vote whenever it leaves.
     pub(crate) retires_on_leave: bool,
+    /// The group is a collection or a singleton, whose indexes are versions, offsets or fencing tokens.
+    pub(crate) issues_tokens: bool,
     pub(crate) timing: ConsensusConfig,
     pub(crate) checks: Checks,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,

@@ -50,11 +50,10 @@ pub enum Consistency {
 /// Clones and further [`join`](crate::groups::GroupBuilder::join)s are handles of the same member.
 /// The node leaves the group gracefully when the last handle is dropped or the node shuts down.
 ///
-/// Without a data directory, the writes end with the last member. A node with
-/// [autopilot](crate::NetworkBuilder::with_autopilot) therefore stays in the group if no other member
-/// takes over, until the group is [deleted](Admin::delete_group) or [left](Self::leave). Its state
-/// machine stays too, so one that owns a `Network` keeps the node running until it is shut down.
-/// Without autopilot, a running node logs a warning and emits [`Notice::HandoverFailed`].
+/// Without a data directory, the writes end with the last member. The node therefore stays in the
+/// group if no other member takes over, until the group is [deleted](Admin::delete_group) or
+/// [left](Self::leave). Its state machine stays too, so one that owns a `Network` keeps the node
+/// running until it is shut down.
 ///
 /// # Write order
 ///
@@ -497,7 +496,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Queued commands are submitted first. A durable member normally remains a voter, so that it
     /// can resume after a restart; use [`Admin::retire`] to remove it permanently.
-    /// The only replica of a group in memory is discarded with a warning, even with autopilot.
+    /// The only replica of a group in memory is discarded, with a warning and [`Notice::HandoverFailed`].
     ///
     /// ```no_run
     /// # use mosaik_driver::groups::{Group, StateMachine};

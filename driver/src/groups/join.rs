@@ -227,6 +227,7 @@ impl JoinOptions {
             founders,
             name: self.name,
             retires_on_leave: self.retires_on_leave,
+            issues_tokens: new.is_collection || self.retires_on_leave,
             durable: store.is_some(),
             store_dir,
             clock: shared.clock.clone(),
@@ -260,14 +261,15 @@ pub(super) struct NewMachine {
     typed_lock: Arc<dyn Any + Send + Sync>,
     topic: fn(GroupId, &dyn Any) -> Topic,
     layouts: Option<LayoutHistory>,
+    is_collection: bool,
 }
 
 impl NewMachine {
     pub(super) fn new<M: StateMachine>(machine: M) -> Self {
         let lock = Arc::new(MachineLock::new(machine));
+        let is_collection = M::collection_type().is_some();
         // Collections compare their schemas instead, and `()` has nothing to misread.
-        let has_layout =
-            M::collection_type().is_none() && TypeId::of::<M::Command>() != TypeId::of::<()>();
+        let has_layout = !is_collection && TypeId::of::<M::Command>() != TypeId::of::<()>();
         let layouts = if const { !M::HAS_BUILTIN_COMMANDS } && has_layout {
             LayoutHistory::new(&layout_of::<M::Command>("command"))
         } else {
@@ -278,6 +280,7 @@ impl NewMachine {
             lock,
             topic: Registry::topic::<M>,
             layouts,
+            is_collection,
         }
     }
 }

@@ -425,8 +425,7 @@ impl LoopHandler {
 
     /// Starts to look for closed stores that need this node, before the shutdown closes the others.
     pub(crate) fn audit_closed_stores(&mut self) {
-        let shared = &self.registry.shared;
-        if shared.member_options.autopilot && shared.data_dir.is_some() {
+        if self.registry.shared.data_dir.is_some() {
             self.audit =
                 Some(ShutdownAudit::begin(Arc::clone(&self.registry), Arc::clone(&self.eventual)));
         }

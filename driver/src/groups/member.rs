@@ -464,10 +464,6 @@ impl LocalMember {
         *handles.count(access) += 1;
     }
 
-    pub(super) fn has_autopilot(&self) -> bool {
-        lock(&self.handles).has_autopilot()
-    }
-
     pub(crate) fn has_handles(&self) -> bool {
         lock(&self.handles).all() > 0
     }

@@ -69,7 +69,7 @@ impl GroupBuilder<'_, NoOp> {
     ///
     /// The token is higher than every earlier one as long as the group's log survives, in a data
     /// directory or on a running member. It is also higher than every token that this node has
-    /// seen. It starts over only if all members are in memory and all their nodes stop.
+    /// seen. If all copies of the log are lost, it continues from the time in microseconds.
     ///
     /// Members that are partitioned for a long time may elect their own leader, unless
     /// [`with_founders`](Self::with_founders) gives the size of the group.

@@ -76,7 +76,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// | `MOSAIK_TAG` | `api,eu` | [`with_tags`](Self::with_tags) |
     /// | `MOSAIK_NAME` | `api-1` | [`Inspection::named`] |
     /// | `MOSAIK_FAILURE_DOMAIN` | `zone-a` | [`with_failure_domain`](Self::with_failure_domain) |
-    /// | `MOSAIK_AUTOPILOT` | `on` | [`with_autopilot`](Self::with_autopilot) |
+    /// | `MOSAIK_AUTOPILOT` | `off` | [`without_autopilot`](Self::without_autopilot); `on` is [`with_autopilot`](Self::with_autopilot) |
     /// | `MOSAIK_EXISTING` | `on` | [`with_existing_network`](Self::with_existing_network) |
     /// | `MOSAIK_METRICS` | `127.0.0.1:9400` | `with_prometheus_addr`, with the feature `prometheus` |
     /// | `MOSAIK_SERVE_FOUNDERS` | `2` | [`with_founders`](Self::with_founders) |
@@ -105,7 +105,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// // MOSAIK_BOOTSTRAP=a,b,c MOSAIK_SECRET_FILE=network.secret MOSAIK_TAG=api my-app
-    /// let builder = mosaik::Network::builder("my-app").with_data_dir("data").with_autopilot();
+    /// let builder = mosaik::Network::builder("my-app").with_data_dir("data");
     /// let network = builder.with_env().build().await?;
     /// # Ok(())
     /// # }
@@ -402,45 +402,32 @@ impl<L: Launch> NetworkBuilder<L> {
         self
     }
 
-    /// Lets all groups and Raft collections of the node manage their voters without an operator.
-    /// Recommended for every service; set it on all of its nodes.
+    /// Requests autopilot, which is the default: groups and Raft collections move their votes without
+    /// an operator. See [`without_autopilot`](Self::without_autopilot) for what that covers.
     ///
-    /// - A group with more than two voters has an odd number of them, and the leaders and votes of many
-    ///   groups spread over the members, including those that join later.
-    /// - A member without a data directory waits 10 s before it enlarges the quorum of a group that
-    ///   has data, and gets no vote in one whose voters are all durable.
-    /// - A durable voter that [shuts down](super::Network::shutdown) gives up its vote, if three remain.
-    ///   The shutdown logs an error for each closed store that still needs this node.
-    /// - A new group waits for a majority of the [seeds](Self::with_bootstrap). Give names or
-    ///   addresses that outlive their hosts, without peer ids. If one name stands for all hosts and
-    ///   lists only those that run, also set the [founders](Self::with_founders).
-    /// - A group or collection in memory outlasts its last handle if no other member takes over its
-    ///   writes. Delete it to free its memory.
-    /// - A job queue enables sessions once it is in use and all members support them.
-    /// - The indexes of a new group start at the time in microseconds. So versions, offsets and
-    ///   fencing tokens keep rising even if all copies of its data were lost.
-    ///
-    /// Explicit settings, such as [`with_solo_bootstrap`](Self::with_solo_bootstrap), take
-    /// precedence in any order of the calls. Between restarts, still wait until the groups are
-    /// [redundant](crate::groups::Admin::redundant).
-    ///
-    /// # Examples
-    /// ```no_run
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let network = mosaik::Network::builder("my-app")
-    ///     .with_secret_file("network.secret")
-    ///     .with_addresses(([0, 0, 0, 0], 4400))
-    ///     .with_bootstrap("a.example,b.example,c.example")
-    ///     .with_data_dir("data")
-    ///     .with_autopilot()
-    ///     .build()
-    ///     .await?;
-    /// # Ok(())
-    /// # }
-    /// ```
+    /// The call makes one difference. The indexes of a new group start at the time in microseconds,
+    /// so that they keep rising even if all copies of its data were lost. On a node that is confined
+    /// to its host, a group with your own state machine counts from 1 instead, unless you call this.
     pub const fn with_autopilot(mut self) -> Self {
         let mut config = self.config.take();
         config.member_options.autopilot = true;
+        config.member_options.begins_with_gap = true;
+        self.config.put_back(config);
+        self
+    }
+
+    /// Stops the automatic moving of votes. Set it on all nodes.
+    ///
+    /// - A group may have an even number of voters.
+    /// - Votes do not spread to members that join later.
+    /// - A durable voter that [shuts down](super::Network::shutdown) keeps its vote unless another
+    ///   member takes it, so [retire](crate::groups::Admin::retire) a host before you remove it.
+    ///
+    /// The rules that protect data still hold: durable members take the votes of diskless ones, and
+    /// unreachable voters are replaced.
+    pub const fn without_autopilot(mut self) -> Self {
+        let mut config = self.config.take();
+        config.member_options.autopilot = false;
         self.config.put_back(config);
         self
     }
@@ -482,7 +469,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let zone = std::env::var("MOSAIK_FAILURE_DOMAIN").unwrap_or_default();
-    /// let builder = mosaik::Network::builder("my-app").with_autopilot();
+    /// let builder = mosaik::Network::builder("my-app");
     /// let network = builder.with_failure_domain(zone).build().await?;
     /// # Ok(())
     /// # }

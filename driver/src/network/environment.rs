@@ -135,6 +135,7 @@ impl Environment {
         let options = &mut config.member_options;
         if let Some(is_on) = self.value("MOSAIK_AUTOPILOT", values::switch) {
             options.autopilot = is_on;
+            options.begins_with_gap = is_on;
         }
         if let Some(is_on) = self.value("MOSAIK_EXISTING", values::switch) {
             options.existing_network = is_on;

@@ -91,6 +91,8 @@ fn json_11_waiting_takes_outlast_the_timeout_block_no_write_and_are_woken_singly
             remote.take(60 * SECOND, 20 * SECOND).await.unwrap().map(|_| tool.now())
         }));
         let push = async {
+            // The first use of a queue also writes a gap and the gate.
+            jobs.enable_sessions().await.unwrap();
             service.host.sleep(10 * SECOND).await;
             let before = jobs.version().0.0;
             remote.push(&1).await.unwrap();
@@ -132,13 +134,10 @@ fn jobs_are_listed_paused_postponed_replaced_and_purged() {
         let steps = r#"
             jobs push {"value":1,"once":"a","delay_ms":3600000} => {"id":_}
             jobs push {"value":1,"once":""} => Invalid once
-            jobs pause => Conflict
-            jobs replace {"value":2,"once":"a"} => Conflict
             jobs purge => Invalid state
             jobs jobs {"state":"waiting"} => Invalid state
             jobs jobs {"limit":10001} => Invalid limit"#;
         script(&client, steps).await;
-        jobs.enable_sessions().await.unwrap();
         let steps = r#"
             jobs pause => {"version":_}
             jobs replace {"value":2} => Invalid once

@@ -675,8 +675,8 @@ pub struct CommitPoint {
     pub position: Position,
 }
 
-/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). All are off by default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). Only `autopilot` is on by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberOptions {
     /// The member may write even while it cannot vote (GRP-62).
@@ -691,8 +691,10 @@ pub struct MemberOptions {
     /// A voter that is short of [room](Fact::Room) may keep entries from storage (GRP-135). The driver
     /// handles [`Report::Postponing`], and a write that resets the log to a snapshot that it has taken.
     pub postpones_entries: bool,
-    /// The member chooses voters by RAFT-41, and accepts no first write while seeds are missing.
+    /// Votes move automatically: to an odd set, and from leaving members to new ones (RAFT-43, RAFT-44).
     pub autopilot: bool,
+    /// The indexes of a new cluster begin at the time in microseconds, and not at 1 (GRP-146).
+    pub begins_with_gap: bool,
     /// The member does not bootstrap until this node or a peer has stored commands (GRP-165).
     pub existing_network: bool,
     /// The set of hosts that may fail together with this one. Voters are spread over such sets
@@ -707,6 +709,25 @@ pub struct MemberOptions {
     /// (MEM-19).
     #[doc(hidden)]
     pub entry_counter: Option<EntryCounter>,
+}
+
+impl Default for MemberOptions {
+    fn default() -> Self {
+        Self {
+            writes_without_vote: false,
+            retires_on_leave: false,
+            confirms_barriers: false,
+            reports_health: false,
+            postpones_entries: false,
+            autopilot: true,
+            begins_with_gap: false,
+            existing_network: false,
+            failure_domain: None,
+            avoids_leadership: false,
+            housekeeping: None,
+            entry_counter: None,
+        }
+    }
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

@@ -205,9 +205,7 @@ pub(crate) const SPREAD_AFTER: Duration = Duration::from_secs(30);
 pub(crate) const SPREAD_SPACING: Duration = Duration::from_secs(2);
 /// A leader hands over to a voter if it is at least this many times as reluctant to lead.
 pub(crate) const RELUCTANCE_FACTOR: u32 = 2;
-/// The groups that a node without the preset leads before it hands any to other members.
-pub(crate) const LED_GROUPS: usize = 8;
-/// The average time between two such transfers of one node.
+/// The average time between two transfers with which a node balances its leaders.
 pub(crate) const TRANSFER_SPACING: Duration = Duration::from_millis(20);
 /// The proofs of death that a member keeps: more than the voters of a joint configuration.
 pub(crate) const DEATHS: usize = 2 * VOTERS + 2;

@@ -13,7 +13,7 @@ const MIN_DOMAINS: usize = 3;
 /// The host's inputs to the choice of voters. Not a stable API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// True if the rules of RAFT-41 apply.
+    /// True if votes move automatically (RAFT-43, RAFT-44).
     pub(crate) autopilot: bool,
     /// This member and the connected ones.
     pub(crate) members: SortedMap<Seat, Profile>,
@@ -26,6 +26,8 @@ pub struct Placement {
 pub(crate) struct Profile {
     /// True if the member is known to have no persistent storage.
     pub(crate) is_diskless: bool,
+    /// True if both the member and this one are diskless, and on the same host (RAFT-41).
+    pub(crate) is_on_host: bool,
     /// True if the member is stopping, and keeps its vote unless it is replaced.
     pub(crate) is_leaving: bool,
     /// True if the member has reported that it stores and applies entries (GRP-72).

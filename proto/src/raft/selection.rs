@@ -1,4 +1,4 @@
-//! The choice of voters, as a pure function (RAFT-19, RAFT-40, RAFT-41, RAFT-43).
+//! The choice of voters, as a pure function (RAFT-19, RAFT-40, RAFT-41, RAFT-43, RAFT-44).
 //!
 //! The eligible members are ranked, and the voters are a prefix of that order.
 
@@ -52,6 +52,7 @@ pub(crate) enum Health {
 pub(crate) struct VoterPolicy {
     pub(crate) max_voters: usize,
     pub(crate) founders: usize,
+    /// True if healthy and leaving voters may lose their votes to keep the set odd (RAFT-44).
     pub(crate) autopilot: bool,
     pub(crate) occasion: Occasion,
 }
@@ -88,8 +89,7 @@ impl Candidate {
 
     /// RAFT-41: true while this member must not add to the size of the quorum.
     fn is_on_probation(&self, policy: &VoterPolicy) -> bool {
-        policy.autopilot
-            && policy.occasion == Occasion::Later
+        policy.occasion == Occasion::Later
             && self.profile.is_diskless
             && self.standing == Standing::New
     }
@@ -116,7 +116,8 @@ pub(crate) fn select_voters(candidates: &[Candidate], policy: &VoterPolicy) -> O
     if agreed(voters.len(), responds, |at| voters[at].is_superseded) == 0 {
         return None;
     }
-    let pool = eligible(candidates, policy);
+    let mut pool = eligible(candidates, policy);
+    pair_on_host(&mut pool);
     let size = capacity(&pool, voters.len(), policy);
     let mut wanted = rank(pool, size, policy);
     if policy.occasion == Occasion::Later {
@@ -185,12 +186,24 @@ fn eligible(candidates: &[Candidate], policy: &VoterPolicy) -> Vec<Candidate> {
         Occasion::FirstCommand { .. } => policy.founders,
         Occasion::Later => diskless.clamp(1, MIN_VOTERS_KEPT),
     };
-    if policy.autopilot && durable >= needed {
+    if durable >= needed {
         pool.retain(|it| {
             !it.profile.is_diskless || it.is_founder && policy.occasion != Occasion::Later
         });
     }
     pool
+}
+
+/// RAFT-41: ends the probation of one newcomer on the host of a sole voter. Each of the two can prove
+/// the other's death, and only a voter is known to have every write, and may continue alone (GRP-16).
+fn pair_on_host(pool: &mut [Candidate]) {
+    let mut proven = pool.iter().filter(|it| it.standing != Standing::New);
+    let is_alone = proven.next().is_some_and(|it| it.is_voter() && it.profile.is_on_host)
+        && proven.next().is_none();
+    let is_neighbour = |it: &&mut Candidate| it.standing == Standing::New && it.profile.is_on_host;
+    if is_alone && let Some(second) = pool.iter_mut().find(is_neighbour) {
+        second.standing = Standing::Stable;
+    }
 }
 
 /// Returns the most voters that the next set may have. It grows only by members that stay and

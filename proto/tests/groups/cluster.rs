@@ -12,8 +12,8 @@ use mosaik_proto::{
     Core, Digest, Outbox, PeerId,
     discovery::{Catalog, LocalEntry, SignedPeerEntry},
     groups::{
-        CoreInput, CoreOutput, Counter, Cursor, Env, Fact, GroupConfig, GroupsCore, Input, Notice,
-        OperatorError, Outcome, Output, ProcessId, Report, Status,
+        CoreInput, CoreOutput, Counter, Cursor, Env, Fact, GroupConfig, GroupsCore, Input,
+        MemberOptions, Notice, OperatorError, Outcome, Output, ProcessId, Report, Status,
     },
     ids::{ChannelId, GroupId, RequestId, Side},
     limits,
@@ -143,6 +143,7 @@ pub(crate) struct Cluster {
     /// The host that submitted each command.
     pub(crate) executed: BTreeMap<Command, usize>,
     pub(crate) trace: bool,
+    has_autopilot: bool,
 }
 
 const fn us(micros: u64) -> Duration {
@@ -224,11 +225,28 @@ impl Cluster {
             machine_delay: (us(10), us(1_000)),
             executed: BTreeMap::new(),
             trace: std::env::var("TRACE").is_ok(),
+            has_autopilot: true,
             rng,
         };
         pairs(hosts).for_each(|(a, b)| cluster.net.cut(a, b));
         (0..hosts).for_each(|at| cluster.start(at));
         cluster
+    }
+
+    /// Turns autopilot off on all hosts, so that an even number of them can vote (RAFT-44).
+    pub(crate) fn stop_autopilot(&mut self) {
+        self.has_autopilot = false;
+        for at in 0..self.hosts.len() {
+            self.send_options(at);
+        }
+    }
+
+    fn send_options(&mut self, at: usize) {
+        if !self.has_autopilot && self.hosts[at].is_up() {
+            let mut options = MemberOptions::default();
+            options.autopilot = false;
+            self.learn(at, Fact::Options { group: self.hosts[at].config.id, options });
+        }
     }
 
     // --- starts and crashes ----------------------------------------------------------------
@@ -261,6 +279,7 @@ impl Cluster {
             self.learn(at, Fact::FormerId { group: id, former });
         }
         self.input(at, Input::Join(Box::new(config.clone())));
+        self.send_options(at);
         if config.durable {
             self.load(at);
         }
@@ -321,6 +340,7 @@ impl Cluster {
         host.begin();
         let config = host.config.clone();
         self.input(at, Input::Join(Box::new(config.clone())));
+        self.send_options(at);
         if config.durable {
             self.load(at);
         }

@@ -9,7 +9,7 @@ use mosaik_proto::{
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
 };
 
@@ -36,7 +36,7 @@ fn grp_12_two_provisional_lineages_meet_both_growing() {
         assert!(cluster.hosts[0].notices.iter().any(discarded));
         assert_eq!(superseded(&cluster, 0), Some(2));
         assert_eq!(superseded(&cluster, 1), None);
-        cluster.until("both vote and hold the same", SECOND, Cluster::is_converged);
+        cluster.until("both vote and hold the same", SECOND + PROBATION, Cluster::is_converged);
         assert_eq!(cluster.hosts[0].machine.commands(), &commands[2..]);
     }
 }
@@ -164,6 +164,7 @@ fn command_in_flight_when_rivals_meet() {
 fn chain_of_three_lineages_voter_away() {
     for seed in 0..size::count(30) {
         let mut cluster = Cluster::lonely(seed, 4);
+        cluster.stop_autopilot();
         cluster.join(&[0, 1]);
         cluster.until("one follows", SECOND, |c| c.hosts[0].lineage() == c.hosts[1].lineage());
         cluster.partition(&[1]);
@@ -178,13 +179,16 @@ fn chain_of_three_lineages_voter_away() {
 fn founder_dies_inside_first_change() {
     for (seed, hosts) in (0..size::count(30)).flat_map(|seed| [(seed, 2), (seed, 3), (seed, 4)]) {
         let mut cluster = Cluster::elected(seed, hosts, |_| config());
+        if hosts == 4 {
+            cluster.stop_autopilot();
+        }
         let founder = cluster.leader().unwrap();
         cluster.execute(founder);
         cluster.run(Duration::from_micros(300 * (seed % 12)));
         cluster.restart_all([founder]);
         cluster.until("a leader again", 30 * SECOND, Cluster::is_formed);
         cluster.commit((founder + 1) % hosts);
-        cluster.until("everybody votes", 10 * SECOND, Cluster::is_converged);
+        cluster.until("everybody votes", 10 * SECOND + PROBATION, Cluster::is_converged);
     }
 }
 

@@ -146,7 +146,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn reunite(&mut self, time: Duration) {
         self.heal();
-        self.until("one group", time, Self::is_converged);
+        self.until("one group", time + crate::PROBATION, Self::is_converged);
     }
 
     /// Sets whether a host may vote, now and after a restart.
@@ -158,6 +158,13 @@ impl Cluster {
     /// Changes the protocol features that a host advertises.
     pub(crate) fn set_abilities(&mut self, at: usize, abilities: Abilities) {
         let entry = edited(&mut self.hosts[at].entry, |draft| draft.set_abilities(abilities));
+        self.know(at, &entry);
+    }
+
+    /// Publishes the IP addresses of a host.
+    pub(crate) fn set_ips(&mut self, at: usize, ips: &[[u8; 4]]) {
+        let addrs = ips.iter().map(|ip| std::net::SocketAddr::from((*ip, 4400)));
+        let entry = edited(&mut self.hosts[at].entry, |draft| draft.addrs().extend(addrs));
         self.know(at, &entry);
     }
 

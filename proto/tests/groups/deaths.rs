@@ -4,7 +4,7 @@ use mosaik_proto::groups::{Blocked, Fact, GroupConfig, Notice, ProcessId, Report
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
     restarts::{durable, formed, holds_all, settles},
 };
@@ -47,19 +47,28 @@ fn grp_140_a_witness_proves_what_silence_does_not() {
     let question = Report::CheckProcess { peer: peer(1), process: process(1) };
     assert!(cluster.hosts[2].reports.contains(&question));
     cluster.learn(2, Fact::ProcessEnded { peer: peer(1), process: process(1) });
-    settles(&mut cluster, "a new pair", 5 * SECOND, &[command]);
+    settles(&mut cluster, "a new pair", 5 * SECOND + PROBATION, &[command]);
 }
 
 #[test]
 fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
     for has_disk in [false, true] {
-        let member = |at| GroupConfig { durable: has_disk && at == 2, snapshots: true, ..config() };
+        // Beside a disk, only founders give the diskless members their votes.
+        let founders = mosaik_proto::raft::Founders::Count(if has_disk { 2 } else { 1 });
+        let member = |at| GroupConfig {
+            durable: has_disk && at == 2,
+            snapshots: true,
+            founders: founders.clone(),
+            ..config()
+        };
         let (mut cluster, commands) = formed(1, 3, member);
         let before = cluster.hosts[2].log.index();
         cluster.restart_all(0..if has_disk { 3 } else { 2 });
         cluster.run(55 * SECOND);
         assert!(!cluster.has_leader());
-        settles(&mut cluster, "a recovery", 10 * SECOND, &commands);
+        cluster.until("a recovery", 10 * SECOND, Cluster::is_formed);
+        cluster.run(SECOND);
+        crate::restarts::holds_all(&cluster, &commands);
         assert!(cluster.hosts[2].notices.contains(&Notice::Recovered { through: before }));
         assert!(cluster.hosts[2].log.index().0 > before.0 + 1_000_000, "tokens keep rising");
     }
@@ -88,7 +97,7 @@ fn grp_16_the_data_survives_a_crash_of_the_recovering_member() {
         exit(&mut cluster, &[2, 3, 4]);
         cluster.until("a fork", 70 * SECOND, |c| has_recovered(c, 0) && has_recovered(c, 1));
         cluster.restart_all(cluster.leader());
-        settles(&mut cluster, "a second recovery", 10 * SECOND, &commands);
+        settles(&mut cluster, "a second recovery", 10 * SECOND + PROBATION, &commands);
     }
 }
 
@@ -157,7 +166,7 @@ fn grp_16_a_survivor_that_stops_first_recovers_for_its_successors() {
     cluster.run(5 * SECOND);
     cluster.leave(2, SECOND);
     cluster.crash(2);
-    settles(&mut cluster, "the successors vote", 5 * SECOND, &commands);
+    settles(&mut cluster, "the successors vote", 5 * SECOND + PROBATION, &commands);
 }
 
 fn can_search(cluster: &mut Cluster, at: usize) {

@@ -40,3 +40,5 @@ mod voter_choice;
 mod writer_liveness;
 
 const SECOND: std::time::Duration = std::time::Duration::from_secs(1);
+/// RAFT-41: the time for which a diskless newcomer on another host has no vote, and one heartbeat.
+const PROBATION: std::time::Duration = std::time::Duration::from_millis(10_500);

@@ -9,7 +9,7 @@ use mosaik_proto::{
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
 };
 
@@ -24,6 +24,9 @@ pub(crate) fn formed(
     config: impl Fn(usize) -> GroupConfig,
 ) -> (Cluster, Vec<u64>) {
     let mut cluster = Cluster::elected(seed, hosts, config);
+    if hosts > 2 && hosts.is_multiple_of(2) {
+        cluster.stop_autopilot();
+    }
     let mut commands = Vec::new();
     for at in 0..hosts {
         if cluster.hosts[at].config.can_vote {
@@ -280,7 +283,7 @@ fn grp_17_recovery_of_a_compacted_log() {
             cluster.wipe(at);
             cluster.start(at);
         }
-        settles(&mut cluster, "all vote again", 10 * SECOND, &commands);
+        settles(&mut cluster, "all vote again", 10 * SECOND + PROBATION, &commands);
         if seed % 4 > 0 {
             cluster.restart_all(0..3);
         }
@@ -383,7 +386,7 @@ fn grp_22_observers_copy_and_never_lead() {
 fn grp_23_an_observer_becomes_a_voter_and_back() {
     let (mut cluster, commands) = formed(4, 4, |at| GroupConfig { can_vote: at > 0, ..config() });
     cluster.set_can_vote(0, true);
-    cluster.until("it votes", 5 * SECOND, Cluster::is_full);
+    cluster.until("it votes", 5 * SECOND + PROBATION, Cluster::is_full);
     cluster.set_can_vote(0, false);
     settles(&mut cluster, "it does not", 5 * SECOND, &commands);
 }

@@ -9,7 +9,7 @@ use mosaik_proto::{
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
 };
 
@@ -101,6 +101,7 @@ fn grp_43_a_new_member_gets_compacted_state() {
         (0..size::count(20)).map(|seed| (seed, if seed % 2 == 0 { small } else { durable }))
     {
         let mut cluster = formed(seed, 4, &[3], |_| of());
+        cluster.stop_autopilot();
         compacted(&mut cluster, 100);
         cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
         // The next snapshot is a large one.
@@ -110,7 +111,7 @@ fn grp_43_a_new_member_gets_compacted_state() {
         assert_eq!(cluster.hosts[3].machine.installed, 1, "one snapshot is enough");
         let served = cluster.hosts.iter().filter(|host| host.machine.served > 0).count();
         shared += usize::from(served > 1);
-        cluster.until("it votes", 5 * SECOND, Cluster::is_settled);
+        cluster.until("it votes", 5 * SECOND + PROBATION, Cluster::is_settled);
         // The new member can lead and serve requests.
         cluster.execute(3);
         catches_up(&mut cluster);

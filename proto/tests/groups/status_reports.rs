@@ -54,8 +54,10 @@ fn grp_27_voters_are_published_before_their_entry_commits() {
 
 #[test]
 fn grp_28_a_member_reports_why_it_is_not_online() {
+    // The founders give the diskless members their votes.
     let mut cluster = Cluster::apart(5, 3, |at| mosaik_proto::groups::GroupConfig {
         durable: at == 0,
+        founders: mosaik_proto::raft::Founders::Count(2),
         ..config()
     });
     let blocked = |cluster: &Cluster, at: usize| cluster.hosts[at].status().blocked.clone();

@@ -15,7 +15,7 @@ use mosaik_proto::{
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
     restarts::{durable, formed, formed_alone, holds_all, settles},
 };
@@ -177,7 +177,7 @@ fn grp_19_a_member_that_joins_again_has_another_seat() {
     let seat = cluster.hosts[1].status().seat.unwrap();
     cluster.leave(1, 2 * SECOND);
     cluster.again(1);
-    cluster.until("it votes again", 10 * SECOND, Cluster::is_settled);
+    cluster.until("it votes again", 10 * SECOND + PROBATION, Cluster::is_settled);
     let now = cluster.hosts[1].status().seat.unwrap();
     assert!(now.peer == seat.peer && now.id != seat.id && now.id != SeatId([0; 16]));
     holds_all(&cluster, &commands);

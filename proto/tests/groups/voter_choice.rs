@@ -15,17 +15,16 @@ use crate::{
     restarts::{durable, holds_all, led, settles},
 };
 
-/// Turns the preset on, and puts the host into one of three zones.
-fn use_autopilot(cluster: &mut Cluster, at: usize) {
+/// Puts the host into one of three zones.
+fn set_zone(cluster: &mut Cluster, at: usize) {
     let mut options = MemberOptions::default();
-    options.autopilot = true;
     options.failure_domain = Some(Digest::from(["a", "b", "c"][at % 3]));
     cluster.learn(at, Fact::Options { group: group(), options });
 }
 
 fn nine_in_three_zones(seed: u64) -> Cluster {
     let mut cluster = Cluster::elected(seed, 9, |_| durable());
-    (0..9).for_each(|at| use_autopilot(&mut cluster, at));
+    (0..9).for_each(|at| set_zone(&mut cluster, at));
     cluster.run(SECOND);
     cluster.commit(0);
     cluster.run(SECOND);
@@ -101,8 +100,69 @@ fn raft_40_any_zone_may_be_lost_once_the_group_is_redundant() {
     }
 }
 
+/// Returns a group with a write on its first host, which the others have just joined.
+fn joined(hosts: &[(bool, &[[u8; 4]])], autopilot: bool) -> Cluster {
+    let late = Vec::from_iter(1..hosts.len());
+    let config = |at: usize| if hosts[at].0 { durable() } else { config() };
+    let mut cluster = Cluster::without(1, hosts.len(), &late, config);
+    let mut options = MemberOptions::default();
+    options.autopilot = autopilot;
+    cluster.learn(0, Fact::Options { group: group(), options });
+    cluster.commit(0);
+    for (at, (_, ips)) in hosts.iter().enumerate() {
+        cluster.set_ips(at, ips);
+    }
+    late.iter().for_each(|at| cluster.start(*at));
+    cluster.run(SECOND);
+    cluster
+}
+
+fn voters(cluster: &Cluster) -> usize {
+    cluster.hosts[0].status().voters.len()
+}
+
 #[test]
-fn raft_41_six_of_nine_stop_at_once() {
+fn raft_41_diskless_clients_get_no_vote_beside_a_server_even_without_autopilot() {
+    for autopilot in [true, false] {
+        let mut cluster = joined(&[(true, &[]), (false, &[]), (false, &[])], autopilot);
+        cluster.run(30 * SECOND);
+        cluster.crash_all([1, 2]);
+        cluster.commit(0);
+    }
+}
+
+#[test]
+fn raft_41_a_second_diskless_writer_votes_at_once_only_on_the_same_host() {
+    const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
+    const BRIDGE: [u8; 4] = [172, 17, 0, 1];
+    const OURS: [u8; 4] = [10, 0, 0, 1];
+    let rows: [(&[_], usize); 5] = [
+        (&[LOOPBACK], 2),
+        (&[OURS, BRIDGE], 2),
+        (&[OURS, BRIDGE, [203, 0, 113, 1]], 2),
+        (&[[10, 0, 0, 2], BRIDGE, LOOPBACK], 1),
+        (&[], 1),
+    ];
+    for (ips, expected) in rows {
+        for autopilot in [true, false] {
+            let first = (false, &[OURS, BRIDGE][..]);
+            let mut cluster = joined(&[first, (false, ips), (false, ips)], autopilot);
+            assert_eq!(voters(&cluster), expected, "{ips:?}");
+            cluster.run(11 * SECOND);
+            assert_eq!(voters(&cluster), 3);
+        }
+    }
+}
+
+#[test]
+fn raft_44_only_autopilot_keeps_a_fourth_server_from_voting() {
+    for (autopilot, expected) in [(true, 3), (false, 4)] {
+        assert_eq!(voters(&joined(&[(true, &[][..]); 4], autopilot)), expected);
+    }
+}
+
+#[test]
+fn raft_44_six_of_nine_stop_at_once() {
     for seed in 0..size::pick(4, 40) {
         let mut cluster = nine_in_three_zones(seed);
         let stays = seed as usize % 7;
@@ -120,10 +180,9 @@ fn raft_41_six_of_nine_stop_at_once() {
 }
 
 #[test]
-fn grp_56_with_the_preset_a_first_write_waits_for_the_seeds() {
+fn grp_56_a_first_write_waits_for_the_seeds() {
     let mut cluster = Cluster::elected(1, 3, |_| durable());
     let leader = cluster.leader().unwrap();
-    use_autopilot(&mut cluster, leader);
     let seeds = MissingSeeds { reached: 1, needed: 2, missing: vec!["seed:4400".into()] };
     cluster.learn(leader, Fact::AwaitingSeeds(Some(seeds)));
     let command = cluster.execute(leader);
@@ -200,7 +259,6 @@ fn unused(seed: u64, servers: usize, workers: usize) -> Cluster {
     let mut cluster =
         Cluster::elected(seed, hosts, |at| if at < servers { durable() } else { config() });
     (0..hosts).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
-    (0..hosts).for_each(|at| use_autopilot(&mut cluster, at));
     cluster.run(SECOND);
     cluster
 }
@@ -244,7 +302,6 @@ fn grp_171_all_writers_count_beside_one_without_the_preset() {
     let mut cluster = Cluster::without(1, 3, &[2], |at| if at == 0 { durable() } else { config() });
     (0..2).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
     cluster.start(2);
-    (0..2).for_each(|at| use_autopilot(&mut cluster, at));
     cluster.run(10 * SECOND);
     cluster.partition(&[0]);
     cluster.run(15 * SECOND);
@@ -255,13 +312,13 @@ fn grp_171_all_writers_count_beside_one_without_the_preset() {
 #[test]
 fn raft_43_votes_move_one_at_a_time_after_growth_and_then_rest() {
     let mut cluster = Cluster::without(1, 12, &[6, 7, 8, 9, 10, 11], |_| durable());
-    (0..6).for_each(|at| use_autopilot(&mut cluster, at));
+    (0..6).for_each(|at| set_zone(&mut cluster, at));
     cluster.run(5 * SECOND);
     cluster.commit(0);
     cluster.run(SECOND);
     for at in 6..12 {
         cluster.start(at);
-        use_autopilot(&mut cluster, at);
+        set_zone(&mut cluster, at);
     }
     let votes = |cluster: &Cluster| Vec::from_iter((0..12).filter(|at| cluster.is_voter(*at)));
     for second in 0..60 {

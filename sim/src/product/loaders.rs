@@ -75,7 +75,7 @@ fn run_round(servers: &mut Servers, shared: &Arc<Shared>) -> Flow {
 }
 
 fn configure(builder: NetworkBuilder) -> NetworkBuilder {
-    builder.with_autopilot().with_founders(2)
+    builder.with_founders(2)
 }
 
 async fn serve(host: Host, builder: NetworkBuilder) -> Result<(), String> {

@@ -55,7 +55,7 @@ fn search<M: Debug>(
 }
 
 fn add_node(cluster: &mut Cluster, role: Role) -> HostId {
-    cluster.add_node(role, |builder| builder.with_autopilot().with_founders(2))
+    cluster.add_node(role, |builder| builder.with_founders(2))
 }
 
 /// Three servers and a diskless holder, each with the store.

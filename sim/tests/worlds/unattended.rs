@@ -257,13 +257,13 @@ fn the_winner_of_a_split_brain_keeps_its_writes_through_elections() {
 /// RAFT-40, RAFT-43, GRP-141.
 #[test]
 fn the_leaders_and_voters_of_many_maps_spread_over_the_nodes() {
-    let votes = votes_of_many_maps(NetworkBuilder::with_autopilot, secs(50));
+    let votes = votes_of_many_maps(|builder| builder, secs(50));
     assert!(votes.len() == 10 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
 }
 
 #[test]
 fn without_autopilot_the_founder_of_many_maps_keeps_its_votes() {
-    let mut votes = votes_of_many_maps(|builder| builder, secs(20));
+    let mut votes = votes_of_many_maps(NetworkBuilder::without_autopilot, secs(20));
     assert_eq!(votes.pop_first().map(|(_, count)| count), Some(40));
     assert!(votes.len() == 9 && votes.values().all(|count| (8..=32).contains(count)), "{votes:?}");
 }

@@ -18,7 +18,7 @@ async fn store_27_versions_rise_across_restores_and_watchers_are_reset() {
         site.restore(name);
         let host = site.start(name).await;
         let version = host.insert(20..21).await;
-        assert_eq!(host.restored(), Some(2));
+        assert_eq!(host.restored(), Some(site.saved_index()));
         assert!(host.map.admin().status().committed < Index(1 << 53));
         for old in &versions {
             assert!(version > *old);
@@ -82,7 +82,7 @@ async fn store_22_a_watch_from_a_version_beyond_the_restored_copy_is_reset() {
     let host = site.start("old").await;
     let (shared, lost) = (host.insert(0..0).await, host.insert(10..11).await);
     host.stop().await;
-    for notice in [Some(2), None] {
+    for notice in [Some(site.saved_index()), None] {
         let host = site.start("copy").await;
         host.insert(20..22).await;
         assert_eq!(host.restored(), notice);

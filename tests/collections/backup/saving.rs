@@ -41,11 +41,14 @@ async fn a_backup_is_private_and_describes_its_groups() -> anyhow::Result<()> {
     assert_eq!(backup::list(&dir)?, manifest.groups);
     assert!(files(&dir) == before);
     let group = &manifest.groups[0];
-    assert_eq!((group.network, group.last, group.committed), (Some(site.id), Index(2), Index(2)));
+    assert_eq!(group.network, Some(site.id));
     assert_eq!(group.voters, manifest.peer.as_slice());
     #[cfg(unix)]
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&fs::metadata(&file)?) & 0o777, 0o600);
     assert_eq!(group.name.as_deref(), Some("config"));
+    let host = site.start("old").await;
+    let last = host.insert(0..0).await.0;
+    assert_eq!((group.last, group.committed), (last, last));
     Ok(())
 }
 

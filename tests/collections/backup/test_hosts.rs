@@ -43,6 +43,11 @@ impl Deployment {
         site
     }
 
+    /// Returns the last index in the backup.
+    pub(super) fn saved_index(&self) -> u64 {
+        backup::verify(self.path("file"), |_| {}).expect("intact").groups[0].last.0
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.scratch.path().join(name)
     }

@@ -189,11 +189,12 @@ fn store_81_a_log_without_snapshots_is_rewritten() {
     for _ in 0..20 {
         server.cluster.wait(counter.execute(1)).expect("committed");
     }
+    let last = counter.committed().0;
     server.harm(".wal", Harm::Flip(RECORDS + 600));
     back_up(&mut server).expect("saved");
     server.restart();
     let counter = join(&server.network, key);
-    assert_eq!(server.cluster.wait(counter.execute(1)).expect("committed"), 21);
+    assert_eq!(server.cluster.wait(counter.execute(1)).expect("committed"), last + 1);
 }
 
 #[test]

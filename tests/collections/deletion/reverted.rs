@@ -66,7 +66,7 @@ fn grp_130_later_writes_survive_a_reader_that_saw_the_deletion_and_recover_conti
         let maps = restart_servers(&mut hosts);
         // One server gets the write only in a later term.
         hosts.crash(HostId(2));
-        hosts.wait(maps[0].insert(2, 2)).expect("committed");
+        let last = hosts.wait(maps[0].insert(2, 2)).expect("committed").0.0;
         let maps = restart_servers(&mut hosts);
         hosts.wait(maps[0].admin().redundant());
 
@@ -79,7 +79,7 @@ fn grp_130_later_writes_survive_a_reader_that_saw_the_deletion_and_recover_conti
         hosts.assert_pending(3 * SECOND, maps[0].when().online());
         for (at, map) in maps.iter().enumerate() {
             assert!(map.keys().eq([1, 2]));
-            assert_eq!(stored(&mut hosts, at), [2]);
+            assert_eq!(stored(&mut hosts, at), [last]);
         }
 
         hosts.wait(maps[1].admin().recover([])).expect("recovered");
@@ -97,7 +97,7 @@ fn grp_130_a_closed_store_with_later_writes_survives_a_voter_that_saw_the_deleti
     delete_and_revert(&mut hosts, 2, 2);
     let open = |hosts: &mut Cluster| [0, 1].map(|at| Numbers::new(&hosts.start(HostId(at)), "job"));
     let maps = open(&mut hosts);
-    hosts.wait(maps[0].insert(2, 2)).expect("committed");
+    let last = hosts.wait(maps[0].insert(2, 2)).expect("committed").0.0;
     hosts.pass(SECOND);
     for at in 0..2 {
         hosts.crash(HostId(at));
@@ -106,7 +106,7 @@ fn grp_130_a_closed_store_with_later_writes_survives_a_voter_that_saw_the_deleti
         hosts.start(HostId(at));
     }
     hosts.pass(5 * SECOND);
-    assert_eq!([0, 1].map(|at| stored(&mut hosts, at)), [[2], [2]]);
+    assert_eq!([0, 1].map(|at| stored(&mut hosts, at)), [[last], [last]]);
     let maps = open(&mut hosts);
     hosts.wait_until(|| maps.iter().all(has_stopped));
 }
@@ -130,11 +130,11 @@ fn grp_130_a_leader_that_was_cut_off_is_deleted_with_its_uncommitted_writes() {
     hosts.fill(&maps);
     let leader = maps[0].admin().status().leader;
     let old = (0..3).find(|at| Some(hosts.node_at(*at).local().id()) == leader).expect("a leader");
-    hosts.wait(maps[old].insert(2, 2)).expect("committed");
+    let version = hosts.wait(maps[old].insert(2, 2)).expect("committed");
     hosts.isolate(HostId(old));
     let _writes: Vec<_> = (3..9).map(|key| maps[old].insert(key, key)).collect();
     hosts.delete(&maps[(old + 1) % 3]);
-    assert_eq!(maps[old].admin().status().log.index().0, 8);
+    assert_eq!(maps[old].admin().status().log.index().0, version.0.0 + 6);
     // The word of one voter has to suffice.
     hosts.crash(HostId((old + 2) % 3));
     hosts.world().inject(Fault::Mend(vec![

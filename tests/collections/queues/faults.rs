@@ -124,7 +124,7 @@ fn que_12_what_is_dropped_or_started_without_a_quorum_takes_effect_later() {
     hosts.start(HostId(a));
     let _voter = open(&mut hosts, a);
     hosts.pass(20 * SECOND);
-    let jobs: Vec<_> = std::iter::from_fn(|| poll(&mut joining)).collect();
+    let jobs = [(); 3].map(|()| next(&mut hosts, &mut joining));
     let mut jobs: Vec<_> = jobs.iter().map(|job| (**job, job.deliveries())).collect();
     jobs.sort_unstable();
     assert_eq!((jobs, queue.stats().workers), (vec![(1, 2), (2, 1), (3, 1)], 1));

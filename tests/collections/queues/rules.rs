@@ -1,6 +1,6 @@
 //! The job rules of `enable_sessions`.
 
-use mosaik::collections::{Error, JobFailure, JobState, Queue};
+use mosaik::collections::{JobFailure, JobState, Queue};
 use serde::{Deserialize, Serialize};
 
 use super::shop::{Process, SECOND, join, next, shop};
@@ -90,10 +90,10 @@ fn que_23_a_worker_that_has_joined_before_the_gate_takes_the_new_rules() {
     let (mut cluster, [server, _second, _third]) = shop(5);
     let queue = Queue::<u8>::new(&server.network, "alone").with_retries(0);
     cluster.wait(queue.when().online());
-    assert!(matches!(cluster.wait(queue.pause()), Err(Error::Unavailable(..))));
+    assert!(!queue.has_sessions(), "the worker's first command precedes the gate");
     let mut worker = queue.worker(1).with_ack_timeout(SECOND);
     join(&mut cluster, &mut worker);
-    cluster.wait(queue.enable_sessions()).expect("enabled");
+    cluster.wait_until(|| queue.has_sessions());
     join(&mut cluster, &mut worker);
     cluster.wait(queue.push(1)).expect("committed");
     cluster.pass(5 * SECOND);

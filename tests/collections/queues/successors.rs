@@ -6,27 +6,22 @@ use super::shop::{SECOND, next, shop};
 
 #[test]
 fn que_43_a_chain_continues_whatever_its_period_is() {
-    for has_sessions in [false, true] {
-        let (mut cluster, [server, second, _third]) = shop(1);
-        if has_sessions {
-            cluster.wait(server.store.enable_sessions()).expect("enabled");
+    let (mut cluster, [server, second, _third]) = shop(1);
+    let queue = server.queue::<u8>(&mut cluster).with_dedup_window(3 * SECOND);
+    let seeder = second.queue::<u8>(&mut cluster);
+    let mut worker = queue.worker(1);
+    for period in [0, 1, 3, 4] {
+        let tick = |run| NewJob::new(run).after(period * SECOND).once(period);
+        cluster.wait(queue.push(tick(0))).expect("committed");
+        for run in 0..3 {
+            let job = next(&mut cluster, &mut worker);
+            let successor = server.store.transact().then(&queue, tick(run + 1));
+            cluster.wait(successor.confirming(&job)).expect("committed");
+            assert_eq!((*job, queue.len()), (run, 1), "{period} s");
+            cluster.wait(seeder.push(tick(9))).expect("a duplicate of the successor");
+            assert_eq!(seeder.len(), 1);
         }
-        let queue = server.queue::<u8>(&mut cluster).with_dedup_window(3 * SECOND);
-        let seeder = second.queue::<u8>(&mut cluster);
-        let mut worker = queue.worker(1);
-        for period in [0, 1, 3, 4] {
-            let tick = |run| NewJob::new(run).after(period * SECOND).once(period);
-            cluster.wait(queue.push(tick(0))).expect("committed");
-            for run in 0..3 {
-                let job = next(&mut cluster, &mut worker);
-                let successor = server.store.transact().then(&queue, tick(run + 1));
-                cluster.wait(successor.confirming(&job)).expect("committed");
-                assert_eq!((*job, queue.len()), (run, 1), "{period} s, {has_sessions}");
-                cluster.wait(seeder.push(tick(9))).expect("a duplicate of the successor");
-                assert_eq!(seeder.len(), 1);
-            }
-            cluster.wait(queue.purge(None)).expect("purged");
-        }
+        cluster.wait(queue.purge(None)).expect("purged");
     }
 }
 

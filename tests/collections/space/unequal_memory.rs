@@ -60,7 +60,7 @@ impl Member {
         let copies = if role == Role::Server { 1 } else { 3 };
         let host = nodes.add_node(role, move |builder| {
             let builder = builder.with_memory_limit(setting.load(Relaxed));
-            if autopilot { builder.with_autopilot() } else { builder }
+            if autopilot { builder } else { builder.without_autopilot() }
         });
         let node = nodes.start(host);
         let store = <Store>::writer_with_config(&node, "shop", config.clone());

@@ -52,12 +52,12 @@ fn a_rollout_raises_nothing() {
 
 #[test]
 fn a_rollout_that_moves_votes_raises_nothing() {
-    Site::run(5, NetworkBuilder::with_autopilot, |site| roll_out(site, 5));
+    Site::run(5, identity, |site| roll_out(site, 5));
 }
 
 #[test]
 fn replacing_a_dead_member_raises_nothing() {
-    Site::run(3, NetworkBuilder::with_autopilot, |site| {
+    Site::run(3, identity, |site| {
         site.lose(2);
         site.pass(2);
         let successor = site.add();
@@ -68,7 +68,7 @@ fn replacing_a_dead_member_raises_nothing() {
 
 #[test]
 fn the_warning_of_a_scale_down_ends() {
-    Site::run(5, NetworkBuilder::with_autopilot, |site| {
+    Site::run(5, identity, |site| {
         site.stop(4);
         site.stop(3);
         site.expect_lasting(&["FewerVoters"]);
@@ -81,7 +81,7 @@ fn the_warning_of_a_scale_down_ends() {
 
 #[test]
 fn the_loss_of_two_of_five_members_warns_until_they_return() {
-    for configure in [identity, NetworkBuilder::with_autopilot] {
+    for configure in [identity, NetworkBuilder::without_autopilot] {
         Site::run(5, configure, |site| {
             site.lose(0);
             site.lose(4);

@@ -21,7 +21,6 @@ impl Matcher for MosaikMatcher {
     async fn start(end: &End) -> Result<Self> {
         let node = node_on_port(end)
             .with_data_dir(format!("{}.mosaik", end.role))
-            .with_autopilot()
             .with_tags("matcher")
             .with_bootstrap(seeds(end))
             .build()

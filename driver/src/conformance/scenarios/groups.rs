@@ -73,10 +73,11 @@ async fn three<H: Harness>(bench: &Bench<H>) -> ([Network; 3], [Group<Sum>; 3]) 
 pub async fn grp_30_commands_of_all_members<H: Harness>(bench: Bench<H>) {
     let (_nodes, groups) = three(&bench).await;
     let mut sum = 0;
+    let mut last = 0;
     for round in 1..=5 {
         let all = groups.iter().flat_map(|group| (0..20).map(move |_| group.execute(round)));
         for outcome in bench.soon(join_all(all)).await {
-            outcome.expect("the command commits");
+            last = last.max(outcome.expect("the command commits").0);
         }
         sum += 60 * round;
         for group in &groups {
@@ -84,7 +85,7 @@ pub async fn grp_30_commands_of_all_members<H: Harness>(bench: Bench<H>) {
         }
     }
     for group in &groups {
-        bench.soon(group.when().committed().reaches(300)).await;
+        bench.soon(group.when().committed().reaches(last)).await;
         let read = bench.soon(group.query((), Consistency::Weak)).await;
         assert_eq!(read.expect("a local read succeeds").into(), sum);
     }

@@ -21,9 +21,8 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// The automatic upgrade of a [`Group`].
 pub trait GroupUpgrade<M: StateMachine> {
-    /// With the autopilot preset, sends an idempotent command in the background until `is_done`
-    /// holds. It waits until the group has other commands. A member has one such upgrade, which
-    /// does not keep it in the group.
+    /// Sends an idempotent command in the background until `is_done` holds. It waits until the group
+    /// has other commands. A member has one such upgrade, which does not keep it in the group.
     ///
     /// The future resolves after the first attempt, or when the member is offline. It may be dropped.
     fn upgrade_automatically(
@@ -39,7 +38,7 @@ impl<M: StateMachine> GroupUpgrade<M> for Group<M> {
         command: fn() -> M::Command,
         is_done: fn(&M) -> bool,
     ) -> GroupFuture<()> {
-        if !self.member.has_autopilot() || !self.writes() {
+        if !self.writes() {
             return Box::pin(async {});
         }
         let attempted = self.member.upgrade_attempted.get_or_init(|| {

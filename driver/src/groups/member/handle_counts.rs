@@ -53,11 +53,8 @@ impl HandleCounts {
     pub(crate) fn new(mut options: MemberOptions, settings: &GroupConfig) -> Self {
         options.housekeeping = settings.housekeeping;
         options.entry_counter = settings.entry_counter;
+        options.begins_with_gap |= settings.issues_tokens;
         Self { options, ..Self::default() }
-    }
-
-    pub(crate) const fn has_autopilot(&self) -> bool {
-        self.options.autopilot
     }
 
     /// Counts a handle from a new `join`. Returns false if the member is leaving.
@@ -104,9 +101,7 @@ impl HandleCounts {
 
     /// Returns true if the core may keep the replica without handles.
     pub(crate) const fn may_stay(&self, is_durable: bool) -> bool {
-        self.options.autopilot
-            && !is_durable
-            && !(self.retired || self.must_leave || self.gives_way)
+        !(is_durable || self.retired || self.must_leave || self.gives_way)
     }
 
     /// Returns each step towards leaving once.
@@ -128,7 +123,7 @@ impl HandleCounts {
             !self.read_only
         } else if self.all() == 0 {
             // A member without handles leaves in the role that it had.
-            self.can_vote || self.has_new_voter && self.options.autopilot && !self.read_only
+            self.can_vote || self.has_new_voter && !self.read_only
         } else {
             (self.voters > 0 || self.deletions > 0 && self.can_vote) && !self.read_only
         }

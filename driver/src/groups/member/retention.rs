@@ -66,8 +66,8 @@ impl LocalMember {
         tracing::warn!(
             group = %self.settings.title(),
             "left a group that has no data directory, and no other member has taken over its writes; \
-             unless one has them, they are lost. Keep a handle, or use `with_data_dir`. With \
-             `with_autopilot`, dropping a handle keeps the writes. Delete what is no longer needed"
+             unless one has them, they are lost. To keep them, drop the handle instead of leaving, \
+             or use `with_data_dir`. Delete what is no longer needed"
         );
         self.published.notices.send(Notice::HandoverFailed);
     }

@@ -7,13 +7,13 @@ use mosaik_collections::{JobInfo, JobState, Queue, Value, internal::QueueScan};
 use mosaik_proto::{collections::queue::Command, limits};
 
 use super::{
-    super::{Replica, Response, Write, versioned, write},
+    super::{Response, Write, versioned, write},
     millis, new_jobs, receipt,
 };
 use crate::{
     arguments::{Arguments, Json},
     convert::Object,
-    error::{Error, ErrorKind, Result},
+    error::{Error, Result},
 };
 
 /// The number of jobs in a page, unless the request says otherwise.
@@ -61,7 +61,14 @@ pub(super) fn postpone<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> 
     let delay = arguments.millis("delay_ms")?;
     let delay_ms = millis(delay.ok_or_else(|| arguments.invalid("delay_ms", "missing"))?);
     let command = Command::Postpone { receipt: receipt(arguments)?, delay_ms };
-    gated(queue, |queue| write(move || queue.execute(command), |(version, _)| versioned(version)))
+    // QUE-23: unlike the methods of the queue, a raw command does not pass the gate by itself.
+    let enabled = queue.enable_sessions();
+    let write = write(move || queue.execute(command), |(version, _)| versioned(version))?;
+    Ok(async move {
+        enabled.await.map_err(Error::unavailable)?;
+        write.await
+    }
+    .boxed())
 }
 
 pub(super) fn replace<T: Value + Json>(
@@ -70,43 +77,20 @@ pub(super) fn replace<T: Value + Json>(
 ) -> Result<Write> {
     let job = new_jobs(arguments)?.pop().ok_or_else(|| arguments.invalid("value", "missing"))?;
     arguments.required::<String>("once")?;
-    gated(queue, |queue| write(move || queue.replace(job), |id| Ok(Object::of("id", &id))))
+    write(move || queue.replace(job), |id| Ok(Object::of("id", &id)))
 }
 
 pub(super) fn pause<T: Value>(queue: Queue<T>) -> Result<Write> {
-    gated(queue, |queue| write(move || queue.pause(), versioned))
+    write(move || queue.pause(), versioned)
 }
 
 pub(super) fn resume<T: Value>(queue: Queue<T>) -> Result<Write> {
-    gated(queue, |queue| write(move || queue.resume(), versioned))
+    write(move || queue.resume(), versioned)
 }
 
 pub(super) fn purge<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
     let state = state(arguments)?;
     write(move || queue.purge(state), |count| Ok(Object::of("count", &count)))
-}
-
-/// Makes the write that `convert` returns fail unless the queue has sessions.
-fn gated<T: Value>(
-    queue: Queue<T>,
-    convert: impl FnOnce(Queue<T>) -> Result<Write>,
-) -> Result<Write> {
-    let write = convert(queue.clone())?;
-    Ok(async move {
-        require_sessions(queue).await?;
-        write.await
-    }
-    .boxed())
-}
-
-/// QUE-23: only the service can pass the gate, because that changes the rules of all its queues.
-async fn require_sessions<T: Value>(queue: Queue<T>) -> Result<()> {
-    if !queue.has_sessions() {
-        Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
-    }
-    let why =
-        "the service has to call `enable_sessions()` on its store or queue first; nothing changed";
-    if queue.has_sessions() { Ok(()) } else { Err(Error::new(ErrorKind::Conflict, why)) }
 }
 
 /// Reads `state`, which is `None` for "all".

@@ -1,6 +1,6 @@
-//! Moves leadership off a node that leads many groups (GRP-141), or is reluctant to lead (GRP-143).
+//! Moves leadership off a node that leads several groups (GRP-141), or is reluctant to lead (GRP-143).
 //!
-//! Each group prefers one of its voters, by a hash. A node that leads too many groups hands them to
+//! Each group prefers one of its voters, by a hash. A node that leads several groups hands them to
 //! those, which never hand them on, so nodes need not compare their loads.
 
 use crate::{
@@ -74,10 +74,9 @@ fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<Seat> {
     member.cluster.raft()?.preferred_leader(is_willing, now)
 }
 
-/// GRP-141: returns the voter that takes this group if the node leads too many.
+/// GRP-141: returns the voter that takes this group if the node leads others too.
 fn balancing_voter(member: &LocalMember, cx: &Cx<'_>) -> Option<Seat> {
-    let limit = if member.options.autopilot { 1 } else { limits::LED_GROUPS };
-    if cx.shared.led.len() <= limit || !cx.shared.led.contains(&member.config.id) {
+    if cx.shared.led.len() <= 1 || !cx.shared.led.contains(&member.config.id) {
         return None;
     }
     let shares = |voter: &Seat| {

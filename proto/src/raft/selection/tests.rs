@@ -3,12 +3,12 @@ use alloc::{string::String, vec::Vec};
 use super::*;
 use crate::{rng::Rng, support::fixtures::seat};
 
-const DEFAULT: VoterPolicy =
+const MANUAL: VoterPolicy =
     VoterPolicy { max_voters: 5, founders: 1, autopilot: false, occasion: Occasion::Later };
-const AUTOPILOT: VoterPolicy = VoterPolicy { autopilot: true, ..DEFAULT };
+const AUTOPILOT: VoterPolicy = VoterPolicy { autopilot: true, ..MANUAL };
 
 /// Parses a member: `V`oter, `S`table or `N`ew; then `m` in memory, `l` leaving, `r` resigned,
-/// `u` unreachable, `e` expired, `d` proven dead, and a digit for its domain.
+/// `u` unreachable, `e` expired, `d` proven dead, `h` on the leader's host, and a digit for its domain.
 fn candidate(at: usize, text: &str) -> Candidate {
     let has = |flags: &str| text.chars().any(|it| flags.contains(it));
     Candidate {
@@ -28,6 +28,7 @@ fn candidate(at: usize, text: &str) -> Candidate {
         is_founder: false,
         profile: Profile {
             is_diskless: has("m"),
+            is_on_host: has("h"),
             is_leaving: has("l"),
             is_usable: true,
             domain: text.bytes().find(u8::is_ascii_digit).map(|it| FailureDomain([it; 8])),
@@ -60,7 +61,7 @@ fn check(policy: &VoterPolicy, rows: &[(&str, &str)]) {
 #[test]
 fn raft_19_absent_voters_are_replaced_before_the_set_grows() {
     check(
-        &DEFAULT,
+        &MANUAL,
         &[
             ("V V V N", "xxxx"),
             ("V V Vu N", "xx.x"),
@@ -71,7 +72,7 @@ fn raft_19_absent_voters_are_replaced_before_the_set_grows() {
             ("Vm Vm Vmd", "xx."),
             ("V Vr Vu", "x.."),
             ("V Nm", "x."),
-            ("V Nm Nm", "xxx"),
+            ("V Nm Nm", "x.."),
         ],
     );
 }
@@ -79,13 +80,13 @@ fn raft_19_absent_voters_are_replaced_before_the_set_grows() {
 #[test]
 fn raft_40_voters_are_ranked() {
     check(
-        &DEFAULT,
+        &MANUAL,
         &[
             ("V V Vl Vl Vl N N N", "xx...xxx"),
             ("V V Vl Sm", "xxx."),
             ("V V V Vl Vl", "xxxxx"),
-            ("V V V V Vm N", "xxxxx."),
-            ("V V V V Vm S", "xxxx.x"),
+            ("V Vm Vm Vm Vm N", "xxxxx."),
+            ("V Vm Vm Vm Vm S", "xxxx.x"),
             ("V1 V1 V1 V2 V2 N3", "xxxxx."),
             ("V1 V1 V1 V2 V2 S3", "xx.xxx"),
             ("V1 N1 N1 N2 N2 N2 N3 N3 N3", "xx.xx.x.."),
@@ -95,23 +96,41 @@ fn raft_40_voters_are_ranked() {
 }
 
 #[test]
-fn raft_41_the_preset_keeps_sets_odd_and_durable() {
-    check(
-        &AUTOPILOT,
-        &[
-            ("V V V S", "xxx."),
-            ("V V V Vl Vl", "xxx.."),
-            ("V V Vl", "xxx"),
-            ("Vm Nm Nm", "x.."),
-            ("Vm Sm Sm", "xxx"),
-            ("Vmr Nm", ".x"),
-            ("V Sm Sm", "x.."),
-            ("V V Vu Sm", "xxx."),
-            ("Vm Vm N", "xxx"),
-            ("V Vm Vmu Sm", "xx.x"),
-            ("Vm Vm Vm N N N", "...xxx"),
-        ],
-    );
+fn raft_41_durable_members_vote_and_diskless_ones_wait() {
+    for policy in [&MANUAL, &AUTOPILOT] {
+        check(
+            policy,
+            &[
+                ("Vm Nm Nm", "x.."),
+                ("Vm Sm Sm", "xxx"),
+                ("Vmr Nm", ".x"),
+                ("V Sm Sm", "x.."),
+                ("V V Vu Sm", "xxx."),
+                ("Vm Vm N", "xxx"),
+                ("V Vm Vmu Sm", "xx.x"),
+                ("Vm Vm Vm N N N", "...xxx"),
+            ],
+        );
+    }
+}
+
+#[test]
+fn raft_41_only_the_second_writer_of_a_host_votes_at_once() {
+    let pair = |members: &str| {
+        let all = Vec::from_iter(members.split(' ').enumerate().map(|(at, it)| candidate(at, it)));
+        select_voters(&all, &AUTOPILOT)
+    };
+    assert_eq!(pair("Vmh Nm Nmh Nmh"), Some(Voters::new([1, 3].map(seat))));
+    assert_eq!(pair("Vmhr Vmh Nmh"), Some(Voters::new([2, 3].map(seat))));
+    assert_eq!(pair("Vmh Nmh N"), Some(Voters::new([seat(3)])));
+    for members in ["Vmh Nm", "Vmh Vmh Nmh", "Vmh Nmhl"] {
+        assert_eq!(pair(members), None, "{members}");
+    }
+}
+
+#[test]
+fn raft_44_autopilot_keeps_sets_odd() {
+    check(&AUTOPILOT, &[("V V V S", "xxx."), ("V V V Vl Vl", "xxx.."), ("V V Vl", "xxx")]);
 }
 
 /// A leader that commits alone applies one choice after another within a single step.
@@ -119,12 +138,11 @@ fn raft_41_the_preset_keeps_sets_odd_and_durable() {
 fn raft_19_the_choice_comes_to_rest() {
     let mut rng = Rng::new([1; 32]);
     for round in 0..mosaik_testkit::size::pick(5_000, 200_000) {
-        let policy =
-            VoterPolicy { max_voters: 1 + round % 5, autopilot: round % 2 == 0, ..DEFAULT };
+        let policy = VoterPolicy { max_voters: 1 + round % 5, autopilot: round % 2 == 0, ..MANUAL };
         let mut pick = |options: &[&'static str]| options[rng.below(options.len() as u64) as usize];
         let mut member = || {
             let state = pick(&["V", "V", "V", "Vl", "Vr", "Vu", "Ve", "Vd", "S", "N", "Nr"]);
-            [state, pick(&["", "m"]), pick(&["", "1", "2", "3"])].concat()
+            [state, pick(&["", "m", "mh"]), pick(&["", "1", "2", "3"])].concat()
         };
         let members: Vec<String> = (0..2 + round % 7).map(|_| member()).collect();
         let mut all: Vec<_> =

@@ -82,7 +82,7 @@ fn deploy(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
             Discovery::Lan | Discovery::OneMachine => false,
         };
     settle(fleet, rng, is_safe.then_some(Demand::UNHARMED))?;
-    if setup.has_autopilot && rng.chance(700_000) {
+    if rng.chance(700_000) {
         // Diskless members get their votes only after ten seconds.
         fleet.run_for(millis(rng, 11_000, 13_000))?;
         settle(fleet, rng, Some(Demand::UNHARMED))?;

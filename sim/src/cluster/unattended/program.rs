@@ -107,8 +107,8 @@ impl Program {
         if let Some(founders) = self.setup.founders {
             builder = builder.with_founders(founders);
         }
-        if self.setup.has_autopilot {
-            builder = builder.with_autopilot();
+        if !self.setup.has_autopilot {
+            builder = builder.without_autopilot();
         }
         if self.setup.has_domains && self.spec.is_writer {
             builder = builder.with_failure_domain(["a", "b", "c"][self.spec.zone]);

@@ -71,7 +71,7 @@ impl Service {
 }
 
 async fn serve(host: Host, builder: NetworkBuilder, issuer: Issuer) -> Result<(), String> {
-    let builder = builder.with_autopilot().with_founders(2);
+    let builder = builder.with_founders(2);
     let network = builder.build().await.map_err(|error| error.to_string())?;
     let store = <Store>::new(&network, STORE);
     let api = Api::new(&network)

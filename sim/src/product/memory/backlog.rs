@@ -177,9 +177,8 @@ impl Backlog {
     }
 
     fn add_node(&mut self, role: Role, limit: u64) -> HostId {
-        self.cluster.add_node(role, move |builder| {
-            builder.with_autopilot().with_founders(2).with_memory_limit(limit)
-        })
+        self.cluster
+            .add_node(role, move |builder| builder.with_founders(2).with_memory_limit(limit))
     }
 
     fn open(&mut self, host: HostId) -> Flow<Queue<Job>> {

@@ -63,7 +63,7 @@ impl Fleet {
             let seeds = Rc::clone(&seeds);
             let host = cluster.add_node(role, move |builder| {
                 let builder = builder.with_bootstrap(seeds.borrow().clone());
-                builder.with_autopilot().with_founders(2).with_memory_limit(limit)
+                builder.with_founders(2).with_memory_limit(limit)
             });
             Member { host, profile, id: None, replica: None, keys: BTreeSet::new() }
         }));

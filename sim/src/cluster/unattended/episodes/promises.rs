@@ -100,10 +100,6 @@ fn can_be_redundant(fleet: &Fleet) -> bool {
     if !setup.has_domains || zone_sizes(fleet, &fleet.writers).contains(&0) {
         return true;
     }
-    // A disk ranks above a zone.
-    if setup.has_mixed_storage() && !setup.has_autopilot {
-        return false;
-    }
     let candidates = candidates(fleet);
     let seats = match candidates.len() {
         4 if setup.has_autopilot => 3,
@@ -120,7 +116,7 @@ fn candidates(fleet: &Fleet) -> Vec<HostId> {
     let voters = Voters::of(fleet);
     // A voter that is down may be a durable one.
     let may_have_disks = fleet.setup.has_mixed_storage() && voters.running.len() < voters.listed;
-    let needs_disk = fleet.setup.has_autopilot && (may_have_disks || !durable.is_empty());
+    let needs_disk = may_have_disks || !durable.is_empty();
     if needs_disk { durable } else { fleet.writers.clone() }
 }
 

@@ -12,7 +12,7 @@ use crate::common::simulated_nodes::{Nodes as _, modelled};
 
 fn server() -> (Cluster, Network) {
     let mut cluster = modelled(1);
-    let host = cluster.add_node(Role::Server, |builder| builder.with_autopilot());
+    let host = cluster.add_node(Role::Server, |builder| builder);
     let network = cluster.start(host);
     (cluster, network)
 }
