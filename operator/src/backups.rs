@@ -25,7 +25,7 @@ use mosaik_proto::Short;
 use self::coverage::Coverage;
 use super::{
     console::{Console, ask},
-    failure::{Failure, Fallible},
+    failure::{Failure, Fallible, Problems},
     format::{self, title},
     output::{self, Pipe},
     select,
@@ -33,8 +33,9 @@ use super::{
     target::{self, Target},
 };
 
-/// Saves a running or stopped member to `file`. Unless `allow_stale` is set, a running member first
-/// has `timeout` to confirm with a quorum that it is up to date.
+/// Saves a running or stopped member to `file`. A running member first has `timeout` to confirm with
+/// a quorum that it is up to date. A backup that may lack acknowledged writes is saved too, and ends
+/// with [`Failure::Problems`] unless `allow_stale` is set.
 pub async fn backup(
     console: &dyn Console,
     dir: &Path,
@@ -44,12 +45,12 @@ pub async fn backup(
 ) -> Result<Manifest, Failure> {
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
     let save = || ready(save_to_file(console, dir, file));
-    let manifest = take(&Session { console, target }, allow_stale, save).await?;
+    let (manifest, problems) = take(&Session { console, target }, allow_stale, save).await?;
     output::announce(console, &manifest, Some(file));
-    Ok(manifest)
+    problems.into_result().map(|()| manifest)
 }
 
-/// Like [`backup()`], to standard output. After a failure, `pipe` may have an incomplete backup.
+/// Like [`backup()`], to standard output. After [`Failure::Aborted`], `pipe` may have an incomplete backup.
 pub async fn backup_to_pipe(
     console: &dyn Console,
     dir: &Path,
@@ -60,9 +61,9 @@ pub async fn backup_to_pipe(
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
     let mut pipe = Pipe::new(pipe);
     let save = || ready(save_to_pipe(console, dir, &mut pipe));
-    let manifest = take(&Session { console, target }, allow_stale, save).await?;
+    let (manifest, problems) = take(&Session { console, target }, allow_stale, save).await?;
     output::announce(console, &manifest, None);
-    Ok(manifest)
+    problems.into_result().map(|()| manifest)
 }
 
 /// The file exists only while the callback for progress does, and is not created after a stop.
@@ -103,15 +104,17 @@ pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
     session: &Session<'_>,
     allow_stale: bool,
     save: impl FnMut() -> F,
-) -> Fallible<Manifest> {
-    let coverage = if allow_stale {
-        Coverage::survey(session).await
-    } else {
-        Coverage::confirm(session).await?
-    };
+) -> Fallible<(Manifest, Problems)> {
+    const STALE: &str = "error: the backup is saved, but may lack acknowledged writes. Repeat it on a \
+        running member that has its groups open and a quorum, or pass --allow-stale to accept it";
+    let coverage = Coverage::confirm(session).await;
     let manifest = save_repairing(session, save).await?;
     coverage.report(session.console, &manifest);
-    Ok(manifest)
+    let mut problems = Problems::default();
+    if coverage.may_lack_writes(&manifest) && !allow_stale {
+        problems.report(session.console, STALE.into());
+    }
+    Ok((manifest, problems))
 }
 
 /// STORE-84: saves the directory, and starts over after a running node has repaired a corrupt store.

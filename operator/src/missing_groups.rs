@@ -14,7 +14,7 @@ pub(super) fn warn(console: &dyn Console, findings: &Findings) {
     for (peer, elsewhere) in nodes.iter().take(NAMED) {
         console.err(&format!(
             "warning: the node {peer} {} that this node and its backups lack. `mosaik groups` there \
-             names them. Check and back up that host too, or open them on all hosts",
+             names them. Open them on all hosts, or back up that one too if it has a data directory",
             describe(elsewhere)
         ));
     }

@@ -39,7 +39,7 @@ pub(crate) struct Backup {
     /// The backup file, or - for standard output; an earlier backup at this path is replaced
     #[arg(value_name = "FILE", required_unless_present_any = REMOTE)]
     second: Option<PathBuf>,
-    /// Save what a running member has on disk, without asking a quorum whether it is up to date
+    /// Exit with 0 even if the backup may lack acknowledged writes, such as that of a stopped member
     #[arg(long)]
     allow_stale: bool,
     #[command(flatten)]

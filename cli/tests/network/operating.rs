@@ -89,9 +89,10 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     cluster.check(|_| false);
     let b = cluster.id("b");
     cluster.lose(&["b", "c"]);
-    cluster.host.assert_times_out("backup a file", 2, &["--allow-stale"]);
-    assert!(!cluster.host.0.join("file").exists());
-    cluster.host.expect_output("backup a file --allow-stale", 0, &["may have later writes"]).await;
+    cluster.host.expect_output("backup a file --timeout 1s", 1, &["--allow-stale"]).await;
+    cluster.host.expect_output("restore --check file", 0, &["intact"]).await;
+    let allowed = "backup a file --allow-stale --timeout 1s";
+    cluster.host.expect_output(allowed, 0, &["may have later writes"]).await;
     cluster
         .host
         .expect_output("groups a --wait redundant --timeout 1s", 1, &["no-quorum", &b])
@@ -103,7 +104,7 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     cluster.host.assert_refused("retire a --yes", "no node is running").await;
     cluster.host.assert_refused("recover a", &b).await;
     cluster.host.expect_output("members a", 0, &[&b]).await;
-    cluster.host.expect_output("backup a file", 0, &["orders"]).await;
+    cluster.host.expect_output("backup a file", 1, &["orders", "Saved"]).await;
     cluster.host.expect_output("recover a -g orders --yes", 0, &["The old files are in"]).await;
     cluster.start("a");
     cluster.check(|_| false);

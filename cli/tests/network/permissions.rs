@@ -125,7 +125,7 @@ async fn a_volume_is_handed_to_a_new_user_through_its_group() {
 
     let mut member = serve();
     host.expect_output("groups data --wait online", 0, &[]).await;
-    host.expect_output("backup data file", 0, &["map#"]).await;
+    host.expect_output("backup data file --allow-stale", 0, &["map#"]).await;
     member.signal("TERM");
     assert!(member.exited().success());
 

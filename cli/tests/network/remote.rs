@@ -60,7 +60,12 @@ async fn adm_04_a_cluster_is_repaired_and_restored_without_a_shell_on_a_member()
     cluster.check(|_| false);
     let saved = remotely(&cluster, "backup --remote latest").await.success();
     assert!(saved.contains("orders#") && saved.ends_with("to \"latest\"."), "{saved}");
-    cluster.lose(&["a", "b"]);
+    // STORE-24: without a quorum the file arrives too, but the command fails.
+    cluster.lose(&["b"]);
+    let stale = remotely(&cluster, &format!("backup --remote stale --node {a} --timeout 2s")).await;
+    stale.fails(1, &["--allow-stale"]);
+    cluster.host.run("restore --check stale").await.success();
+    cluster.lose(&["a"]);
     cluster.host.run("restore latest d --yes").await.success();
     cluster.start("d");
     cluster.start("e");

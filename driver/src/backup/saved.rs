@@ -18,8 +18,8 @@ pub struct Saved {
     pub forming: Vec<GroupId>,
     /// Groups of this node that are not in the backup, because they are kept in memory or outside the data directory.
     pub skipped: Vec<GroupId>,
-    /// Fellow voters and other nodes with a data directory that have groups or eventual collections,
-    /// open or closed, which this node does not have, so that the backup lacks them. `mosaik groups` on
-    /// such a node names them. Back it up too, or open them here.
+    /// Other nodes, with or without a data directory, that have groups or eventual collections, open
+    /// or closed, which this node does not have, so that the backup lacks them. Open them here, or
+    /// back up such a node too.
     pub elsewhere: Vec<PeerId>,
 }

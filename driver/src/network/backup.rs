@@ -40,7 +40,7 @@ impl Network {
         let flushed = self.eventual().flush().await;
         // The audit comes first, because a group that is opened during the backup may not be in it.
         let audit = self.audit().await;
-        let elsewhere = Vec::from_iter(audit.elsewhere(Peers::WithData).into_keys());
+        let elsewhere = Vec::from_iter(audit.elsewhere(Peers::All).into_keys());
         let mut skipped = audit.groups();
         let manifest = self.save_repairing(&dir, &file).await?;
         skipped.retain(|id| !manifest.groups.iter().any(|saved| saved.id == *id));

@@ -1,7 +1,5 @@
 //! Asks a node what its backup has to contain, and reports what the backup may lack (STORE-24).
 
-use std::time::Duration;
-
 use mosaik_driver::{
     backup::{GroupInfo, Manifest},
     groups::control::{Findings, GroupState, Operation, Response},
@@ -22,82 +20,83 @@ use crate::{
     target,
 };
 
-const ADVICE: &str = "No backup was written. Pass --allow-stale to save what this member has";
-
 /// What is known about a node just before its directory is saved.
 #[derive(Default)]
 pub(super) struct Coverage {
-    asked: Asked,
+    /// False if the node is stopped, or does not respond.
+    has_responded: bool,
+    confirmations: Vec<Confirmation>,
     open: Vec<GroupState>,
     findings: Findings,
 }
 
-#[derive(Default)]
-enum Asked {
-    /// The node is stopped, or does not respond.
-    #[default]
-    Nobody,
-    Node,
-    Quorum(Vec<Confirmation>),
-}
-
 impl Coverage {
-    /// Waits until a running node has every acknowledged write of its open groups on disk.
-    pub(super) async fn confirm(session: &Session<'_>) -> Fallible<Self> {
+    /// Waits until a running node has every acknowledged write of its open groups on disk, and warns
+    /// of each step that fails.
+    pub(super) async fn confirm(session: &Session<'_>) -> Self {
+        let mut coverage = Self::default();
+        if let Err(why) = coverage.ask(session).await {
+            session.console.err(&format!("warning: {}", format::clean(&why.to_string())));
+        }
+        coverage
+    }
+
+    async fn ask(&mut self, session: &Session<'_>) -> Fallible<()> {
         let console = session.console;
         let begun = console.now();
-        let Some(node) = session.connect()? else {
-            session.target.stopped().map_err(|why| format!("{why}. {ADVICE}"))?;
-            return Ok(Self::default());
-        };
-        let mut open = {
+        let Some(node) = session.connect()? else { return session.target.stopped() };
+        self.open = {
             let _waiting = console.waiting("the node");
-            node.groups().await.map_err(|why| format!("{why}. {ADVICE}"))?
+            node.groups().await?
         };
         let mut node = node.auditing(Scope::Backup);
-        let mut pending = open.clone();
-        let mut confirmations = Vec::new();
+        let mut pending = self.open.clone();
         loop {
             let response = session.request(&node, &plan(pending.clone(), &Operation::Sync)).await?;
-            let Response { results, groups, findings, confirmations: reported, .. } = response;
+            let Response { results, groups, findings, confirmations, .. } = response;
             let elapsed = console.now().saturating_sub(begun) + POLL;
             let remaining = session.target.timeout.saturating_sub(elapsed);
             // Only the groups that have failed are asked again: the last round may be too short for any.
             for (group, result) in std::mem::take(&mut pending).into_iter().zip(results) {
                 let after = groups.iter().find(|it| it.id == group.id);
+                let is_forming = after.is_some_and(|it| it.last == 0)
+                    && !confirmations.iter().any(|it| it.id == group.id);
                 match result {
-                    Ok(()) => {}
+                    Ok(()) if !is_forming || remaining.is_zero() => {}
                     Err(why) if group.last > 0 || why == DISK_FAILED || remaining.is_zero() => {
-                        let why = format::clean(&why);
-                        return Err(format!("{}: {why}. {ADVICE}", title(&group)).into());
+                        console.err(&format!(
+                            "{}: warning: {}",
+                            title(&group),
+                            format::clean(&why)
+                        ));
                     }
-                    // A group without writes has one voter, and takes longer than a read to replace it.
-                    Err(_) => pending.extend(after.cloned()),
+                    // A group without writes takes longer than a read to form, or to replace its voter.
+                    Ok(()) | Err(_) => pending.extend(after.cloned()),
                 }
             }
-            confirmations.extend(reported);
+            self.confirmations.extend(confirmations);
             if pending.is_empty() {
                 // The program may have opened or closed groups meanwhile.
-                open.retain(|group| !groups.iter().any(|it| it.id == group.id));
-                open.extend(groups);
-                let findings = findings.unwrap_or_default();
-                return Ok(Self { asked: Asked::Quorum(confirmations), open, findings });
+                self.open.retain(|group| !groups.iter().any(|it| it.id == group.id));
+                self.open.extend(groups);
+                self.findings = findings.unwrap_or_default();
+                self.has_responded = true;
+                return Ok(());
             }
             console.sleep(POLL).await;
             node = node.with_timeout(remaining);
         }
     }
 
-    /// Like [`confirm`](Self::confirm), without a quorum.
-    pub(super) async fn survey(session: &Session<'_>) -> Self {
-        let Ok(Some(node)) = session.connect() else { return Self::default() };
-        // The node waits for nothing, and a hung one must not hold up its backup.
-        let node = node.with_timeout(Duration::ZERO).auditing(Scope::Backup);
-        let _waiting = session.console.waiting("the node");
-        let Ok(Response { groups, findings, .. }) = node.call(Vec::new()).await else {
-            return Self::default();
-        };
-        Self { asked: Asked::Node, open: groups, findings: findings.unwrap_or_default() }
+    /// Returns true if the backup may lack an acknowledged write to a group of this node. The groups
+    /// of other nodes, and the writes that eventual collections have not received, do not count.
+    pub(super) fn may_lack_writes(&self, manifest: &Manifest) -> bool {
+        let is_doubtful =
+            |it: &GroupInfo| self.confirmation(it).is_none() && self.group_warning(it).is_some();
+        self.node_warning(manifest).is_some()
+            || manifest.groups.iter().any(is_doubtful)
+            || self.unsaved(manifest).any(|it| it.last > 0 || it.blocked.is_some())
+            || !self.findings.risks.is_empty()
     }
 
     /// Prints the groups of the backup, and warns of all that it may lack.
@@ -112,10 +111,8 @@ impl Coverage {
                 console.err(&format!("{}: warning: {why}", title(&target::closed(group))));
             }
         }
-        for group in &self.open {
-            if !manifest.groups.iter().any(|saved| saved.id == group.id) {
-                console.err(&format!("{}: {NOT_SAVED}", title(group)));
-            }
+        for group in self.unsaved(manifest) {
+            console.err(&format!("{}: {NOT_SAVED}", title(group)));
         }
         for risk in &self.findings.risks {
             let name = title(&target::named(risk.id, risk.name.clone(), false));
@@ -127,6 +124,10 @@ impl Coverage {
                 "warning: this backup may be stale: {why}, so other nodes may have writes and \
                  groups that it lacks"
             ));
+        } else if self.findings.is_starting {
+            console.err(
+                "warning: the node has just started, and may not have opened all of its groups",
+            );
         } else if !self.confirmed_data(manifest).any(|it| it.has_other_voter) {
             // A node cannot tell whether it is alone or cut off.
             console.err(
@@ -137,8 +138,12 @@ impl Coverage {
     }
 
     fn confirmation(&self, saved: &GroupInfo) -> Option<&Confirmation> {
-        let Asked::Quorum(all) = &self.asked else { return None };
-        all.iter().find(|it| it.is_met_by(saved))
+        self.confirmations.iter().find(|it| it.is_met_by(saved))
+    }
+
+    /// Returns the open groups that the backup does not have.
+    fn unsaved(&self, manifest: &Manifest) -> impl Iterator<Item = &GroupState> {
+        self.open.iter().filter(|open| !manifest.groups.iter().any(|saved| saved.id == open.id))
     }
 
     /// Leaves out empty groups, which new nodes can form while they are cut off from the others.
@@ -149,7 +154,7 @@ impl Coverage {
 
     /// Explains an unconfirmed copy that the user expects to be up to date.
     fn group_warning(&self, saved: &GroupInfo) -> Option<&'static str> {
-        if saved.eventual || !matches!(self.asked, Asked::Quorum(_)) {
+        if saved.eventual || !self.has_responded {
             return None;
         }
         if self.open.iter().any(|group| group.id == saved.id) {
@@ -168,18 +173,16 @@ impl Coverage {
     /// Explains why the node may not even know what it lacks.
     fn node_warning(&self, manifest: &Manifest) -> Option<&'static str> {
         let is_unconfirmed = |it: &GroupInfo| !it.eventual && self.confirmation(it).is_none();
-        match self.asked {
-            Asked::Nobody => Some("no running node was asked"),
-            Asked::Node => Some("no quorum was asked"),
-            Asked::Quorum(_) if self.findings.is_starting => {
-                Some("the node has just started, and may not have opened all of its groups")
-            }
-            Asked::Quorum(_) if self.confirmed_data(manifest).next().is_some() => None,
-            Asked::Quorum(_) => manifest
+        if !self.has_responded {
+            Some("no running node was asked")
+        } else if self.confirmed_data(manifest).next().is_some() {
+            None
+        } else {
+            manifest
                 .groups
                 .iter()
                 .any(is_unconfirmed)
-                .then_some("no quorum has confirmed any of its data"),
+                .then_some("no quorum has confirmed any of its data")
         }
     }
 }

@@ -157,6 +157,11 @@ impl<'a> Remote<'a> {
                     progress(saving_progress(done, total));
                 }
                 Frame::Restart => download = download.restart()?,
+                // The backup is complete, but may be stale (STORE-24).
+                Frame::Done(Err(stale @ Failure::Problems(_))) => {
+                    download.finish(console)?;
+                    return Err(stale.into());
+                }
                 frame => {
                     result_of(frame)?;
                     return Ok(download.finish(console)?);

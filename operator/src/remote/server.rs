@@ -191,8 +191,9 @@ impl Run {
             }
             self.send_backup(&target.dir)
         };
-        backups::take(&Session { console: &*self.relay, target }, allow_stale, save).await?;
-        Ok(())
+        let session = Session { console: &*self.relay, target };
+        let (_, problems) = backups::take(&session, allow_stale, save).await?;
+        problems.into_result()
     }
 
     /// ADM-06: reads the next batch only when the previous one is sent.

@@ -1,4 +1,4 @@
-//! Checks that a backup has every acknowledged write, or has warned of what it lacks (STORE-24).
+//! Checks that a backup has every acknowledged write, or has failed (STORE-24).
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -24,6 +24,8 @@ use crate::net::HostId;
 /// The time without incidents after which a node has the current records of its peers.
 const DISCOVERY: Duration = Duration::from_secs(30);
 const STALE: &str = "warning: this backup may be stale";
+const UNCONFIRMED: &str = "warning: no quorum has confirmed this copy";
+const NOT_ASKED: &str = "no running node was asked";
 
 /// What is known about a server when it is backed up.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +35,8 @@ pub(super) enum Health {
     Good,
 }
 
-/// Runs `mosaik backup` once, and checks the result if it succeeds.
+/// Runs `mosaik backup` once, and checks the file if it writes one. A backup that has failed only for
+/// closed groups is accepted, as an operator would with `--allow-stale`.
 pub(super) fn run(
     operator: &mut Operator<'_>,
     server: HostId,
@@ -61,7 +64,8 @@ pub(super) fn run(
             deployment.raise(violation.of(Some(workload)).on(server))?;
         }
     }
-    Ok(output)
+    let is_unconfirmed = |line: &String| line.contains(UNCONFIRMED) || line.contains(NOT_ASKED);
+    Ok(if receipt.warnings.iter().any(is_unconfirmed) { output } else { Ok(Vec::new()) })
 }
 
 /// Returns the workloads of whose groups a server has a log or a snapshot.
@@ -126,7 +130,7 @@ impl Receipt {
         {
             return Some(format!("the backup of a healthy server warns: {:?}", self.warnings));
         }
-        if saved >= needed || self.warns(&format!("{name}#")) || self.warns(STALE) {
+        if saved >= needed || self.has_failed {
             return None;
         }
         // STORE-94: only the records of its peers tell a node of a group that it has never had.
@@ -138,8 +142,8 @@ impl Receipt {
             return None;
         }
         Some(format!(
-            "a backup ends at index {saved} although {needed} was acknowledged before it, and has \
-             only these warnings: {:?}",
+            "a backup ends at index {saved} although {needed} was acknowledged before it, and succeeds \
+             with these warnings: {:?}",
             self.warnings
         ))
     }

@@ -44,7 +44,7 @@ pub(super) enum Command {
     Delete(Collection),
 }
 
-/// Where a backup that succeeds leaves its result.
+/// Where a backup that is written leaves its result.
 pub(super) type ReceiptSlot = Arc<Mutex<Option<Receipt>>>;
 
 /// What a backup contains, and its error output. A scheduled job discards the other output.
@@ -52,6 +52,8 @@ pub(super) type ReceiptSlot = Arc<Mutex<Option<Receipt>>>;
 pub(super) struct Receipt {
     pub(super) manifest: Manifest,
     pub(super) warnings: Vec<String>,
+    /// True if the exit code says that the backup may be stale.
+    pub(super) has_failed: bool,
 }
 
 /// Where a remote command comes from, and where it goes.
@@ -86,10 +88,8 @@ impl Command {
                 operator::recover(console, &target).await?;
             }
             Self::Backup { file, timeout, receipt } => {
-                operator::backup(console, dir, &file, false, timeout).await?;
-                let manifest =
-                    operator::check_backup(console, &file, None, &RestoreOptions::default())?;
-                console.fill(&receipt, manifest);
+                let result = operator::backup(console, dir, &file, false, timeout).await;
+                console.fill(&receipt, &file, result)?;
             }
             Self::Restore(file) => {
                 operator::restore(console, &file, dir, &RestoreOptions::default()).await?;
@@ -132,18 +132,20 @@ impl Command {
             Self::RemoveMember(peer) => remote.remove_member(&peer).await.map(|()| Vec::new()),
             Self::Backup { file, timeout, receipt } => {
                 remote.timeout = timeout;
-                remote.backup(&file, false).await.map(|manifest| {
-                    console.fill(&receipt, manifest);
-                    Vec::new()
-                })
+                let result = remote.backup(&file, false).await.map_err(failure_of);
+                let output = console.fill(&receipt, &file, result).map(|()| Vec::new());
+                return (output, remote.node);
             }
             _ => unreachable!("{self} has no remote form"),
         };
-        let output = result.map_err(|error| match error {
-            remote::Error::Failed(failure) => failure,
-            error => format!("with --remote, {error}").into(),
-        });
-        (output, remote.node)
+        (result.map_err(failure_of), remote.node)
+    }
+}
+
+fn failure_of(error: remote::Error) -> Failure {
+    match error {
+        remote::Error::Failed(failure) => failure,
+        error => format!("with --remote, {error}").into(),
     }
 }
 
@@ -178,8 +180,19 @@ impl Terminal {
         Self { host, rng: Mutex::new(rng), errors: Mutex::new(Vec::new()) }
     }
 
-    fn fill(&self, slot: &ReceiptSlot, manifest: Manifest) {
-        *lock(slot) = Some(Receipt { manifest, warnings: lock(&self.errors).clone() });
+    /// Verifies the file of a backup, which exists even if it may be stale, and passes on the failure.
+    fn fill(
+        &self,
+        slot: &ReceiptSlot,
+        file: &Path,
+        result: Result<Manifest, Failure>,
+    ) -> Result<(), Failure> {
+        if let Ok(_) | Err(Failure::Problems(_)) = result {
+            let manifest = operator::check_backup(self, file, None, &RestoreOptions::default())?;
+            let warnings = lock(&self.errors).clone();
+            *lock(slot) = Some(Receipt { manifest, warnings, has_failed: result.is_err() });
+        }
+        result.map(drop)
     }
 }
 

@@ -1,6 +1,7 @@
 //! A backup names what it lacks (STORE-94), and says if it may be stale (STORE-24).
 
 use mosaik::{
+    GroupKey,
     collections::{CollectionConfig, Map, eventual},
     groups::{Blocked, Role},
     proto::Short,
@@ -8,7 +9,7 @@ use mosaik::{
 use mosaik_sim::HostId;
 
 use super::hosts::{Command, Numbers, SETTLE, Site};
-use crate::common::simulated_nodes::Nodes;
+use crate::common::{counter::Counter, simulated_nodes::Nodes};
 
 const STALE: &str = "warning: this backup may be stale";
 const UNCONFIRMED: &str = "warning: no quorum has confirmed this copy";
@@ -51,7 +52,7 @@ fn store_24_a_group_without_its_founders_is_not_confirmed() {
     let _stock = site.filled("stock");
     let added = site.open("added", &[0]).remove(0);
     site.cluster.wait_until(|| added.admin().status().blocked == Some(Blocked::Founders));
-    site.expect(0, Command::Backup, 0, &[UNCONFIRMED]);
+    site.expect(0, Command::Backup, 1, &[UNCONFIRMED]);
     let saved = site.cluster.wait(site.node(0).backup("/backup/file")).unwrap();
     assert_eq!((saved.unconfirmed, saved.forming), (vec![], vec![*added.group_id()]));
 }
@@ -84,7 +85,7 @@ fn store_24_no_member_of_the_winner_of_a_split_brain_is_confirmed() {
     site.cluster.wait_until(|| matches!(loser.admin().status().blocked, Some(Blocked::Stopped(_))));
     site.cluster.pass(SETTLE);
     for host in [0, 1] {
-        site.expect(host, Command::Backup, 0, &[UNCONFIRMED]);
+        site.expect(host, Command::Backup, 1, &[UNCONFIRMED]);
         let saved = site.cluster.wait(site.node(host).backup("/backup/file")).unwrap();
         assert_eq!(saved.unconfirmed, [*loser.group_id()]);
     }
@@ -105,7 +106,7 @@ fn store_24_a_sole_voter_does_not_vouch_for_other_groups() {
     site.restart(3);
     let own = site.open("own", &[3]).remove(0);
     site.assert_filled(&own);
-    site.expect(3, Command::Backup, 0, &[STALE, "has just started"]);
+    site.expect(3, Command::Backup, 1, &["late#", "has just started"]);
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn store_24_a_timeout_names_the_group_that_has_no_quorum() {
     let _stock = site.filled("stock");
     let config = CollectionConfig::default().non_voting();
     let _orphan: Numbers = Map::new_with_config(&site.node(0), "orphan", config);
-    site.expect(0, Command::Backup, 2, &["orphan#"]);
+    site.expect(0, Command::Backup, 1, &["orphan#", "Saved"]);
 }
 
 #[test]
@@ -164,17 +165,70 @@ fn store_24_a_copy_that_has_lost_its_last_write_is_not_confirmed() {
 }
 
 #[test]
-fn store_24_a_member_that_asks_no_quorum_says_that_it_may_be_stale() {
+fn store_24_a_member_that_asks_no_quorum_fails_unless_stale_backups_are_allowed() {
     let mut site = Site::new(5);
     let _stock = site.filled("stock");
-    site.expect(0, Command::BackupStale, 0, &[STALE]);
+    let check = |site: &mut Site, host| {
+        site.expect(host, Command::Backup, 1, &[STALE, "--allow-stale", "Saved"]);
+        site.expect(host, Command::BackupStale, 0, &[STALE]);
+    };
     site.expect(0, Command::Retire, 0, &[]);
-    site.expect(0, Command::Backup, 0, &[STALE]);
+    check(&mut site, 0);
     site.cluster.stop(HostId(0));
-    site.expect(0, Command::Backup, 0, &[STALE]);
+    check(&mut site, 0);
     site.restart(1);
     site.cluster.pass(SETTLE);
-    site.expect(1, Command::Backup, 0, &[STALE]);
+    check(&mut site, 1);
+}
+
+#[test]
+fn store_24_allowing_a_stale_backup_still_asks_the_quorum() {
+    let mut site = Site::new(12);
+    let _stock = site.filled("stock");
+    let closed = site.filled("closed");
+    site.close(closed);
+    let output = site.expect(0, Command::BackupStale, 0, &["it is not open"]);
+    let stock = output.text.lines().find(|line| line.starts_with("stock#")).expect("saved");
+    assert!(!stock.contains("later writes") && !output.text.contains(STALE), "{output:?}");
+}
+
+#[test]
+fn store_24_a_backup_without_a_quorum_is_written_and_can_be_restored() {
+    let mut site = Site::new(13);
+    let _stock = site.filled("stock");
+    site.cluster.crash(HostId(1));
+    site.cluster.crash(HostId(2));
+    site.expect(0, Command::Backup, 1, &[UNCONFIRMED]);
+    site.cluster.stop(HostId(0));
+    site.expect(0, Command::RestoreInPlace, 0, &["Restored"]);
+}
+
+#[test]
+fn store_24_a_group_outside_the_directory_fails_the_backup_once_it_has_writes() {
+    let mut site = Site::new(14);
+    let _stock = site.filled("stock");
+    let node = site.node(0);
+    let builder =
+        node.groups().with_key(GroupKey::from_secret("outside")).with_data_dir("/elsewhere");
+    let group = builder.with_founders(1).with_state_machine(Counter::default()).join();
+    site.cluster.wait(group.when().online());
+    site.expect(0, Command::Backup, 0, &["not saved"]);
+    site.cluster.wait(group.execute(1)).unwrap();
+    site.expect(0, Command::Backup, 1, &["not saved"]);
+}
+
+#[test]
+fn store_94_a_collection_that_only_a_diskless_node_has_is_named() {
+    let mut site = Site::new(15);
+    let _stock = site.filled("stock");
+    let host = site.cluster.add_node(mosaik_sim::Role::Client, |builder| builder.with_founders(1));
+    let client = site.cluster.start(host);
+    let keys: Numbers = Map::new(&client, "keys");
+    site.cluster.wait(keys.insert(1, 1)).unwrap();
+    site.cluster.pass(SETTLE);
+    site.expect(0, Command::Backup, 0, &[&format!("(#{})", Short(keys.group_id()))]);
+    let saved = site.cluster.wait(site.node(0).backup("/backup/file")).unwrap();
+    assert_eq!(saved.elsewhere, [client.local().id()]);
 }
 
 #[test]
@@ -191,7 +245,7 @@ fn store_24_a_backup_waits_until_an_unused_group_has_replaced_its_voter() {
 /// Checks that the command and the library report this group of the first host, and no other.
 fn assert_only_unconfirmed(site: &mut Site, map: &Numbers) {
     let warning = format!("#{:.6}: warning: no quorum has confirmed", map.group_id().to_string());
-    let output = site.expect(0, Command::Backup, 0, &[&warning]);
+    let output = site.expect(0, Command::Backup, 1, &[&warning]);
     assert_eq!(output.text.matches("warning").count(), 1, "{output:?}");
     let node = site.node(0);
     let saved = site.cluster.wait(node.backup("/backup/file")).expect("a backup");

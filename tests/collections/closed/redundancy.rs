@@ -92,7 +92,7 @@ fn a_backup_names_the_voters_that_store_what_it_lacks() {
     let new = site.node(3);
     let saved = site.cluster.wait(new.backup("/backup/new.backup")).expect("saved");
     assert_eq!(saved.elsewhere.len(), 3);
-    let output = site.expect(0, Command::Backup, 0, &["november#", "it is not open"]);
+    let output = site.expect(0, Command::Backup, 1, &["november#", "it is not open"]);
     assert!(!output.text.contains("stores closed groups"), "{output:?}");
 
     let november = site.open("november", &[0, 1, 2, 3]);
@@ -108,7 +108,7 @@ fn a_closed_map_is_not_redundant_after_a_restore_or_recovery() {
         let _before = site.filled("december");
         let november = site.filled("november");
         site.close(november);
-        site.expect(0, Command::Backup, 0, &[]);
+        site.expect(0, Command::BackupStale, 0, &[]);
         site.cluster.crash(HostId(1));
         site.cluster.crash(HostId(2));
         site.cluster.stop(HostId(0));
@@ -194,7 +194,7 @@ fn store_73_a_tombstone_says_nothing_of_a_later_generation() {
     site.close(first);
     let second = site.filled("november");
     site.close(second);
-    site.expect(1, Command::Backup, 0, &["november#", "it is not open"]);
+    site.expect(1, Command::Backup, 1, &["november#", "it is not open"]);
     for host in [0, 1] {
         site.cluster.stop(HostId(host));
         site.expect(host, Command::Forget("november"), 0, &[]);

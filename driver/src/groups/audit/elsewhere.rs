@@ -12,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     discovery::{PeerEntry, StoredGroup},
     ids::GroupId,
-    internal::{abilities, sorted::SortedSet},
+    internal::sorted::SortedSet,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +23,8 @@ use super::Audit;
 pub(crate) enum Peers {
     /// The voters of this node's groups.
     Voters,
-    /// Those, and every node that has a data directory.
-    WithData,
+    /// Every node in the catalog. A diskless one may have the only copy of a group.
+    All,
 }
 
 /// What another node has, and this one lacks.
@@ -53,8 +53,8 @@ impl Audit<'_> {
     pub(crate) fn elsewhere(&self, peers: Peers) -> BTreeMap<PeerId, Elsewhere> {
         let (own, voters) = (self.own(), self.voters());
         let is_covered = |peer: &&PeerEntry| {
-            let has_data = peers == Peers::WithData && peer.abilities().has(abilities::DATA_DIR);
-            peer.id() != self.registry.shared.me && (has_data || voters.contains(&peer.id()))
+            peer.id() != self.registry.shared.me
+                && (peers == Peers::All || voters.contains(&peer.id()))
         };
         let catalog = self.registry.shared.catalog();
         let found = catalog.peers().filter(is_covered).map(|peer| (peer.id(), own.lacks(peer)));

@@ -127,7 +127,7 @@ impl Responder {
         let (risks, peers) = match scope {
             Scope::Retirement => (audit.of_retirement().await, Peers::Voters),
             Scope::Redundancy => (audit.of_redundancy().await, Peers::Voters),
-            Scope::Backup => (audit.of_backup().await, Peers::WithData),
+            Scope::Backup => (audit.of_backup().await, Peers::All),
         };
         let missing = audit.elsewhere(peers);
         let closed = missing.iter().filter(|(_, elsewhere)| elsewhere.has_closed);
