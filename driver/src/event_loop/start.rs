@@ -239,7 +239,6 @@ pub(crate) fn start_with(
     let dir = config.identity.opened_dir;
     let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);
     shared.member_options = config.member_options;
-    shared.member_options.begins_with_gap |= !config.reach.is_confined;
     shared.access = config.access;
     shared.timing = config.groups.timing;
     shared.backoff = config.streams.backoff;

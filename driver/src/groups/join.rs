@@ -194,7 +194,6 @@ impl JoinOptions {
             StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
         });
         let initial = InitialState::of(machine, &*sync);
-        let timing = preferred_timing(self.timing.clone(), preference);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
         let config = GroupConfig {
             can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
@@ -204,7 +203,7 @@ impl JoinOptions {
             log_tail: self.log_bytes.1,
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
-            timing,
+            timing: preferred_timing(self.timing.clone(), preference),
             max_voters: self.max_voters,
             founders: founders.clone(),
             require: checks.predicate(shared),

@@ -14,9 +14,6 @@ use mosaik_proto::groups::{Fact, GroupKey, Index, OperatorError};
 
 use super::{Group, Groups, NoOp, builder::GroupBuilder, member::outbox::Message};
 
-/// The longest distance that a log is advanced by commands. A longer one is skipped.
-const PADDING_MAX: u64 = 4_096;
-
 impl Groups {
     /// Runs a task on one of the nodes that call this with the same key, and fails over to another
     /// when that node is lost. Uses a group with default settings; see [`GroupBuilder::singleton`].
@@ -138,22 +135,15 @@ impl GroupBuilder<'_, NoOp> {
 /// Commits a command, which proves that this member leads, and returns its index. A log that is behind
 /// `seen` is advanced first. Returns `None` if the attempt has to be repeated.
 async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
-    let commit = |count: u64| {
-        let executed = group.execute_many((0..count).map(drop));
-        async { executed.await.ok().map(|range| *range.end()) }
-    };
     // Only a committed command shows where the log ends.
-    let token = commit(1).await?;
+    let token = group.execute(()).await.ok()?;
     if token > seen {
         return Some(token);
-    }
-    if seen.0 - token.0 < PADDING_MAX {
-        return commit(seen.0 - token.0 + 1).await;
     }
     let id = *group.id();
     let skip = |request| Message::Fact(Fact::SkipPast { group: id, request, index: seen });
     group.admin().request(skip).await.ok()?;
-    commit(1).await.filter(|token| *token > seen)
+    group.execute(()).await.ok().filter(|token| *token > seen)
 }
 
 /// Records the last token of a group when the node leaves it, also by cancellation.

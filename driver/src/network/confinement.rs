@@ -14,6 +14,8 @@ pub(crate) fn apply(config: &mut Config) {
         config.listen_addrs().chain(external).all(|it| is_loopback(it.socket().ip()));
     let leaves_host = config.addrs.is_empty() || !is_on_loopback || has_remote_tcp_seed;
     if leaves_host && !config.access.is_private {
+        // GRP-146: other hosts may remember the indexes of a group that was lost.
+        config.member_options.begins_with_gap = true;
         return;
     }
     config.reach.is_confined = true;
