@@ -94,10 +94,6 @@ spec:
             # The first start needs all three. Keep the list when you add pods.
             - name: MOSAIK_BOOTSTRAP
               value: mosaik-0.mosaik:4400,mosaik-1.mosaik:4400,mosaik-2.mosaik:4400
-            # Pods that stop hand over their votes. Without this, an update that also lowers `replicas`
-            # stops a majority of the voters at once.
-            - name: MOSAIK_AUTOPILOT
-              value: "on"
             # The voters are spread over the zones. Kubernetes copies this label from the node if its
             # feature PodTopologyLabelsAdmission is on. Otherwise the pod has no failure domain; use
             # `spec.nodeName` then, to spread the voters over the nodes.

@@ -7,7 +7,7 @@ use mosaik_proto::{
 use mosaik_testkit::size;
 
 use crate::{
-    SECOND,
+    PROBATION, SECOND,
     cluster::{Cluster, config, peer},
     restarts::{durable, formed, holds_all, settles},
 };
@@ -54,7 +54,7 @@ fn grp_140_a_witness_proves_what_silence_does_not() {
     let question = Report::CheckProcess { peer: peer(1), process: process(1) };
     assert!(cluster.hosts[2].reports.contains(&question));
     cluster.learn(2, Fact::ProcessEnded { peer: peer(1), process: process(1) });
-    settles(&mut cluster, "a new pair", 5 * SECOND, &[command]);
+    settles(&mut cluster, "a new pair", 5 * SECOND + PROBATION, &[command]);
 }
 
 /// Checks that a survivor keeps asking for an operator, and continues once it has one.
@@ -125,13 +125,22 @@ fn grp_16_half_of_the_voters_continue_at_once_with_every_write() {
 #[test]
 fn grp_16_a_cache_recovers_from_a_dead_majority_after_the_timeout() {
     for has_disk in [false, true] {
-        let member = |at| GroupConfig { durable: has_disk && at == 2, snapshots: true, ..cache() };
+        // Beside a disk, only founders give the diskless members their votes.
+        let founders = mosaik_proto::raft::Founders::Count(if has_disk { 2 } else { 1 });
+        let member = |at| GroupConfig {
+            durable: has_disk && at == 2,
+            snapshots: true,
+            founders: founders.clone(),
+            ..cache()
+        };
         let (mut cluster, commands) = formed(1, 3, member);
         let before = cluster.hosts[2].log.index();
         cluster.restart_all(0..if has_disk { 3 } else { 2 });
         cluster.run(55 * SECOND);
         assert!(!cluster.has_leader());
-        settles(&mut cluster, "a recovery", 10 * SECOND, &commands);
+        cluster.until("a recovery", 10 * SECOND, Cluster::is_formed);
+        cluster.run(SECOND);
+        crate::restarts::holds_all(&cluster, &commands);
         assert!(cluster.hosts[2].notices.contains(&Notice::Recovered { through: before }));
         assert!(cluster.hosts[2].log.index().0 > before.0 + 1_000_000, "tokens keep rising");
     }
