@@ -14,7 +14,7 @@ use mosaik::{discovery::Config, functions::CallError, prelude::*};
 
 function!(
     /// A function that returns the sum of a list of numbers.
-    pub Sum = Vec<i64> -> Result<i64, String>, "sum"
+    pub Sum = Vec<i64> -> Result<i64, String>, "sum", idempotent: true
 );
 
 /// Serves or calls a function that adds numbers.

@@ -58,7 +58,7 @@ enum Event {
     Shipped { order: u64, cents: i64 },
 }
 
-function!(Place = Order -> Result<(), String>, "shop.place");
+function!(Place = Order -> Result<(), String>, "shop.place", idempotent: true);
 
 #[derive(Clone)]
 struct Shop {

@@ -460,7 +460,7 @@ macro_rules! stream {
 /// |---|---|---|---|
 /// | `require`, `require_ticket` | each side requires it of the other | handlers must satisfy it | callers must satisfy it |
 /// | `timeout`, `online_when` | the caller | – | the caller |
-/// | `own` | the caller | – | the caller |
+/// | `own`, `idempotent` | the caller | – | the caller |
 /// | `max_concurrent`, `keyed_timeout` | the handler | the handler | – |
 ///
 /// A declaration for one side ignores the other side's keys. If that drops a requirement, such as

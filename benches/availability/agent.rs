@@ -118,7 +118,8 @@ async fn first_result(snippet: &str) -> Result<()> {
     } else {
         let handler = network.functions().handler().with_function_id("double");
         let _handler = handler.serve(|n: u64, _| async move { Ok::<_, ()>(2 * n) })?;
-        let double = other.functions().caller::<u64, u64, ()>().with_function_id("double").build();
+        let double = other.functions().caller::<u64, u64, ()>().with_function_id("double");
+        let double = double.with_idempotent(true).build();
         ensure!(matches!(double.call(21).await, Ok(42)));
     }
     std::process::exit(0)

@@ -14,6 +14,7 @@
 //! | `timeout` | `with_call_timeout` | caller | – | caller |
 //! | `online_when` | `online_when` | caller | – | caller |
 //! | `own` | `with_own` | caller | – | caller |
+//! | `idempotent` | `with_idempotent` | caller | – | caller |
 //! | `keyed_timeout` | `with_keyed_timeout` | handler | handler | – |
 //! | `max_concurrent` | `with_max_concurrent` | handler | handler | – |
 //!
@@ -67,7 +68,7 @@ impl Side {
 }
 
 /// Each option's key, its builder method, and the side that it applies to (`None` for both).
-const KEYS: [(&str, &str, Option<Side>); 7] = [
+const KEYS: [(&str, &str, Option<Side>); 8] = [
     ("require", "require", None),
     ("require_ticket", "require_ticket", None),
     ("timeout", "with_call_timeout", Some(Side::Caller)),
@@ -75,6 +76,7 @@ const KEYS: [(&str, &str, Option<Side>); 7] = [
     ("max_concurrent", "with_max_concurrent", Some(Side::Handler)),
     ("own", "with_own", Some(Side::Caller)),
     ("keyed_timeout", "with_keyed_timeout", Some(Side::Handler)),
+    ("idempotent", "with_idempotent", Some(Side::Caller)),
 ];
 
 /// The starts of error types, and of aliases of `Result`, that can never be decoded.
@@ -380,6 +382,7 @@ mod tests {
             ("max_concurrent", "with_max_concurrent", ["h", "h", "error"]),
             ("own", "with_own", ["c", "error", "c"]),
             ("keyed_timeout", "with_keyed_timeout", ["h", "h", "error"]),
+            ("idempotent", "with_idempotent", ["c", "error", "c"]),
         ] {
             for (prefix, lands) in [("", plain), ("handler", handler), ("caller", caller)] {
                 let input = format!("{prefix} {key}: value");

@@ -26,8 +26,8 @@
 //! **Authorization.** Each side keeps checking the other while a call is open, and ends the call
 //! with `DENIED` when the check fails (FUN-21).
 //!
-//! **Retries.** A call without an idempotency key may run again on another handler after a
-//! disconnect, or when its handler's node is silent. A keyed call does not run again while its
+//! **Retries.** A call runs at most once, unless it is idempotent or hedged: that may run again on
+//! another handler after a disconnect, or when its handler's node is silent. A keyed call does not run again while its
 //! handler remembers the key, and is never sent to another handler.
 //!
 //! # Invariants
@@ -79,7 +79,7 @@ use crate::{
     limits,
     support::{
         channels::{ChannelEvent, ChannelTable, Opened},
-        refusals::Refusal,
+        paths::DownReason,
         resources::Resources,
     },
     time::{Instant, earliest},
@@ -89,6 +89,8 @@ use crate::{
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+
+const VIOLATION: DownReason = DownReason::Local(CloseCode::PROTOCOL_VIOLATION);
 
 /// The sans-I/O state machine for function calls (RPC). See the [module](self) for how it works.
 #[derive(Debug)]
@@ -319,7 +321,7 @@ impl FunctionsCore {
                 Ok(Received::Nothing) => {}
                 Err(frames::Violation) => {
                     let rpc = cx.close(channel, CloseCode::PROTOCOL_VIOLATION);
-                    return self.ended(env, channel, rpc, None, out);
+                    return self.ended(env, channel, rpc, VIOLATION, out);
                 }
             }
         }
@@ -330,13 +332,13 @@ impl FunctionsCore {
         env: Env<'_>,
         channel: ChannelId,
         rpc: Option<RpcChannel>,
-        denial: Option<Refusal>,
+        reason: DownReason,
         out: &mut Outbox<Output>,
     ) {
         let Some(rpc) = rpc else { return };
         let cx = &mut Cx { env, shared: &mut self.shared, out };
         if rpc.ours {
-            self.client.lost(channel, &rpc, denial, cx);
+            self.client.lost(channel, &rpc, reason, cx);
         } else {
             self.server.on_closed(&rpc.peer, channel, cx);
         }
@@ -391,8 +393,7 @@ impl Core for FunctionsCore {
                 self.incoming.end(channel);
                 client.on_channel_down(channel, cx);
                 let rpc = cx.forget(channel);
-                let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
-                self.ended(env, channel, rpc, denial, out);
+                self.ended(env, channel, rpc, reason, out);
             }
             Input::Request(request) => self.on_request(env, request, out),
             Input::Shutdown => {

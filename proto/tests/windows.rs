@@ -96,8 +96,15 @@ impl Net {
 
     fn call(&mut self, (caller, call): (u64, u64), form: Form, argument: Bytes) {
         let timeout = Duration::from_secs(60);
-        let terms =
-            Terms { form, timeout, target: Target::Best, key: None, hedge: None, span: None };
+        let terms = Terms {
+            form,
+            timeout,
+            target: Target::Best,
+            key: None,
+            hedge: None,
+            is_idempotent: false,
+            span: None,
+        };
         let (call, caller) = (CallId(call), CallerId(caller));
         self.step(1, Event::Functions(functions::Request::Call { call, caller, argument, terms }));
     }

@@ -49,7 +49,7 @@ fn a_follower_reports_that_a_producer_was_replaced() {
 mod price {
     use mosaik::prelude::*;
 
-    function!(pub Price = Vec<u32> -> Result<u64, String>, "price");
+    function!(pub Price = Vec<u32> -> Result<u64, String>, "price", idempotent: true);
 
     // The function is served until the handler is dropped.
     pub(super) fn serve(network: &Network) -> anyhow::Result<HandlerOf<Price>> {

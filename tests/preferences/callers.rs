@@ -32,7 +32,7 @@ impl Star {
 
     pub(super) fn caller(&mut self, configure: impl FnOnce(Builder<'_>) -> Builder<'_>) -> Where {
         let builder = self.client.network.functions().caller().with_function_id("where");
-        let caller = configure(builder).build();
+        let caller = configure(builder.with_idempotent(true)).build();
         self.sim.wait(caller.when().online());
         self.sim.pass(secs(2));
         caller

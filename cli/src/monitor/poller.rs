@@ -148,7 +148,8 @@ impl Poller {
     fn caller(&self, peer: PeerId, key: Option<Digest>) -> Reports {
         let function = if key.is_some() { inspect::LOCAL_FUNCTION } else { inspect::FUNCTION };
         let caller = self.network.functions().caller().with_function_id(function);
-        caller.require(move |it| it.id() == peer).with_call_timeout(TIMEOUT).build()
+        let caller = caller.require(move |it| it.id() == peer).with_idempotent(true);
+        caller.with_call_timeout(TIMEOUT).build()
     }
 
     /// Requests one report. Fails with the reason if the node refuses it or it cannot be decoded.

@@ -61,9 +61,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// timeout fails with [`CallError::Rejected`], and did not run. A streaming call has up to 512 KiB
 /// in flight, or more on a long path.
 ///
-/// If a handler's node answers no probes for 0.6 s plus eight round trips, a plain call is also
-/// sent to another handler, and the first response wins. Other kinds of calls stay, and fail when
-/// the connection times out after about 5 s. The node answers probes, not the function.
+/// If a handler's node answers no probes for 0.6 s plus eight round trips, new calls avoid it. Those
+/// that it has wait for its response, and fail when the connection times out after about 5 s, unless
+/// they are [idempotent](Builder::with_idempotent). The node answers probes, not the function.
 ///
 /// # Limits
 /// A request, a response or an item has at most 8 MiB. A node waits for at most 65,536 calls, and
@@ -86,6 +86,7 @@ pub struct Caller<Req, Res, E = ()> {
     /// `None` unless the application has set one.
     timeout: Option<Duration>,
     hedge: Option<Duration>,
+    is_idempotent: bool,
     /// Makes the request that has the node of a streaming call probed.
     pub(super) probe: Option<fn(CallId) -> Request>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -135,10 +136,10 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Calls the function and resolves to its response.
     ///
     /// The call is sent when the future is first polled. If no handler is available, it waits for
-    /// one, up to the caller's [timeout](Builder::with_call_timeout). If a handler rejects the call
-    /// or disconnects, or its node answers no probes (for 0.6 s on a local network), the call is
-    /// retried on another handler, so **the function may run more than once**. Use
-    /// [`call_once`](Self::call_once) if it is not idempotent.
+    /// one, up to the caller's [timeout](Builder::with_call_timeout). **The function runs at most
+    /// once:** the call moves to another handler only if it was refused or never sent. If its handler
+    /// is lost, it fails, unless the caller is [idempotent](Builder::with_idempotent) or
+    /// [hedges](Builder::with_hedging). To retry safely after an error, use [`call_once`](Self::call_once).
     ///
     /// The future does not borrow the caller, so it can be spawned, and may outlive the caller.
     ///
@@ -270,6 +271,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             target: Target::Best,
             key: None,
             hedge: None,
+            is_idempotent: self.is_idempotent,
             span: None,
         }
     }
@@ -381,6 +383,7 @@ pub struct Builder<'a, Req, Res, E = ()> {
     /// `None` unless the application has set one.
     timeout: Option<Duration>,
     hedge: Option<Duration>,
+    is_idempotent: bool,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -395,6 +398,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             own: false,
             timeout: None,
             hedge: None,
+            is_idempotent: false,
             types: PhantomData,
         }
     }
@@ -460,9 +464,18 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self
     }
 
+    /// Declares that the function is safe to run twice, so that [`call`](Caller::call) fails over: a
+    /// call is sent to another handler too if its handler stops or disconnects, or its node answers no
+    /// probes (for 0.6 s on a local network). The first response wins. Default: a call runs at most once.
+    #[doc(alias = "failover", alias = "retry")]
+    pub const fn with_idempotent(mut self, yes: bool) -> Self {
+        self.is_idempotent = yes;
+        self
+    }
+
     /// Enables hedged requests: if the first handler has not responded after this delay, the call
-    /// is also sent to a second one. The first response wins, and the other call is cancelled. Use
-    /// it only for functions that are safe to run twice. Default: off.
+    /// is also sent to a second one. The first response wins, and the other call is cancelled. It
+    /// implies [`with_idempotent`](Self::with_idempotent), so the function may run twice. Default: off.
     pub const fn with_hedging(mut self, after: Duration) -> Self {
         self.hedge = Some(after);
         self
@@ -520,7 +533,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     pub fn build(self) -> Caller<Req, Res, E> {
         let layouts = function_layouts::<Req, Res, E>(&self.function);
         let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(self.function);
-        let Self { online_when, timeout, hedge, .. } = self;
+        let Self { online_when, timeout, hedge, is_idempotent, .. } = self;
         let registry = Arc::clone(self.registry);
         let state = registry.open(function, (demands, self.ranking), zone.as_ref(), |id| {
             let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
@@ -538,7 +551,17 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         }
         let when = When::new(Arc::clone(&state.status), &registry.shared);
         let open = Arc::new(Registration { id: state.id(), registry });
-        Caller { function, state, open, when, timeout, hedge, probe: None, types: PhantomData }
+        Caller {
+            function,
+            state,
+            open,
+            when,
+            timeout,
+            hedge,
+            is_idempotent,
+            probe: None,
+            types: PhantomData,
+        }
     }
 
     /// Sets a ranking that does not panic.

@@ -60,7 +60,7 @@ pub enum CallError<E> {
     /// [no longer cached](Self::already_executed). [`may_have_run`](Self::may_have_run)
     /// distinguishes these cases.
     Rejected(Rejection),
-    /// The handler disconnected, an upload could not be sent, or this node shut down before the
+    /// The handler stopped or disconnected, an upload could not be sent, or this node shut down before the
     /// response arrived. The function may have run.
     Transport(Cause),
     /// The request could not be encoded, or exceeds
@@ -91,7 +91,10 @@ impl<E> CallError<E> {
 
 /// The error for a handler that disconnected while it had the call.
 #[derive(Debug, thiserror::Error)]
-#[error("the connection to the handler was lost before it responded; the function may have run")]
+#[error(
+    "the handler has stopped, or the connection to it was lost, before it responded; the function \
+     may have run, so check its effects before retrying, or declare it idempotent"
+)]
 struct HandlerLost;
 
 impl<E> From<Failure> for CallError<E> {

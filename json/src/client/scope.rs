@@ -47,7 +47,9 @@ impl Scope {
         function: &str,
         node: Option<PeerId>,
     ) -> Builder<'_, Req, Res, E> {
+        // Writes are uploads, which never fail over. Unary calls only read or report.
         let builder = self.network.functions().caller().with_function_id(function);
+        let builder = builder.with_idempotent(true);
         let mut builder = self.zone.iter().fold(builder.with_own(true), Builder::in_zone);
         if let Some(members) = &self.members {
             builder = members.restrict_caller(builder);

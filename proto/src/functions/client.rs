@@ -123,6 +123,13 @@ impl Call {
             && (self.terms.form == Form::PLAIN || self.progress < self.probed_until)
     }
 
+    /// FUN-06: returns `true` if the call may be sent again although it may have run. A handler
+    /// recognizes the retry of a keyed call.
+    fn may_resend(&self) -> bool {
+        let Terms { form, hedge, is_idempotent, .. } = self.terms;
+        form == Form::PLAIN && (is_idempotent || hedge.is_some() || self.key.is_some())
+    }
+
     fn left(&self, now: Instant) -> Duration {
         self.terms.timeout.saturating_sub(now.since(self.begun))
     }

@@ -99,6 +99,8 @@ pub struct Terms {
     pub key: Option<[u8; 16]>,
     /// The delay after which the call is also sent to a second handler; the first response wins.
     pub hedge: Option<Duration>,
+    /// True if a unary call without a key may run more than once, so that it can fail over.
+    pub is_idempotent: bool,
     /// The span of the call, if it is traced.
     pub span: Option<SpanContext>,
 }
@@ -118,7 +120,7 @@ pub enum Request {
         /// The maximum number of concurrent calls.
         max_concurrent: usize,
     },
-    /// Stop serving a function. Running calls are refused, so that their callers retry elsewhere.
+    /// Stop serving a function. Running calls are stopped, and queued ones are refused.
     Withdraw(FunctionId),
     /// Create a caller, which tracks the handlers of a function.
     OpenCaller {

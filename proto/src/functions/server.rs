@@ -144,8 +144,8 @@ impl Server {
         self.served.get_mut(function).into_iter().for_each(|it| it.keyed_timeout = Some(timeout));
     }
 
-    /// Stops serving a function. Its queued and running calls are refused, so that their callers
-    /// retry elsewhere.
+    /// Stops serving a function. Its queued calls are refused, so that their callers retry
+    /// elsewhere, and its running calls are stopped.
     pub(super) fn withdraw(&mut self, function: &FunctionId, cx: &mut Cx<'_>) {
         self.served.remove(function);
         self.refuse_queued(*function, CloseCode::FUNCTION_NOT_FOUND, cx);

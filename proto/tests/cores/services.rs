@@ -145,7 +145,15 @@ fn functions_answer_a_call_and_drain() {
     pair.send(0, Input::Request(serve)).send(1, Input::Request(open));
     pair.send(1, Input::PeerChanged(id("a"))).send(1, Input::Connected(id("a")));
     let timeout = Duration::from_secs(5);
-    let terms = Terms { form, timeout, target: Target::Best, key: None, hedge: None, span: None };
+    let terms = Terms {
+        form,
+        timeout,
+        target: Target::Best,
+        key: None,
+        hedge: None,
+        is_idempotent: false,
+        span: None,
+    };
     let call = Request::Call { call: CallId(1), caller, argument: "ping".into(), terms };
     pair.send(1, Input::Request(call)).send(1, Input::Packet(LINK));
     let invocation = find!(pair.take(0), Output::Report(Report::Invoke { invocation, argument, .. })

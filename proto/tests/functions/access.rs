@@ -16,7 +16,7 @@ use mosaik_proto::{
 
 use super::{
     QUICK,
-    harness::{Conduct, World, function, terms},
+    harness::{Conduct, World, function, idempotent, terms},
     ok, result,
 };
 
@@ -50,15 +50,18 @@ const fn denied(by: By) -> Failure {
 }
 
 #[test]
-fn fun_21_a_denied_call_moves_to_another_handler() {
-    let (mut world, gate) = guarded(&[Conduct::Silent, QUICK]);
-    world.serve(2, Demands::default(), 0);
-    world.call(1, "a", terms(30_000));
-    world.run(LONG);
-    world.serve(2, Demands::default(), 1);
-    gate.set_closed(true);
-    world.run(BOUND);
-    assert_eq!((result(&world, 1), &world.abandoned[..]), (ok("a"), &[1][..]));
+fn fun_21_a_denied_call_moves_to_another_handler_only_if_it_is_idempotent() {
+    for (terms, expected) in [(idempotent(30_000), ok("a")), (terms(30_000), Err(denied(By::Them)))]
+    {
+        let (mut world, gate) = guarded(&[Conduct::Silent, QUICK]);
+        world.serve(2, Demands::default(), 0);
+        world.call(1, "a", terms);
+        world.run(LONG);
+        world.serve(2, Demands::default(), 1);
+        gate.set_closed(true);
+        world.run(BOUND);
+        assert_eq!((result(&world, 1), &world.abandoned[..]), (expected, &[1][..]));
+    }
 }
 
 #[test]

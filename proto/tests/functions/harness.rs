@@ -72,6 +72,10 @@ pub(crate) fn function() -> FunctionId {
     "echo".into()
 }
 
+pub(crate) fn idempotent(timeout: u64) -> Terms {
+    Terms { is_idempotent: true, ..terms(timeout) }
+}
+
 pub(crate) fn terms(timeout: u64) -> Terms {
     Terms {
         form: Form::PLAIN,
@@ -79,6 +83,7 @@ pub(crate) fn terms(timeout: u64) -> Terms {
         target: Target::Best,
         key: None,
         hedge: None,
+        is_idempotent: false,
         span: None,
     }
 }

@@ -25,7 +25,7 @@ use mosaik_proto::{
 };
 use mosaik_testkit::size;
 
-use self::harness::{Conduct, World, function, terms};
+use self::harness::{Conduct, World, function, idempotent, terms};
 
 const QUICK: Conduct = Conduct::Echo(Duration::from_millis(2));
 
@@ -129,7 +129,7 @@ fn fun_07_calls_are_cancelled_and_hedged() {
 }
 
 /// FUN-06: calls survive a disconnect at any message. A call with an idempotency key never runs
-/// twice, even after a reconnect; one without may run again on another handler.
+/// twice, even after a reconnect; an idempotent one may run again on another handler.
 #[test]
 fn fun_06_cuts_at_every_message() {
     for cut in 0..12 {
@@ -144,7 +144,11 @@ fn fun_06_cuts_at_every_message() {
                 let key = key.map(|key: [u8; 16]| [&key[..15], &[call as u8]].concat());
                 let key = key.map(|key| key.try_into().unwrap());
                 let target = if key.is_some() { target } else { Target::Best };
-                world.call(call, format!("call {call}"), Terms { key, target, ..terms(20_000) });
+                world.call(
+                    call,
+                    format!("call {call}"),
+                    Terms { key, target, ..idempotent(20_000) },
+                );
             }
             world.run(Duration::from_secs(25));
             for call in 2..5 {
@@ -161,31 +165,41 @@ fn fun_06_cuts_at_every_message() {
     }
 }
 
-/// FUN-06: if a handler dies during a call with an idempotency key, the error says that the call
-/// may have run.
+/// FUN-06: if a handler dies or stops during a call, the error says that the call may have run. Only
+/// an idempotent call without a key moves to another handler.
 #[test]
 fn fun_06_a_dead_handler_leaves_a_doubt_or_another_run() {
-    for (key, expected) in [(None, ok("x")), (Some([1; 16]), Err(Failure::Lost))] {
+    let cases = [
+        (terms(60_000), Err(Failure::Lost)),
+        (Terms { key: Some([1; 16]), ..idempotent(60_000) }, Err(Failure::Lost)),
+        (idempotent(60_000), ok("x")),
+        (Terms { hedge: Some(Duration::from_secs(55)), ..terms(60_000) }, ok("x")),
+    ];
+    for ((terms, expected), is_killed) in cases.iter().flat_map(|it| [(it, true), (it, false)]) {
         let slow = Conduct::Echo(Duration::from_millis(200));
         let mut world = World::new(&[slow, slow]);
-        world.call(1, "x", Terms { key, ..terms(60_000) });
+        world.call(1, "x", *terms);
         world.run(Duration::from_millis(50));
         let [(at, _)] = world.ran[..] else { panic!("one runs") };
-        world.kill(at);
+        if is_killed {
+            world.kill(at);
+        } else {
+            world.request(at, Request::Withdraw(function()));
+        }
         world.run(Duration::from_secs(50));
-        assert_eq!(result(&world, 1), expected);
-        assert_eq!(world.ran.len(), 1 + usize::from(key.is_none()));
+        assert_eq!(result(&world, 1), *expected, "{terms:?}");
+        assert_eq!(world.ran.len(), 1 + usize::from(expected.is_ok()));
     }
 }
 
 /// INV-FUN-1, FUN-06: under random faults, each call completes once and on time, with its own
-/// response or an error. No call with an idempotency key runs twice.
+/// response or an error. Only a hedged call without a key runs twice.
 #[test]
 fn fun_06_any_seed() {
     for seed in 0..size::count(150) as u8 {
         let mut rng = Rng::new([seed; 32]);
         let mut world = World::new(&[QUICK, QUICK, Conduct::Echo(Duration::from_millis(70))]);
-        let mut keyed = Vec::new();
+        let mut hedged = Vec::new();
         for call in 1..=40 {
             let at = 1 + rng.below(3) as usize;
             match rng.below(12) {
@@ -199,8 +213,8 @@ fn fun_06_any_seed() {
                 _ => {}
             }
             let key = rng.chance(500_000).then_some([call as u8; 16]);
-            keyed.extend(key.map(|_| call));
             let hedge = rng.chance(300_000).then_some(Duration::from_millis(20));
+            hedged.extend(hedge.filter(|_| key.is_none()).map(|_| call));
             world.call(call, format!("{call}"), Terms { key, hedge, ..terms(3_000) });
             world.run(Duration::from_millis(rng.below(60)));
         }
@@ -216,7 +230,7 @@ fn fun_06_any_seed() {
                 }
             }
             let runs = world.ran.iter().filter(|(_, argument)| *argument == text).count();
-            assert!(!keyed.contains(&call) || runs <= 1, "seed {seed}: {call} ran {runs} times");
+            assert!(hedged.contains(&call) || runs <= 1, "seed {seed}: {call} ran {runs} times");
         }
     }
 }

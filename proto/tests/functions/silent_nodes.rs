@@ -11,7 +11,7 @@ use mosaik_proto::{
 
 use crate::{
     QUICK,
-    harness::{Conduct, World, function, terms},
+    harness::{Conduct, World, function, idempotent, terms},
     ok, result,
 };
 
@@ -29,8 +29,8 @@ fn call_paused(conduct: [Conduct; 2], call: impl FnOnce(&mut World)) -> World {
     world
 }
 
-fn plain(world: &mut World) {
-    world.call(1, "a", terms(60_000));
+fn idempotent_call(world: &mut World) {
+    world.call(1, "a", idempotent(60_000));
 }
 
 fn ran_on(world: &World) -> Vec<usize> {
@@ -39,7 +39,7 @@ fn ran_on(world: &World) -> Vec<usize> {
 
 #[test]
 fn fun_15_a_call_fails_over_and_later_calls_avoid_the_node_until_it_responds() {
-    let mut world = call_paused([QUICK, SLOW], plain);
+    let mut world = call_paused([QUICK, SLOW], idempotent_call);
     world.run(SECOND * 7 / 10);
     assert_eq!(ran_on(&world), [2]);
     // The silent node would now be the cheaper choice.
@@ -57,8 +57,20 @@ fn fun_15_a_call_fails_over_and_later_calls_avoid_the_node_until_it_responds() {
 }
 
 #[test]
+fn fun_15_a_plain_call_waits_for_its_silent_node_while_later_calls_avoid_it() {
+    let mut world = call_paused([QUICK, SLOW], |world| world.call(1, "a", terms(60_000)));
+    world.run(SECOND * 7 / 10);
+    (2..50).for_each(|call| world.call(call, "b", terms(60_000)));
+    world.run(SECOND);
+    assert_eq!(ran_on(&world), [2; 48]);
+    world.resume(1);
+    world.run(SECOND / 10);
+    assert_eq!((result(&world, 1), world.ran.len()), (ok("a"), 49));
+}
+
+#[test]
 fn fun_16_silent_disconnected_and_draining_handlers_are_not_available() {
-    let mut world = call_paused([QUICK, QUICK], plain);
+    let mut world = call_paused([QUICK, QUICK], idempotent_call);
     world.run(SECOND / 10);
     assert_eq!(world.known, 2);
     world.run(SECOND);
@@ -77,7 +89,7 @@ fn fun_16_silent_disconnected_and_draining_handlers_are_not_available() {
 #[test]
 fn fun_15_a_slow_handler_keeps_its_call_and_an_idle_caller_sends_no_probes() {
     let mut world = World::new(&[SLOW, SLOW]);
-    plain(&mut world);
+    idempotent_call(&mut world);
     world.run(11 * SECOND);
     assert_eq!((result(&world, 1), world.ran.len()), (ok("a"), 1));
 
@@ -96,7 +108,7 @@ fn fun_15_streams_and_uploads_stay_with_their_handler() {
     for fed in [false, true] {
         let form = Form { fed, streamed: !fed };
         let mut world = call_paused([QUICK, QUICK], |world| {
-            plain(world);
+            idempotent_call(world);
             world.call(2, "stream", Terms { form, ..terms(3_000) });
         });
         let (function, demands) = (function(), Demands::default());
@@ -123,7 +135,7 @@ fn fun_15_keyed_and_addressed_calls_stay_with_their_handler() {
 #[test]
 fn fun_15_a_stuck_call_queues_for_a_full_handler_unless_its_node_returns() {
     for returns in [false, true] {
-        let mut world = call_paused([SLOW, QUICK], plain);
+        let mut world = call_paused([SLOW, QUICK], idempotent_call);
         world.serve(2, Demands::default(), 0);
         world.run(2 * SECOND);
         if returns {
@@ -139,7 +151,7 @@ fn fun_15_a_stuck_call_queues_for_a_full_handler_unless_its_node_returns() {
 #[test]
 fn fun_15_the_loss_of_the_silent_node_starts_no_third_attempt() {
     let mut world = World::new(&[SLOW, SLOW, SLOW]);
-    plain(&mut world);
+    idempotent_call(&mut world);
     world.run(SECOND);
     let first = world.ran[0].0;
     world.pause(first);
@@ -163,7 +175,7 @@ fn fun_15_calls_with_short_timeouts_find_a_silent_node() {
 fn fun_15_a_paused_caller_suspects_nobody() {
     for offset in (0..400).step_by(7) {
         let mut world = World::new(&[SLOW, SLOW]);
-        plain(&mut world);
+        idempotent_call(&mut world);
         world.run(Duration::from_millis(offset));
         world.pause(0);
         world.run(3 * SECOND);
@@ -184,7 +196,7 @@ fn fun_15_detection_follows_the_round_trip_time_but_not_its_spikes() {
         let link = world.nodes.net.link(0, 1).expect("a new link");
         world.step(0, Event::LinkRtt { link, rtt: Duration::from_millis(latest_ms) });
         world.pause(1);
-        plain(&mut world);
+        idempotent_call(&mut world);
         world.announce(2, true);
         let begun = world.nodes.now.since(Instant::ZERO);
         world.run(5 * SECOND);

@@ -99,7 +99,7 @@ impl Functions {
     ///
     /// # Errors
     /// Fails if a call hangs, gets a wrong response, runs although it was reported as not run, or
-    /// runs twice despite an idempotency key, and if a signal of a caller or handler is wrong.
+    /// runs twice without being idempotent, and if a signal of a caller or handler is wrong.
     pub fn run(&self) -> Result<FunctionsReport, Failure> {
         let swarm = self.swarm();
         let ledger = Arc::new(Ledger::default());

@@ -45,6 +45,8 @@ struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Plain,
+    /// A plain call of a caller that hedges, which may run twice.
+    Hedged,
     Keyed,
     Intrusion,
 }
@@ -129,6 +131,7 @@ impl Calls {
     }
 
     fn add_request(&self, kind: Kind) -> Id {
+        let kind = if kind == Kind::Plain && self.is_hedged { Kind::Hedged } else { kind };
         let mut requests = lock(&self.requests);
         requests.push(Request { kind, runs: 0, was_not_run: false });
         requests.len() - 1
@@ -176,6 +179,7 @@ impl Request {
         match self.kind {
             Kind::Intrusion => Err((Rule::Isolation, "of an outsider runs")),
             Kind::Keyed if self.runs > 1 => Err((Rule::Durability, "has a key, but runs again")),
+            Kind::Plain if self.runs > 1 => Err((Rule::Durability, "runs again")),
             _ if self.was_not_run => Err((Rule::Durability, "runs, but its error has denied that")),
             _ => Ok(()),
         }

@@ -59,7 +59,8 @@ fn one_call(
                     return host.stopping().await;
                 }
                 let preferred = host.endpoint_of(PREFERRED).id;
-                let caller = network.functions().caller::<String, String, ()>();
+                let caller =
+                    network.functions().caller::<String, String, ()>().with_idempotent(true);
                 let caller = caller.prefer(move |peer| u32::from(peer.id() != preferred)).build();
                 host.sleep(CALL_AT).await;
                 let answered = caller.call("x".repeat(request)).await.is_ok();
@@ -73,7 +74,7 @@ fn one_call(
 }
 
 #[test]
-fn fun_15_a_call_to_a_dead_paused_or_cut_off_node_fails_over() -> Result<(), Failure> {
+fn fun_15_an_idempotent_call_to_a_dead_paused_or_cut_off_node_fails_over() -> Result<(), Failure> {
     let faults = [
         Fault::Crash(PREFERRED),
         Fault::Freeze(PREFERRED, 10 * SECOND),

@@ -28,7 +28,7 @@ fn fun_06_a_handler_whose_clock_went_back() -> Result<(), Failure> {
     Functions::new(527).run().map(drop)
 }
 
-/// FUN-04, FUN-06: interrupted after any message, a call goes to another handler or, with a key, back to the one that had it.
+/// FUN-04, FUN-06: interrupted after any message, an idempotent call goes to another handler or, with a key, back to the one that had it.
 #[test]
 fn fun_06_a_cut_after_every_message() {
     // Each interruption needs its own simulation.

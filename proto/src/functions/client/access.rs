@@ -4,7 +4,7 @@ use super::{Call, Client, root_cause};
 use crate::{
     authorization::Stage,
     functions::{
-        Failure, Form,
+        Failure,
         context::{Cx, Direction},
         health::Outcome,
     },
@@ -71,8 +71,7 @@ impl Client {
         }
         if sent {
             call.denial = denial;
-            if call.terms.form != Form::PLAIN {
-                // Items may already have been exchanged, so another handler cannot take over.
+            if !call.may_resend() {
                 return self.end(id, Err(Failure::Lost), cx);
             }
             call.lost = true;

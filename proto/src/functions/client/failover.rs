@@ -108,9 +108,8 @@ impl Client {
 
     /// Returns `true` if a call has no attempt, or may run twice and waits only for silent nodes.
     pub(super) fn needs_handler(&self, call: &Call) -> bool {
-        let may_repeat = call.key.is_none()
-            && call.terms.form == Form::PLAIN
-            && call.terms.target == Target::Best;
+        let may_repeat =
+            call.may_resend() && call.key.is_none() && call.terms.target == Target::Best;
         let is_stuck = |number| may_repeat && self.probes.is_silent(&self.attempts[number].peer);
         call.attempts.iter().all(is_stuck)
     }

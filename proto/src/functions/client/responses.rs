@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Client, is_overload};
 use crate::{
     functions::{
-        Failure, Form, Returned,
+        Failure, Returned,
         context::{Cx, Direction},
         frames,
         health::Outcome,
@@ -16,6 +16,7 @@ use crate::{
     ids::{CallId, ChannelId, PeerId},
     schema::layouts::UNKNOWN_DIFFERENCE,
     support::{
+        paths::DownReason,
         refusals::{By, Refusal},
         sorted::SortedSet,
     },
@@ -81,7 +82,7 @@ impl Client {
             CloseCode::FUNCTION_TIMED_OUT | CloseCode::FUNCTION_ALREADY_EXECUTED => {
                 Failure::Aborted(code)
             }
-            CloseCode::FUNCTION_STOPPED if call.terms.form != Form::PLAIN => Failure::Lost,
+            CloseCode::FUNCTION_STOPPED if !call.may_resend() => Failure::Lost,
             // An upload fails at an item, after the function has read the ones before it.
             _ if call.has_started() && call.terms.form.fed => Failure::Aborted(code),
             _ if call.has_started() => Failure::Rejected(code),
@@ -134,17 +135,19 @@ impl Client {
     }
 
     /// Retries the calls of a closed channel on other handlers, unless they must not run twice.
-    /// `denial` is set if the connection was closed because one side lost access.
     pub(in crate::functions) fn lost(
         &mut self,
         channel: ChannelId,
         rpc: &RpcChannel,
-        denial: Option<Refusal>,
+        reason: DownReason,
         cx: &mut Cx<'_>,
     ) {
+        let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
+        // LINK-07: a peer closes a link as idle only if it has seen no channel, and so no call.
+        let was_seen = reason != DownReason::Closed(CloseCode::IDLE);
         let unsent: SortedSet<u64> = Cx::unsent(rpc).into_iter().collect();
         for number in self.attempts_on(channel) {
-            self.interrupt(&rpc.peer, number, !unsent.contains(&number), denial, cx);
+            self.interrupt(&rpc.peer, number, was_seen && !unsent.contains(&number), denial, cx);
         }
     }
 

@@ -24,8 +24,8 @@ pub(super) struct Ask {
     pub(super) keyed: bool,
     /// The unique id of this call.
     pub(super) call: u64,
-    /// The number of the calling host, if its caller does not hedge.
-    pub(super) unhedged_from: Option<usize>,
+    /// True if its caller hedges or is declared idempotent, so that it may run twice.
+    pub(super) idempotent: bool,
     pub(super) behaviour: Behaviour,
     /// Bytes that come back with the answer.
     pub(super) load: Vec<u8>,
@@ -123,7 +123,9 @@ impl Ledger {
         if ask.keyed && *runs > 1 {
             return Err(format!("{ask} has an idempotency key but ran {runs} times"));
         }
-        book.called.insert(ask.call);
+        if !book.called.insert(ask.call) && !ask.idempotent {
+            return Err(format!("{ask} is not idempotent but runs again"));
+        }
         if book.denied.contains(&ask.call) {
             return Err(format!("{ask} runs, and its caller was told that it did not"));
         }

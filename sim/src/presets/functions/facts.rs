@@ -87,24 +87,8 @@ impl Facts {
         self.state().serving.insert(host.id(), (serving, host.world_now()));
     }
 
-    /// Records that a call starts to run. Fails if it is a needless second attempt.
-    pub(super) fn start(
-        &self,
-        call: u64,
-        unhedged_from: Option<usize>,
-        host: HostId,
-    ) -> Result<(), String> {
-        let state = &mut *self.state();
-        let calm = |host: &HostId| !state.disturbed.contains(host);
-        let first = state.running.iter().find(|(other, at)| *other == call && calm(at)).copied();
-        let forbidden = unhedged_from.is_some_and(|caller| calm(&HostId(caller)));
-        state.running.push((call, host));
-        match first.filter(|_| forbidden) {
-            Some((_, first)) => {
-                Err(format!("call {call} runs again while {first} is alive and runs it"))
-            }
-            None => Ok(()),
-        }
+    pub(super) fn start(&self, call: u64, host: HostId) {
+        self.state().running.push((call, host));
     }
 
     pub(super) fn stop(&self, call: u64, host: HostId) {

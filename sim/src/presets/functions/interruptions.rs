@@ -68,7 +68,7 @@ impl CallCut {
         let handler: PeerId = host.endpoint_of(HANDLER).id;
         let caller = network.functions().caller().with_function_id(function());
         let caller = caller.prefer(move |peer| u32::from(peer.id() != handler));
-        let caller = caller.with_call_timeout(CALL_TIMEOUT).build();
+        let caller = caller.with_call_timeout(CALL_TIMEOUT).with_idempotent(true).build();
         caller.when().available().minimum_of(2).await;
         (0..IN_A_ROW).for_each(|_| ledger.row("ready", true));
         while ledger.phase() == Phase::Faults {
@@ -79,7 +79,7 @@ impl CallCut {
             // One, two and several parts.
             let load = vec![job as u8; 30_000 * number as usize];
             let behaviour = Behaviour::Answer(3);
-            let ask = Ask { job, keyed: self.keyed, call, unhedged_from: None, behaviour, load };
+            let ask = Ask { job, keyed: self.keyed, call, idempotent: true, behaviour, load };
             let (host, ledger, caller) = (&host, &ledger, &caller);
             async move {
                 let told = if self.keyed {

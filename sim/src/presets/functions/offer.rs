@@ -101,9 +101,8 @@ impl Run {
     fn start(runs: &Arc<Runs>, ask: &Ask) -> Self {
         let Runs { host, ledger, running, .. } = &**runs;
         running.fetch_add(1, Relaxed);
-        let run = ledger.run(ask);
-        let start = ledger.facts.start(ask.call, ask.unhedged_from, host.id());
-        if let Err(what) = run.and(start) {
+        ledger.facts.start(ask.call, host.id());
+        if let Err(what) = ledger.run(ask) {
             host.fail(what);
         }
         Self { runs: Arc::clone(runs), call: ask.call, returned: false }

@@ -124,7 +124,7 @@ async fn play(
             demand(&host, &ledger, &mut rng, (caller, time), hedged == 1).await;
             continue;
         }
-        let ask = ask(&ledger, &mut rng, Behaviour::Answer(1));
+        let ask = Ask { idempotent: hedged == 1, ..ask(&ledger, &mut rng, Behaviour::Answer(1)) };
         let under_way = ledger.begin(ask.call);
         let told = caller.call_with_timeout(ask.clone(), CALL_TIMEOUT).await;
         drop(under_way);
@@ -153,7 +153,7 @@ async fn demand(
     };
     let mut ask = ask(ledger, rng, behaviour);
     ask.keyed = rng.chance(400_000);
-    ask.unhedged_from = (!hedged).then_some(host.id().0);
+    ask.idempotent = hedged;
     for _ in 0..if ask.keyed { 1 + rng.below(3) } else { 1 } {
         ask.call = ledger.number();
         let under_way = ledger.begin(ask.call);
@@ -210,5 +210,5 @@ pub(super) fn ask(ledger: &Ledger, rng: &mut Rng, behaviour: Behaviour) -> Ask {
     let size = if rng.chance(50_000) { rng.below(200_000) } else { rng.below(50) };
     let (job, call) = (ledger.number(), ledger.number());
     let load = vec![job as u8; size as usize];
-    Ask { job, keyed: false, call, unhedged_from: None, behaviour, load }
+    Ask { job, keyed: false, call, idempotent: false, behaviour, load }
 }
