@@ -60,8 +60,8 @@ const ERROR_KINDS: [&str; 11] = [
     "unknown_outcome",
 ];
 const KEY: &str = "Makes a write to a store take effect once; a repetition gets the first result. \
-                   Each named token has its own keys. A key has no effect on a name outside a \
-                   store, or unless it has 1 to 255 printable ASCII characters";
+                   Each named token has its own keys. A key has 1 to 255 printable ASCII \
+                   characters. Outside a store it gets 400, unless the write is safe to repeat";
 const LINES: &str = "One JSON object per line, and empty lines while idle. After a line with \
                      `error`, the body does not end with the last chunk. With `Accept: text/plain`, \
                      the same lines have that type.";

@@ -121,11 +121,14 @@ impl Routes {
         }
         let text = input::text::decode(&body).ok();
         drop(body);
-        let entry = self.audit_entry(permit.caller(), Some(&route), text.as_deref().unwrap_or(""));
+        let arguments = text.as_deref().unwrap_or("");
+        let entry = self.audit_entry(permit.caller(), Some(&route), arguments);
         let verb = route.operation().map(|(_, verb)| verb);
         let client = if verb == Some(Verb::Call) { &self.caller } else { &self.client };
         let client = match verb {
-            Some(verb) => idempotency::client_for(client, verb, permit.name(), &head.headers),
+            Some(verb) => {
+                idempotency::client_for(client, verb, arguments, permit.name(), &head.headers)
+            }
             None => Ok(client.clone()),
         };
         let outcome = tokio::select! {
@@ -135,11 +138,10 @@ impl Routes {
             error = after_revocation(&route, permit, signals) => Err(error),
         };
         entry.finish(&outcome);
-        let fail = |error| failure(&error, permit);
-        let response = match verb.filter(|_| client.is_ok_and(|it| it.is_key_ignored())) {
-            Some(verb) => idempotency::without_effect(verb, outcome, fail),
-            None => outcome.unwrap_or_else(fail),
-        };
+        let mut response = outcome.unwrap_or_else(|error| failure(&error, permit));
+        if client.is_ok_and(|it| it.is_key_ignored()) {
+            response = idempotency::without_effect(response);
+        }
         let wants_text = head.headers.get(ACCEPT).is_some_and(|accepted| accepted == TEXT);
         if wants_text && response.headers()[CONTENT_TYPE] == JSON_LINES {
             return with_header(response, CONTENT_TYPE, "text/plain; charset=utf-8");

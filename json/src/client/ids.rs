@@ -10,8 +10,9 @@ use std::{
 
 use super::{Client, write::Write};
 use crate::{
+    arguments::Arguments,
     error::{Error, Result},
-    operations::Verb,
+    operations::{Class, Verb},
     wire::{KEY_FIELD, NO_STORE, Request, WriteId},
 };
 
@@ -32,6 +33,8 @@ pub(super) enum Ids {
 pub(super) struct Forwarded {
     /// The name of its token.
     token: Option<String>,
+    /// True if a retry cannot take effect twice, so that the write needs no key.
+    is_repeatable: bool,
     is_key_ignored: AtomicBool,
 }
 
@@ -57,15 +60,23 @@ impl Client {
         Self { ids: Ids::Chosen(key.into()), ..self.clone() }
     }
 
-    /// Returns a client for one HTTP write. Its keys belong to the named `token` (JSON-44), and a `key`
-    /// that cannot be honoured is ignored (JSON-45).
+    /// Returns a client for one HTTP write. Its keys belong to the named `token` (JSON-44). A `key` that
+    /// cannot be honoured is refused, or ignored if the write is safe to repeat without it (JSON-45).
     #[doc(hidden)]
     #[must_use]
-    pub fn for_http(&self, verb: Verb, token: Option<&str>, key: Option<&str>) -> Self {
+    pub fn for_http(
+        &self,
+        verb: Verb,
+        arguments: &str,
+        token: Option<&str>,
+        key: Option<&str>,
+    ) -> Self {
         let mut client = key.map_or_else(|| self.clone(), |key| self.with_idempotency_key(key));
-        let is_ignored = key.is_some() && (!verb.takes_key() || client.new_id().check().is_err());
+        let is_repeatable = key.is_some() && is_repeatable(verb, arguments);
+        let is_ignored = is_repeatable && (!verb.takes_key() || client.new_id().check().is_err());
         let token = token.map(Into::into);
-        client.forwarded = Some(Arc::new(Forwarded { token, is_key_ignored: is_ignored.into() }));
+        let forwarded = Forwarded { token, is_repeatable, is_key_ignored: is_ignored.into() };
+        client.forwarded = Some(Arc::new(forwarded));
         client
     }
 
@@ -78,7 +89,8 @@ impl Client {
 
     /// Returns true if the write can continue without the key that `error` refuses, and records that.
     fn drops_key(&self, error: &Error) -> bool {
-        let forwarded = self.forwarded.as_ref().filter(|_| error.message().contains(NO_STORE));
+        let forwarded = self.forwarded.as_ref().filter(|it| it.is_repeatable);
+        let forwarded = forwarded.filter(|_| error.message().contains(NO_STORE));
         forwarded.inspect(|it| it.is_key_ignored.store(true, Ordering::Relaxed)).is_some()
     }
 
@@ -146,4 +158,12 @@ impl Client {
             Err(error) => Err(error.repeatable_with(&id.key, id.is_chosen)),
         }
     }
+}
+
+/// Returns true for a renewal, a write that names one delivery or claim, and one with a key of its own.
+fn is_repeatable(verb: Verb, arguments: &str) -> bool {
+    let has_once = || Arguments::parse(arguments).is_ok_and(|it| it.has("once"));
+    verb.renews()
+        || verb.class() == Class::IdempotentWrite
+        || matches!(verb, Verb::Call | Verb::Push) && has_once()
 }

@@ -1,18 +1,12 @@
 //! Whose idempotency keys are shared, and keys that cannot be honoured.
 
-use std::time::Duration;
-
-use mosaik_testkit::{blocking::eventually, scaled};
 use serde_json::Value;
 
 use super::{
     client::{Response, Server},
     tokens::{member, reloaded},
 };
-use crate::{
-    data::service::Service,
-    host::{Host, duration_arg},
-};
+use crate::{data::service::Service, host::Host};
 
 const UNNAMED: &str = "unnamed-0123456789abcdef";
 const RED: &str = "red-0123456789abcdef";
@@ -95,16 +89,12 @@ fn json_44_the_key_of_a_call_belongs_to_its_token() {
 }
 
 #[test]
-fn json_45_a_key_that_cannot_be_honoured_is_ignored_and_the_response_says_so() {
+fn json_45_a_key_that_cannot_be_honoured_is_refused_unless_a_retry_is_safe() {
     let host = host();
     let _service = Service::start(&host, "a");
-    let limit = duration_arg(scaled(Duration::from_secs(2)));
-    let server = Server::start(&host, &format!("--timeout {limit}"));
-    let _consumer = host.follow("tail readings");
-    eventually(|| server.connect_as(RED).post("readings/pub", JOB).status == 200);
+    let server = Server::start(&host, "");
     let long = "k".repeat(256);
     for (key, path, body) in [
-        ("k", "likes/add", ""),
         ("k", "likes/add", ""),
         ("k", "readings/pub", JOB),
         ("k", "price/call", r#"{"value":[1]}"#),
@@ -113,13 +103,15 @@ fn json_45_a_key_that_cannot_be_honoured_is_ignored_and_the_response_says_so() {
         (&long, "visits/add", ""),
     ] {
         let response = post(&server, RED, key, path, body);
-        assert!(response.status == 200 && response.head.contains(IGNORED), "{path}: {response:?}");
+        assert!(
+            response.status == 400 && response.body.contains("Idempotency-Key"),
+            "{path}: {response:?}"
+        );
     }
     let count = |path| server.connect_as(RED).post(path, "").ok()["value"].take();
-    assert_eq!([count("likes/get"), count("visits/get")], [2, 3].map(Value::from));
+    assert_eq!([count("likes/get"), count("visits/get")], [0, 0].map(Value::from));
     host.mosaik("request likes add --idempotency-key k").fails(2, &["collection of a store"]);
 
-    let call = || Some(post(&server, RED, "k", "stuck/call", "")).filter(|it| it.status == 504);
-    let unknown = eventually(call);
-    assert!(unknown.body.contains("a retry is unsafe") && unknown.head.contains(IGNORED));
+    let response = post(&server, RED, "k", "price/call", r#"{"value":[1],"once":"o"}"#);
+    assert!(response.status == 200 && response.head.contains(IGNORED), "{response:?}");
 }
