@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use mosaik::json::internal::Verb;
+use mosaik::json::{ErrorKind, internal::Verb};
 
 use super::{
     print,
@@ -38,8 +38,14 @@ pub(super) fn request(target: &Target<'_>, verb: Verb, arguments: &str) -> Falli
         }
     });
     match line {
-        Ok(Some(line)) => Ok(print::line(&line)?),
-        Err(error) if runtime.block_on(async { left.now_or_never() }).is_none() => {
+        Ok(Some(line)) => {
+            print::result(&line);
+            Ok(())
+        }
+        Err(error)
+            if error.kind() == ErrorKind::UnknownOutcome
+                || runtime.block_on(async { left.now_or_never() }).is_none() =>
+        {
             Err(target.explain(verb, &error).into())
         }
         _ => Err(Failure::new(PROBLEM, "the request was cancelled").into()),

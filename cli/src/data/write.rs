@@ -329,7 +329,8 @@ impl Call {
             .json("value", self.value.as_deref().map(arguments::value).transpose()?)
             .string("once", self.once.as_deref());
         let response = target.request(verb, &arguments.to_string())?;
-        Ok(print::line(print::value_of(&response)?)?)
+        print::result(print::value_of(&response).unwrap_or(&response));
+        Ok(())
     }
 }
 
@@ -357,7 +358,11 @@ impl Request {
         if verb.class() == Class::Call {
             target.session.client = target.session.patient_client();
         }
-        read::print_response(&target, verb, &arguments)
+        if !verb.writes() {
+            return read::print_response(&target, verb, &arguments);
+        }
+        print::result(&target.request(verb, &arguments)?);
+        Ok(())
     }
 }
 

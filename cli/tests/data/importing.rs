@@ -179,6 +179,21 @@ fn an_incomplete_export_fails_unless_its_reader_has_left() {
     wait_with_output(export).fails(3, &["cut short"]);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_call_or_a_request_that_was_applied_succeeds_although_its_output_is_full() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    for command in
+        ["call price [1]", "request visits add", r#"push mails {"to":"ann"}"#, "request mails take"]
+    {
+        let full = File::create("/dev/full").unwrap();
+        let output = wait_with_output(ChildGuard::spawn(host.cli(command).stdout(full)).unwrap());
+        assert_eq!(output.code, 0, "{command}: {}", output.err);
+        assert!(output.err.contains("the request succeeded, but"), "{command}: {}", output.err);
+    }
+}
+
 #[test]
 fn an_import_and_an_export_to_a_file_end_with_their_count() {
     let host = Host::new();
