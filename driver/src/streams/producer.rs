@@ -224,8 +224,8 @@ impl<D: Datum> Producer<D> {
     /// losing it. It may not have been processed yet: to learn that, use a stream in the other
     /// direction or a group command.
     ///
-    /// Workers must also have confirmed their jobs, unless their group has had no worker for a minute
-    /// and [`disconnect_lagging`](Builder::disconnect_lagging) is on.
+    /// Workers must also have confirmed their jobs, unless their group is
+    /// [abandoned](super::Worker#failing-and-abandoned-jobs) for blocking other consumers.
     ///
     /// Only current consumers count, and not for items that they [missed](Self::missed). One that
     /// leaves or is disconnected as too slow is no longer waited for. One that loses its

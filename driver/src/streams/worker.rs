@@ -37,13 +37,13 @@ pub use self::builder::WorkerBuilder as Builder;
 /// workers report `StreamEvent::UnknownGap`.
 ///
 /// When all workers have left, jobs wait for the next one, and block the producer once its replay
-/// buffer is full. After a minute without a worker the group is *abandoned*: it no longer holds up
-/// `send` or `flush`, and the items that it misses are reported as a gap.
-/// `disconnect_lagging(false)` on the producer prevents that.
+/// buffer is full. The group is *abandoned* only if it has had no worker for a minute and blocks other
+/// consumers: it holds up a `send` or `flush` while they wait for items, or a new group exceeds the
+/// limit of 64. `disconnect_lagging(false)` on the producer prevents that.
 ///
-/// An abandoned group keeps its unconfirmed jobs until the producer evicts it: to make room for a
-/// new group beyond the limit of 64, or because the jobs of abandoned groups take more than 32 MiB.
-/// Those jobs are reported as `StreamEvent::Undone`, and to the producer's undelivered sink.
+/// The producer counts the jobs of an abandoned group in `StreamEvent::Undone`, and passes those that
+/// no other consumer has received to its undelivered sink. If the group returns, it starts at the next
+/// item, and reports a gap.
 ///
 /// # Examples
 /// ```no_run

@@ -68,15 +68,11 @@ pub const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
 pub const JOB_DELIVERIES: u32 = 5;
 /// The maximum consumer groups per producer.
 pub const CREWS: usize = 64;
-/// The maximum memory in bytes of the jobs of all abandoned consumer groups of a producer. The
-/// group that was abandoned last may exceed it.
-pub(crate) const ABANDONED_JOBS_BYTES: u64 = 2 * JOBS_BYTES;
 /// The maximum evicted consumer groups that a producer remembers, to report a gap if they return.
 pub(crate) const REMEMBERED_GROUPS: usize = 256;
 /// The maximum length in bytes of a consumer group's name.
 pub const CREW_NAME: usize = 64;
-/// How long a producer waits for an empty consumer group. After that, the group misses evicted
-/// items.
+/// How long a consumer group may be without workers before it is evicted for blocking other consumers.
 pub const CREW_AWAY: Duration = Duration::from_secs(60);
 /// The default time that a consumer may keep its window full before it is disconnected
 /// (`STREAM_TOO_SLOW`).

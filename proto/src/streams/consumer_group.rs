@@ -81,8 +81,6 @@ pub(super) struct ConsumerGroup {
     turns: u64,
     /// When the last worker left, if the group is empty.
     pub(super) empty_since: Option<Instant>,
-    /// True if the group applies backpressure: while it has workers, and for a while afterwards.
-    pub(super) applies_backpressure: bool,
 }
 
 /// A worker's sort key in the ready queue: its job count, its last turn and its id.
@@ -182,7 +180,6 @@ impl ConsumerGroup {
             ready: SortedSet::new(),
             turns: 0,
             empty_since: None,
-            applies_backpressure: true,
         }
     }
 
@@ -208,7 +205,7 @@ impl ConsumerGroup {
             activity: tracked.then(Activity::new),
         };
         self.workers.insert(id, worker);
-        (self.empty_since, self.applies_backpressure) = (None, true);
+        self.empty_since = None;
         self.update_ready(id);
     }
 
@@ -432,11 +429,6 @@ impl ConsumerGroup {
     /// Returns the number of items that are assigned to workers and not yet confirmed.
     pub(super) fn unconfirmed(&self) -> usize {
         self.jobs.len()
-    }
-
-    /// Returns the approximate memory of the unconfirmed jobs, in bytes.
-    pub(super) fn memory(&self) -> u64 {
-        self.bytes + (self.jobs.len() * 2 * size_of::<Job>()) as u64
     }
 
     /// Returns the group's counts for an inspection report.

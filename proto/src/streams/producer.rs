@@ -477,9 +477,7 @@ impl Producer {
         }
         if arrived {
             if let Some(retention) = &mut self.retention {
-                let is_confirmed =
-                    self.groups.by_name().values().any(|group| group.applies_backpressure);
-                if self.consumers.is_empty() && !is_confirmed {
+                if self.consumers.is_empty() && self.groups.is_empty() {
                     return;
                 }
                 retention.on_flushed(upto);

@@ -60,6 +60,8 @@ pub struct Workers {
     /// If set, a worker is killed and restarted at this interval instead of injecting random
     /// faults.
     pub kills: Option<Duration>,
+    /// If set, all workers crash together and stay down for this time, instead of other faults.
+    pub outage: Option<Duration>,
     /// Some jobs always fail, kill their worker or do not decode, one worker hangs, and the producer has a delivery limit.
     pub bad_jobs: bool,
     /// Print the trace to stderr.
@@ -156,9 +158,17 @@ impl Workers {
             every: Duration::from_millis(5),
             work: Duration::from_millis(20),
             kills: None,
+            outage: None,
             bad_jobs: false,
             trace: false,
         }
+    }
+
+    /// Two workers that are both away for longer than a consumer group may block other consumers.
+    #[must_use]
+    pub const fn with_outage(seed: u64) -> Self {
+        let outage = Some(Duration::from_secs(80));
+        Self { workers: 2, faults: Duration::from_secs(1), outage, ..Self::new(seed) }
     }
 
     /// Runs the world.
@@ -191,7 +201,7 @@ impl Workers {
             if let Some(jobs) = *lock(&ledger.finished) {
                 break jobs;
             }
-            if cluster.now() >= calm + RECOVERY {
+            if cluster.now() >= calm + RECOVERY + self.outage.unwrap_or_default() {
                 let done = lock(&ledger.jobs).len();
                 let what = format!("timed out with only {done} jobs started");
                 return Err(cluster.violation(Rule::Progress, what));
@@ -214,6 +224,11 @@ impl Workers {
 
     fn plan(&self, world: &World, from: Instant, to: Instant) -> Vec<(Instant, Fault)> {
         let mut rng = generator(self.seed).fork("workers");
+        if let Some(outage) = self.outage {
+            let at = from + to.since(from) / 2;
+            let faults = |host| [(at, Fault::Crash(host)), (at + outage, Fault::Start(host))];
+            return (1..=self.workers).map(HostId).flat_map(faults).collect();
+        }
         let Some(kills) = self.kills else {
             let swarm = Swarm { hostile: false, slow: false, ..Swarm::draw(&mut rng) };
             let hosts: Vec<_> = world.hosts().collect();

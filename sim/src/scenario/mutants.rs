@@ -25,7 +25,7 @@ use crate::{
 pub type Program = (&'static str, fn(u64) -> Result<(), Failure>);
 
 /// The programs that one seed runs, in this order.
-pub const PROGRAMS: [Program; 13] = [
+pub const PROGRAMS: [Program; 14] = [
     ("faults", |seed| Faults { strict: true, ..Faults::new(seed) }.run().map(drop)),
     ("faults --tight", |seed| {
         Faults { strict: true, tight: true, ..Faults::new(seed) }.run().map(drop)
@@ -44,6 +44,7 @@ pub const PROGRAMS: [Program; 13] = [
     ("silent_death", single::silent_death),
     ("functions", |seed| Functions::new(seed).run().map(drop)),
     ("workers", |seed| Workers::new(seed).run().map(drop)),
+    ("worker_outage", |seed| Workers::with_outage(seed).run().map(drop)),
 ];
 
 /// The first seed that fails.

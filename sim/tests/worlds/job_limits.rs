@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use mosaik_driver::streams::{StreamEvent, producer::Producer, worker::Worker};
 use mosaik_proto::limits::{CREW_AWAY, CREWS};
 use mosaik_sim::{
@@ -167,21 +168,51 @@ fn str_46_a_new_group_evicts_an_abandoned_one() -> Result<(), Failure> {
     })
 }
 
-/// STR-46: abandoned groups keep their jobs within a common limit.
+/// STR-32: a group that blocks nobody keeps its jobs, however long its workers are away.
 #[test]
-fn str_46_abandoned_groups_share_a_memory_limit() -> Result<(), Failure> {
+fn str_32_jobs_wait_for_workers_that_are_away() -> Result<(), Failure> {
     run(|host, a, b| async move {
-        let returned = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&returned);
-        let builder = a.streams().producer::<String>().with_stream_id("jobs");
-        let builder = builder.with_undelivered_sink(move |_| _ = count.fetch_add(1, Relaxed));
-        let producer = builder.build().expect("the only one");
-        for release in 0..6 {
-            abandon(&producer, &b, &format!("release {release}"), 7 * MIB).await;
-            host.sleep(CREW_AWAY + secs(1)).await;
-        }
-        assert_eq!(returned.load(Relaxed), 2);
-        let mut oldest = worker(&b, "release 2");
-        assert!(oldest.next().await.expect("the node is running").repeated());
+        let producer = producer(&a);
+        abandon(&producer, &b, "workers", 1).await;
+        let mut flush = Box::pin(producer.flush());
+        assert!((&mut flush).now_or_never().is_none());
+        host.sleep(5 * CREW_AWAY).await;
+        assert!((&mut flush).now_or_never().is_none(), "the flush hides an unconfirmed job");
+        let mut worker = worker(&b, "workers");
+        assert_eq!(worker.next().await.expect("the node is running").confirm(), "x");
+        flush.await.expect("the node is running");
+        assert_eq!((producer.missed(), worker.missed()), (0, 0));
     })
+}
+
+/// STR-32, STR-46: a group that holds up a send or a flush while another consumer waits is evicted,
+/// and its jobs are counted and returned.
+#[test]
+fn str_32_a_group_that_blocks_another_consumer_is_abandoned() -> Result<(), Failure> {
+    for further_items in [0, 400] {
+        run(|host, a, b| async move {
+            let returned = Arc::new(AtomicUsize::new(0));
+            let count = Arc::clone(&returned);
+            let builder = a.streams().producer::<String>().with_stream_id("jobs");
+            let builder = builder.with_undelivered_sink(move |_| _ = count.fetch_add(1, Relaxed));
+            let producer = builder.build().expect("the only one");
+            let mut live = worker(&b, "live");
+            live.when().subscribed().await;
+            host.spawn(async move {
+                while let Some(job) = live.next().await {
+                    job.confirm();
+                }
+            });
+            abandon(&producer, &b, "retired", 1).await;
+            host.sleep(2 * CREW_AWAY).await;
+            assert_eq!(producer.missed(), 0, "it has blocked nobody yet");
+            for _ in 0..further_items {
+                producer.send("x".repeat(MIB / 8)).await.expect("the node is running");
+            }
+            producer.flush().await.expect("an evicted group is not waited for");
+            host.sleep(secs(1)).await;
+            assert!(producer.missed() > 0 && returned.load(Relaxed) == 1, "{returned:?}");
+        })?;
+    }
+    Ok(())
 }

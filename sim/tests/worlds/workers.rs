@@ -40,6 +40,14 @@ fn str_31_jobs_survive_faults() -> Result<(), Failure> {
     Ok(())
 }
 
+/// STR-32: no job is given up while all workers are down.
+#[test]
+fn str_32_jobs_survive_an_outage_of_all_workers() -> Result<(), Failure> {
+    let report = Workers::with_outage(1).run()?;
+    assert!(report.killed == 2 && report.repeated > 0, "{report}");
+    Ok(())
+}
+
 /// STR-35 to STR-40: under the same faults a worker hangs, and jobs fail, kill their worker or do not decode. Exactly the bad
 /// jobs become dead letters.
 #[test]

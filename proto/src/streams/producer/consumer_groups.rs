@@ -22,7 +22,6 @@ use crate::{
     support::{
         invariants::{Check, Invariants},
         sorted::SortedMap,
-        title::Title,
     },
     time::Instant,
     trace::SpanTable,
@@ -93,19 +92,13 @@ impl ConsumerGroups {
 
     /// Returns `true` if a flush of the items before `upto` need not wait for any group.
     pub(super) fn have_done(&self, upto: u64) -> bool {
-        upto <= self.undone_from
-            && self.groups.values().all(|group| !group.applies_backpressure || group.has_done(upto))
+        upto <= self.undone_from && self.groups.values().all(|group| group.has_done(upto))
     }
 
-    /// STR-32: returns the earlier of `slowest` and the position of the slowest consumer group that
-    /// applies backpressure.
+    /// STR-32: returns the earlier of `slowest` and the position of the slowest consumer group.
     #[inline(never)]
     pub(super) fn slowest(&self, slowest: Cursor) -> Cursor {
-        let holding = self
-            .groups
-            .values()
-            .filter(|group| group.applies_backpressure)
-            .map(|group| group.cursor);
+        let holding = self.groups.values().map(|group| group.cursor);
         holding.chain([slowest]).min_by_key(|cursor| cursor.seq).unwrap_or(slowest)
     }
 
@@ -148,38 +141,20 @@ impl ConsumerGroups {
     /// waited for.
     fn evict_one(&mut self, log: &Log, cx: &mut Cx<'_>) -> bool {
         let end = log.next();
+        let is_overdue = |since| self.disconnects_lagging && since + limits::CREW_AWAY <= cx.now();
         let candidates = self.groups.iter().filter(|(_, group)| {
-            group.is_empty() && (!group.applies_backpressure || group.has_done(end))
+            group.is_empty() && (group.has_done(end) || group.empty_since.is_some_and(is_overdue))
         });
-        // A group that is waited for is the most likely to return, and one with jobs loses the most.
-        let victim = candidates.min_by_key(|(_, group)| {
-            (group.applies_backpressure, group.unconfirmed() > 0, group.empty_since)
-        });
+        let victim = candidates.min_by_key(|(_, group)| (!group.has_done(end), group.empty_since));
         let Some((name, _)) = victim else { return false };
         self.evict(Arc::clone(name), log, cx);
         true
     }
 
-    /// Evicts the groups that were abandoned first while the jobs of all abandoned groups exceed
-    /// their limit.
-    fn evict_for_memory(&mut self, log: &Log, cx: &mut Cx<'_>) {
-        let holds_jobs = |it: &ConsumerGroup| !it.applies_backpressure && it.unconfirmed() > 0;
-        loop {
-            let abandoned = self.groups.iter().filter(|(_, group)| holds_jobs(group));
-            let memory: u64 = abandoned.clone().map(|(_, group)| group.memory()).sum();
-            if memory <= limits::ABANDONED_JOBS_BYTES || abandoned.clone().count() == 1 {
-                return;
-            }
-            let oldest = abandoned.min_by_key(|(_, group)| group.empty_since);
-            let Some((name, _)) = oldest else { return };
-            self.evict(Arc::clone(name), log, cx);
-        }
-    }
-
     fn evict(&mut self, name: Arc<str>, log: &Log, cx: &mut Cx<'_>) {
         let Some(group) = self.groups.remove(&name) else { return };
         self.evicted.add(name, &group, self.stream);
-        self.report_undone(group, log, cx);
+        self.report_undone(group, log.next(), cx);
     }
 
     /// Ends the open ranges of withheld items at the host's count. A worker may have brought its
@@ -244,7 +219,7 @@ impl ConsumerGroups {
         }
     }
 
-    /// Handles the groups' timer: recalls the jobs of stalled workers, and stops waiting for groups
+    /// Handles the groups' timer: recalls the jobs of stalled workers, and removes the groups
     /// that have been empty too long.
     pub(super) fn on_timer(
         &mut self,
@@ -261,21 +236,11 @@ impl ConsumerGroups {
         }
         for name in self.groups.keys().cloned().collect::<Vec<_>>() {
             let deadline = self.groups.get(&name).and_then(|group| patience.deadline(group));
-            let over = deadline.is_some_and(|at| at <= now);
-            if over && patience == Patience::Closing {
-                self.abandon(&name, log, cx);
-            } else if over && let Some(group) = self.groups.get_mut(&name) {
-                group.applies_backpressure = false;
-                // Such a producer gives a group up only in order to close, which a flush must show.
-                if !self.disconnects_lagging {
-                    self.undone_from = self.undone_from.min(group.first_unconfirmed());
-                }
-                tracing::info!(
-                    stream = %Title(self.stream), workers = %name,
-                    "all workers of this consumer group have disconnected; the group will miss \
-                     items that are evicted from the replay buffer from now on"
-                );
-                self.evict_for_memory(log, cx);
+            match patience {
+                _ if deadline.is_none_or(|at| now < at) => {}
+                Patience::Sealed { total } => self.abandon(&name, total, cx),
+                Patience::Closing => self.abandon(&name, log.next(), cx),
+                Patience::Blocking { .. } | Patience::Unlimited => self.evict(name, log, cx),
             }
         }
     }
@@ -336,23 +301,24 @@ impl ConsumerGroups {
     /// STR-33: ends all consumer groups, because the node is shutting down.
     pub(super) fn abandon_all(&mut self, log: &Log, cx: &mut Cx<'_>) {
         for name in self.groups.keys().cloned().collect::<Vec<_>>() {
-            self.abandon(&name, log, cx);
+            self.abandon(&name, log.next(), cx);
         }
     }
 
-    /// Removes a consumer group of a closing producer. A flush fails if it leaves items unconfirmed.
-    fn abandon(&mut self, name: &Arc<str>, log: &Log, cx: &mut Cx<'_>) {
+    /// Removes a consumer group of a producer whose items stop at `end`. A flush fails if it leaves
+    /// items unconfirmed.
+    fn abandon(&mut self, name: &Arc<str>, end: u64, cx: &mut Cx<'_>) {
         let Some(group) = self.end(name) else { return };
-        if !group.has_done(log.next()) {
+        if !group.has_done(end) {
             self.undone_from = self.undone_from.min(group.first_unconfirmed());
         }
-        self.report_undone(group, log, cx);
+        self.report_undone(group, end, cx);
     }
 
-    /// Reports the unconfirmed items of a removed consumer group to the host.
-    fn report_undone(&self, mut group: ConsumerGroup, log: &Log, cx: &mut Cx<'_>) {
-        let (producer, next) = (self.producer, log.next());
-        let items = group.unconfirmed() as u64 + next.saturating_sub(group.cursor.seq);
+    /// Reports the items before `end` that a removed consumer group has not confirmed.
+    fn report_undone(&self, mut group: ConsumerGroup, end: u64, cx: &mut Cx<'_>) {
+        let producer = self.producer;
+        let items = group.unconfirmed() as u64 + end.saturating_sub(group.cursor.seq);
         if items > 0 {
             cx.shared.reports.push(Report::Undone { producer, items });
         }
@@ -380,8 +346,16 @@ impl ConsumerGroups {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Patience {
     Unlimited,
-    /// The group stops applying backpressure after [`limits::CREW_AWAY`].
-    Limited,
+    /// Other consumers wait. A group is evicted after [`limits::CREW_AWAY`] if it is at the position
+    /// that keeps the window shut, or holds up the flush of the items before `flushed`.
+    Blocking {
+        slowest: Option<u64>,
+        flushed: Option<u64>,
+    },
+    /// The host has accepted its last item. The group ends after [`limits::CREW_AWAY`].
+    Sealed {
+        total: u64,
+    },
     /// The group ends after [`limits::RETURN`].
     Closing,
 }
@@ -391,7 +365,12 @@ impl Patience {
         let since = group.empty_since?;
         match self {
             Self::Unlimited => None,
-            Self::Limited => group.applies_backpressure.then(|| since + limits::CREW_AWAY),
+            Self::Blocking { slowest, flushed } => {
+                let blocks = slowest == Some(group.cursor.seq)
+                    || flushed.is_some_and(|upto| !group.has_done(upto));
+                blocks.then(|| since + limits::CREW_AWAY)
+            }
+            Self::Sealed { .. } => Some(since + limits::CREW_AWAY),
             Self::Closing => Some(since + limits::RETURN),
         }
     }

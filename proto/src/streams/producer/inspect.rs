@@ -30,7 +30,7 @@ impl Producer {
         topic.partners.extend(self.consumers.values().map(|consumer| {
             let group = self.groups.of(consumer);
             let (next, applies_backpressure) = match group {
-                Some(group) => (group.cursor.seq, group.applies_backpressure),
+                Some(group) => (group.cursor.seq, true),
                 None => (consumer.cursor.seq, consumer.applies_backpressure()),
             };
             Partner {

@@ -178,13 +178,27 @@ impl Producer {
         self.open_window(cx);
     }
 
-    const fn patience(&self) -> Patience {
-        // A sealed producer finds no new workers, and closes only when its last item is offered.
-        match (self.closing, self.disconnects_stalled() || self.total.is_some()) {
-            (true, _) => Patience::Closing,
-            (false, true) => Patience::Limited,
-            (false, false) => Patience::Unlimited,
+    fn patience(&self) -> Patience {
+        let is_shut = self.window.is_shut();
+        let is_waiting = is_shut || self.awaited.is_some();
+        match self.total {
+            _ if self.closing => Patience::Closing,
+            // A sealed producer finds no new workers, and closes only when its last item is offered.
+            Some(total) => Patience::Sealed { total },
+            None if is_waiting && self.disconnects_stalled() && self.has_idle_consumer() => {
+                let slowest = is_shut.then(|| self.slowest().seq);
+                Patience::Blocking { slowest, flushed: self.awaited }
+            }
+            None => Patience::Unlimited,
         }
+    }
+
+    /// Returns `true` if a connected consumer or worker has been sent everything, and waits for more.
+    fn has_idle_consumer(&self) -> bool {
+        self.consumers.values().any(|consumer| {
+            let cursor = self.groups.of(consumer).map_or(consumer.cursor, |group| group.cursor);
+            cursor.seq >= self.log.next()
+        })
     }
 
     /// Updates the consumer groups' timer after each step, and reports changed job counts to the
