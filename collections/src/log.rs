@@ -120,8 +120,8 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
 impl<T: Value> Log<T, true> {
     /// Appends a value and returns its offset.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. After [`Error::Unknown`] the
@@ -156,7 +156,8 @@ impl<T: Value> Log<T, true> {
     /// Large removals take several writes. If the future is dropped, some entries may stay.
     ///
     /// # Errors
-    /// [`Error`] if a write fails. Some entries may have been removed; it is safe to retry.
+    /// [`Error`] if a write fails, and [`Error::Unknown`] if some entries may have been removed. It is
+    /// safe to retry.
     pub fn trim(&self, through: u64) -> WriteFuture<u64> {
         self.shrink(through, Command::Trim(through))
     }
@@ -177,14 +178,15 @@ impl<T: Value> Log<T, true> {
     fn shrink(&self, input: u64, command: Command) -> WriteFuture<u64> {
         let log = self.0.clone();
         let send = move |command| log.call(input, Ok(command), |at, rest, _| Ok((at, rest)));
-        let mut sent = send(command);
+        let sent = send(command);
         Box::pin(async move {
-            loop {
-                match sent.await? {
-                    (version, None) => return Ok(version),
-                    (_, Some(through)) => sent = send(Command::Trim(through)),
-                }
+            let (mut version, mut rest) = sent.await?;
+            while let Some(through) = rest {
+                // The step's own error could say that nothing has changed.
+                let step = send(Command::Trim(through)).await;
+                (version, rest) = step.map_err(|_| Error::Unknown(input))?;
             }
+            Ok(version)
         })
     }
 }

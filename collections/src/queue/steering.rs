@@ -7,9 +7,7 @@ use mosaik_proto::{
 };
 
 use super::{JobInfo, NewJob, Queue, call};
-#[cfg(doc)]
-use crate::Error;
-use crate::{Value, write::WriteFuture};
+use crate::{Error, Value, write::WriteFuture};
 
 impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
     /// Lists up to `limit` jobs of the local replica by ascending id, at most 10,000: all, or those in
@@ -101,7 +99,8 @@ impl<T: Value> Queue<T, true> {
     /// dropped, some jobs may stay.
     ///
     /// # Errors
-    /// [`Error`] if a write fails. Some jobs may have been removed; it is safe to retry.
+    /// [`Error`] if a write fails, and [`Error::Unknown`] if some jobs may have been removed. It is
+    /// safe to retry.
     #[must_use = "the jobs are removed when the future is awaited"]
     pub fn purge(&self, state: impl Into<Option<JobState>>) -> WriteFuture<(), u64> {
         let queue = self.0.clone();
@@ -114,7 +113,10 @@ impl<T: Value> Queue<T, true> {
             let mut removed = 0;
             for page in ids.chunks(limits::QUEUE_PAGE) {
                 let command = Ok(Command::Remove(page.to_vec()));
-                removed += call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await?;
+                let result = call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await;
+                // The page's own error could say that nothing has changed.
+                removed +=
+                    result.map_err(|why| if removed > 0 { Error::Unknown(()) } else { why })?;
             }
             Ok(removed)
         })
