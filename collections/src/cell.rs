@@ -62,8 +62,8 @@ impl<T: Value> Cell<T, true> {
 impl<T: Value> Cell<T, true> {
     /// Replaces the value, and returns the version of the write.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -94,8 +94,8 @@ impl<T: Value> Cell<T, true> {
     /// Values are equal if this program encodes them identically, whichever version wrote the
     /// value.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -128,8 +128,8 @@ impl<T: Value> Cell<T, true> {
 
     /// Removes the value.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.

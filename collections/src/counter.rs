@@ -45,8 +45,8 @@ impl Counter<true> {
     /// Adds `delta` atomically, and returns the version of the write and the new value. If all
     /// callers use `add(1)`, each receives a unique sequence number.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error

@@ -25,7 +25,7 @@ pub enum Error<T> {
     /// The index is greater than the length of the vector.
     OutOfRange(T),
     /// **The write may be committed, now or later, at most once.** The leader or the quorum was
-    /// lost while it was in flight. A read that misses it proves nothing, so first complete another
+    /// lost while it was in flight, or an earlier write that was not awaited has failed. A read that misses it proves nothing, so first complete another
     /// write to the collection. For an [eventual](crate::eventual) one, the disk did not confirm it.
     Unknown(T),
     /// **The write was committed**, but its result is unavailable, because this replica lost its

@@ -141,8 +141,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// Inserts or replaces the value of `key`, and returns the version of the write. An entry that
     /// had a TTL or was ephemeral becomes permanent.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -167,8 +167,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Inserts or replaces several entries atomically. If a key occurs twice, its last value wins.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -203,8 +203,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// A checkpoint advances the version without changing the content. After a loss of quorum, an
     /// entry stays for the shorter of its TTL and the outage, so that its owner can renew it.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -239,8 +239,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// The removal needs a quorum. If this node is one of only two voters and crashes, its entries
     /// stay until it returns.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -263,8 +263,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// Restarts the TTL of an entry that was written with [`insert_for`](Self::insert_for).
     /// [`Exchange::matched`] is `false` if the key does not exist.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -320,8 +320,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Removes `key`. Removing a missing key succeeds and changes no entry.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -341,8 +341,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Removes several keys atomically.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -367,8 +367,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// no longer ephemeral. A mismatch changes nothing. To keep either, [`transact`](Self::transact)
     /// with [`Condition::Is`](crate::Condition::Is) and [`Step::Update`](crate::Step::Update).
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -409,8 +409,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Removes all entries.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.

@@ -91,8 +91,8 @@ impl<T: Value> Once<T, true> {
     /// Writes the value unless one is already set. [`Exchange::matched`] is `true` if this write
     /// won.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error

@@ -181,8 +181,8 @@ impl<T: Value> Queue<T, true> {
 
     /// Adds a job, and returns its id. Pass a [`NewJob`] to set a delay or a key.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error::Full`] if the job does not fit, or another [`Error`] if the write fails. The error

@@ -88,8 +88,8 @@ impl<T: Key> Set<T, true> {
     /// Adds an element that expires after `ttl`, unless it is added again or
     /// [renewed](Self::touch). See [`Map::insert_for`](crate::Map::insert_for).
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -112,8 +112,8 @@ impl<T: Key> Set<T, true> {
     /// Adds an element that is removed when this process exits or becomes unreachable. See
     /// [`Map::insert_ephemeral`](crate::Map::insert_ephemeral).
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -136,8 +136,8 @@ impl<T: Key> Set<T, true> {
     /// Restarts the TTL of an element that was added with [`insert_for`](Self::insert_for).
     /// [`Exchange::matched`] is `false` if the element does not exist.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -148,8 +148,8 @@ impl<T: Key> Set<T, true> {
 
     /// Adds an element, and returns the version of the write.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -171,8 +171,8 @@ impl<T: Key> Set<T, true> {
 
     /// Adds several elements atomically.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -186,8 +186,8 @@ impl<T: Key> Set<T, true> {
 
     /// Removes an element. Removing a missing element succeeds.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -208,8 +208,8 @@ impl<T: Key> Set<T, true> {
 
     /// Removes several elements atomically.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
@@ -223,8 +223,8 @@ impl<T: Key> Set<T, true> {
 
     /// Removes all elements.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum.

@@ -334,8 +334,8 @@ impl StoreTransaction {
     /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
     /// held.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a

@@ -120,8 +120,8 @@ impl<K: Key, V: Value> Transaction<K, V> {
     /// Submits the transaction immediately. [`Exchange::matched`] reports whether the conditions
     /// held.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error

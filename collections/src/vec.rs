@@ -120,8 +120,8 @@ fn last<T>(content: &VecContent<T>) -> Option<Blob> {
 impl<T: Value> Vec<T, true> {
     /// Appends a value, and returns the version of the write.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
@@ -142,8 +142,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Prepends a value, and returns the version of the write.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
@@ -155,8 +155,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Appends several values atomically.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. The error contains the
@@ -170,8 +170,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Inserts a value at `index`, shifting later values back.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::OutOfRange`] if
@@ -205,8 +205,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Swaps the values at two indexes. Does nothing if either index is out of bounds.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum.
@@ -263,8 +263,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Shortens the vector to `len` values. Does nothing if it is already shorter.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum.
@@ -274,8 +274,8 @@ impl<T: Value> Vec<T, true> {
 
     /// Removes all values.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum.

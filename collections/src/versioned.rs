@@ -111,8 +111,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// A match makes the entry permanent: it loses its TTL, and is no longer ephemeral. To keep
     /// either, use [`Step::Update`](crate::Step::Update) in a transaction.
     ///
-    /// Resolves once the write is committed and applied on this node. Dropping the future does not
-    /// cancel the write.
+    /// Resolves once the write is committed and applied on this node. Dropping the future
+    /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
     /// [`Error`] if the write fails or versions are not [enabled](Self::enable_versions). The error

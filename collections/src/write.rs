@@ -35,8 +35,9 @@ use crate::{
 /// `async` block to start it when it is polled.
 ///
 /// # Cancel safety
-/// Dropping the future does not cancel the write: it may still be committed, and its result is
-/// lost. So limit its time with [`with_deadline`](crate::with_deadline), and not with a timer.
+/// Dropping the future after it was polled, as a timeout does, [gives the write up](Group#dropping-a-write):
+/// it takes effect if the leader is reachable, but waits for no other and is not sent again. A write
+/// that was sent may still be committed, so use [`with_deadline`](crate::with_deadline) if it must not land late.
 pub type WriteFuture<T, R = Version> =
     Pin<Box<dyn Future<Output = Result<R, Error<T>>> + Send + Sync + 'static>>;
 
@@ -98,9 +99,8 @@ pub(crate) fn with_input<A, T: Send + Sync + 'static, R>(
 /// Sends a command that has no response.
 ///
 /// Write step 1 ends here. This is not an `async fn`: the command is queued before it returns, so
-/// writes keep the order of their calls, in whatever order their futures are polled, unless one is
-/// held back to report an earlier failure (`Stage::AfterGap`). Next: `Stage::new` in
-/// the driver's `groups/client/execute.rs`, which runs steps 2 and 3.
+/// writes keep the order of their calls, in whatever order their futures are polled. Next: `Stage::new`
+/// in the driver's `groups/client/execute.rs`, which runs steps 2 and 3.
 pub(crate) fn execute<M: StateMachine>(
     group: &Group<M>,
     scope: &WriteScope,

@@ -31,7 +31,8 @@ const COLLECT_INTERVAL: usize = 64;
 /// near a memory or disk limit, so a batch may have any size.
 ///
 /// A batch is not a transaction: after a failure, its other writes stay. Only the batch reports its
-/// failures, and it reports no others. Dropping it cancels no write, and discards their results.
+/// failures, and it reports no others. Dropping it discards their results, and
+/// [gives up](mosaik_driver::groups::Group#dropping-a-write) the pending writes.
 ///
 /// # Examples
 /// ```
@@ -116,7 +117,7 @@ impl WriteBatch {
     /// Waits for all writes. `Ok` means that each of them has succeeded.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels no write, and discards their results.
+    /// Dropping the future drops the batch, which gives up its pending writes.
     ///
     /// # Errors
     /// [`BatchError`] lists the writes that have failed.
@@ -233,8 +234,8 @@ impl fmt::Debug for WriteBatch {
 
 /// Makes a write whose failure is reported to nobody, such as an entry in an access log.
 ///
-/// `write` is called at once, and its write is applied in call order like any other. It fails no
-/// later write and no confirmation of a job, and an earlier failure does not hold it back.
+/// `write` is called at once, and its write is applied in call order like any other. It waits for
+/// a leader as long as an awaited write, and fails no later write and no confirmation of a job.
 ///
 /// Nothing runs the future afterwards. So this is not for calls with several steps, such as
 /// [`Queue::purge`](crate::Queue::purge), or for `async` blocks.
@@ -250,7 +251,7 @@ impl fmt::Debug for WriteBatch {
 #[doc(alias = "fire and forget")]
 pub fn best_effort<W: IntoFuture>(write: impl FnOnce() -> W) {
     // The failure of a write that was polled is not logged either.
-    WriteContext::EXEMPT.enter(|| drop(write().into_future().now_or_never()));
+    WriteContext::BACKGROUND.enter(|| drop(write().into_future().now_or_never()));
 }
 
 /// Writes of a [`WriteBatch`] have failed. All others that it has started have succeeded.

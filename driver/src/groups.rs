@@ -102,7 +102,7 @@ pub(crate) use self::{
     client::{
         caller::WriteLoad,
         wake_batch::WakeBatch,
-        write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
+        write_scope::{Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
     },
     sessions::drain::Stopping,
 };

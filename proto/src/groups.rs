@@ -337,6 +337,7 @@ impl GroupsCore {
             | Fact::Copied { group }
             | Fact::Layouts { group, .. }
             | Fact::Abandoned { group, .. }
+            | Fact::Dropped { group, .. }
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
             | Fact::LiveSize { group, .. }

@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 use mosaik::{
     collections::{Error, Store, Vec as List, eventual},
     driver::Network,
-    groups::Rejection,
 };
 use mosaik_sim::{Cluster, Role};
 
@@ -26,7 +25,7 @@ pub(super) fn server() -> (Cluster, Network, Store) {
 pub(super) fn assert_reported<T: std::fmt::Debug, R: std::fmt::Debug>(
     result: &Result<R, Error<T>>,
 ) {
-    assert!(matches!(result, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{result:?}");
+    assert!(matches!(result, Err(Error::Unknown(_))), "{result:?}");
 }
 
 /// Makes a write in a new task, and awaits it.

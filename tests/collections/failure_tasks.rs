@@ -62,7 +62,7 @@ fn grp_153_an_empty_last_write_reports_too() {
     let rows = store.vec::<u8>("rows");
     drop(rows.insert(9, 0));
     assert!(matches!(cluster.wait(rows.extend([0; 0])), Err(Error::Unknown(_))));
-    assert_reported(&cluster.wait(rows.extend([0; 0])));
+    cluster.wait(rows.extend([0; 0])).expect("reported");
 }
 
 #[test]
@@ -76,7 +76,6 @@ fn grp_158_an_empty_append_is_sent_only_if_it_may_have_to_report() {
     assert_eq!(cluster.wait(log.extend([])).expect("committed"), 0..0);
     drop(rows.insert(9, 0));
     assert!(matches!(cluster.wait(log.extend([])), Err(Error::Unknown(_))));
-    assert_reported(&cluster.wait(log.extend([])));
     cluster.wait(log.extend([])).expect("reported");
 }
 
@@ -102,6 +101,7 @@ macro_rules! check_kept_futures {
         drop(dropped_late);
         assert!(matches!($cluster.wait(last), Err(Error::Unknown(_))));
 
+        drop(rows.insert(99, 0));
         let attempt = || futures::future::try_join_all([1, 2].map(|row| rows.push_back(row)));
         assert_reported(&$cluster.wait(attempt()));
         $cluster.wait(attempt()).expect("the writes that were given up leave no failure");
@@ -127,14 +127,14 @@ fn grp_153_a_task_that_never_awaits_recovers_from_a_failure() {
         let _second = second.push_back(row);
     }
     cluster.pass(SECOND);
-    assert!(first.iter().filter(|row| *row > 0).eq(1..5) && second.iter().eq(0..5));
+    assert!(first.iter().eq(0..5) && second.iter().eq(0..5));
 
     let earlier = second.push_back(0);
     lose_a_write(&store);
     assert!(cluster.wait(earlier).is_err());
     assert!(cluster.wait(second.push_back(0)).is_err(), "the later loss is reported too");
     cluster.wait(second.push_back(0)).expect("the task has reported");
-    assert_reported(&cluster.wait(first.push_back(0)));
+    cluster.wait(first.push_back(0)).expect("no write of this handle has failed");
 }
 
 /// Drops a write that cannot be encoded.

@@ -12,6 +12,7 @@ mod damage;
 mod deletion;
 mod deployment_helpers;
 mod dropped_handles;
+mod dropped_writes;
 mod error_causes;
 mod eventual;
 mod failure_scopes;

@@ -6,23 +6,23 @@ use futures::FutureExt as _;
 use mosaik::{
     collections::{Error, Map, Queue, Store, with_deadline},
     driver::Network,
-    groups::{CommandError, GroupKey, Rejection},
+    groups::{CommandError, GroupKey},
 };
 use mosaik_sim::{Cluster, HostId, Role};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Three voters of a store with one map.
-struct Site {
-    cluster: Cluster,
-    hosts: [HostId; 3],
-    nodes: [Network; 3],
-    stores: [Store; 3],
-    maps: [Map<u8, String>; 3],
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+    pub(super) hosts: [HostId; 3],
+    pub(super) nodes: [Network; 3],
+    pub(super) stores: [Store; 3],
+    pub(super) maps: [Map<u8, String>; 3],
 }
 
 impl Site {
-    fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64) -> Self {
         let mut cluster = Cluster::empty(seed);
         let hosts = [(); 3]
             .map(|()| cluster.add_node(Role::Server, |it| it.with_autopilot().with_founders(2)));
@@ -36,7 +36,7 @@ impl Site {
         Self { cluster, hosts, nodes, stores, maps }
     }
 
-    fn run_for(&mut self, time: Duration) {
+    pub(super) fn run_for(&mut self, time: Duration) {
         self.cluster.run_for(time).expect("no violation");
     }
 
@@ -51,7 +51,11 @@ impl Site {
     }
 
     /// Writes a newer value through another node, heals, and returns the value that remains.
-    fn overwrite_and_heal(&mut self, cut_off: usize, heal: mosaik_sim::Fault) -> Option<String> {
+    pub(super) fn overwrite_and_heal(
+        &mut self,
+        cut_off: usize,
+        heal: mosaik_sim::Fault,
+    ) -> Option<String> {
         let other = self.maps[(cut_off + 1) % 3].clone();
         self.cluster.wait(other.insert(1, "newer".into())).expect("a quorum");
         self.cluster.world().inject(heal);
@@ -101,14 +105,13 @@ fn grp_177_the_expiry_of_a_dropped_write_is_reported_by_the_next() {
     let heal = site.cluster.isolate(site.hosts[1]);
     site.run_for(8 * SECOND);
     let map = site.maps[1].clone();
-    // The second is held back to report the first, and is queued by its drop.
     for _ in 0..2 {
         drop(with_deadline(SECOND, || map.insert(1, "expired".into())));
         site.run_for(2 * SECOND);
     }
     assert_eq!(site.overwrite_and_heal(1, heal).as_deref(), Some("newer"));
     let next = site.cluster.wait(map.insert(2, "next".into()));
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
 }
 
 #[test]

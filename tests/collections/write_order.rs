@@ -64,15 +64,15 @@ async fn an_unawaited_failure_is_reported_by_the_next_awaited_write() {
     drop(map.insert(1, vec![0; limits::COMMAND_BYTES].into()));
     drop(map.insert(2, Bytes::new()));
     let next = soon(map.insert(3, Bytes::new())).await;
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
     soon(map.insert(4, Bytes::new())).await.expect("the failure is reported once");
-    assert!(map.keys().eq([2, 4]));
+    assert!(map.keys().eq([2, 3, 4]));
 
     // The same for a value that is refused before it becomes a command.
     let values = List::<serde_json::Value>::new(&node, "values");
     drop(values.push_back(serde_json::json!({ "unreadable": true })));
     let next = soon(values.clear()).await;
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

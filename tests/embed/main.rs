@@ -3,6 +3,7 @@
 mod bandwidth;
 mod own_loop;
 mod peers;
+mod runtimes;
 mod settings;
 mod shutdown;
 mod tasks;

@@ -65,8 +65,9 @@ impl Claim {
             let claim = Self { lock: lock.clone(), key, local, timeout, hold: None, open };
             match lock.write((), Ok(Command::of(Vec::new(), vec![step]))).await {
                 Ok(_) => return Ok(claim),
-                // The claim is removed if it was committed after all.
-                Err(Error::Unknown(())) => {}
+                // The claim is removed if it was committed after all. A retry must not hide the
+                // failure of an earlier write, which that result may report (GRP-154).
+                Err(Error::Unknown(())) if !lock.scope().has_failure() => {}
                 Err(Error::Unheard(_)) if lock.available().is_ok() => {}
                 Err(error) => return Err(error),
             }

@@ -6,7 +6,6 @@ use futures_util::{FutureExt, future::select};
 use mosaik_driver::internal::{AdminSessions, SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
-    groups::Rejection,
     internal::logged_ms,
     limits,
 };
@@ -116,7 +115,8 @@ impl<T: Value> Job<T> {
     /// not run again. It does not if other writes of this node were pending, which may be the job's
     /// effects.
     ///
-    /// It is refused if a write to the store [was dropped and failed](mosaik_driver::groups::Group#write-order)
+    /// It is not sent, and fails with [`Error::Unknown`], if a write to the store
+    /// [was dropped and failed](mosaik_driver::groups::Group#write-order)
     /// while the job ran. If another task made that write, the job runs again after a backoff, and with
     /// [`enable_sessions`](super::Queue::enable_sessions) this delivery does not count.
     ///
@@ -383,8 +383,7 @@ impl<T: Value> Claim<T> {
         let sent = self.send(scope, command.clone());
         Box::pin(async move {
             let result = sent.await;
-            let is_gap = matches!(result, Err(Error::Refused(_, Rejection::EarlierWriteFailed)));
-            self.on_result(result.is_ok(), (repeats && !is_gap).then_some(command));
+            self.on_result(result.is_ok(), repeats.then_some(command));
             result
         })
     }

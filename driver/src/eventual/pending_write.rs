@@ -17,7 +17,6 @@ use crate::{
 /// A write that was queued when this future was created. Dropping it does not cancel the write.
 #[derive(Debug)]
 pub struct PendingWrite {
-    queue: Arc<WriteQueue>,
     origin: WriteOrigin,
     budget: Arc<Budget>,
     /// `None` once the future has resolved.
@@ -34,7 +33,7 @@ pub struct PendingWrite {
 
 impl PendingWrite {
     pub(super) fn new(
-        queue: &Arc<WriteQueue>,
+        queue: &WriteQueue,
         scope: &WriteScope,
         budget: Arc<Budget>,
         write: Write,
@@ -44,19 +43,16 @@ impl PendingWrite {
         let submitted = queue.submit(&origin, write, growth);
         let held = match &submitted {
             Submitted::Queued(outcomes, index) => outcomes.mark(*index),
-            Submitted::AfterGap(_, refusal) => *refusal,
             Submitted::Failed(_) => {
                 let at = origin.mark(queue.next_number());
                 origin.hold(at);
                 at
             }
         };
-        let (queue, submitted) = (Arc::clone(queue), Some(submitted));
         Self {
-            queue,
             origin,
             budget,
-            submitted,
+            submitted: Some(submitted),
             waker: None,
             held,
             is_awaited: false,
@@ -78,13 +74,9 @@ impl PendingWrite {
     fn outcome(&mut self, cx: &Context<'_>) -> Option<Outcome> {
         let (outcomes, index) = match self.submitted.as_ref().expect("the write has not resolved") {
             Submitted::Queued(outcomes, index) => (outcomes, *index),
-            Submitted::AfterGap(..) => {
-                self.origin.on_reported(Rejection::EarlierWriteFailed);
-                return Some(Err(Failure::Refused(Rejection::EarlierWriteFailed)));
-            }
             Submitted::Failed(failure) => {
-                if let Failure::Refused(why) = failure {
-                    self.origin.on_reported(*why);
+                if matches!(failure, Failure::Refused(Rejection::QueueFull)) {
+                    self.origin.on_overflow_reported();
                 }
                 return Some(Err(failure.clone()));
             }
@@ -131,12 +123,11 @@ impl Future for PendingWrite {
 
 impl Drop for PendingWrite {
     fn drop(&mut self) {
-        let Some(mut submitted) = self.submitted.take().filter(|_| !self.is_awaited) else {
+        let Some(submitted) = self.submitted.take().filter(|_| !self.is_awaited) else {
             return;
         };
         if self.origin.is_in_batch() {
             let write = Self {
-                queue: Arc::clone(&self.queue),
                 origin: self.origin.clone(),
                 budget: Arc::clone(&self.budget),
                 submitted: Some(submitted),
@@ -146,15 +137,10 @@ impl Drop for PendingWrite {
             };
             return WriteLoad::adopt(async move { write.await.is_ok() });
         }
-        // A write that is never awaited cannot report the earlier failure, so it is queued after all.
-        if let Submitted::AfterGap(write, refusal) = submitted {
-            submitted = self.queue.readmit(&self.origin, *write, refusal);
-        }
         match submitted {
             Submitted::Queued(outcomes, index) => return outcomes.abandon(index, &self.origin),
-            // The origin has recorded these itself.
-            Submitted::Failed(Failure::Refused(Rejection::QueueFull)) | Submitted::AfterGap(..) => {
-            }
+            // The origin has recorded this itself.
+            Submitted::Failed(Failure::Refused(Rejection::QueueFull)) => {}
             Submitted::Failed(failure) => {
                 self.origin.on_failure(self.held.number, false, &format_args!("{failure:?}"));
             }

@@ -23,7 +23,7 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Proposed, Space};
 
 use crate::{
-    groups::{Denied, Mark, QueueState, WakeBatch, WriteLoad, WriteOrigin, WriteScope},
+    groups::{Mark, QueueState, WakeBatch, WriteLoad, WriteOrigin, WriteScope},
     runtime::clock::Clock,
     sync::{
         event_source::{Inbox, Source},
@@ -135,8 +135,6 @@ pub(super) struct Waiters {
 pub(super) enum Submitted {
     /// The write has this index in a batch.
     Queued(Arc<Outcomes>, usize),
-    /// The write reports an earlier failure if it is awaited. The mark is that of this refusal.
-    AfterGap(Box<Write>, Mark),
     Failed(Failure),
 }
 
@@ -182,34 +180,14 @@ impl WriteQueue {
             let refusal = lock(&self.state).refusal.clone();
             return Submitted::Failed(refusal.unwrap_or(Failure::Refused(why)));
         }
-        self.enqueue(origin, write, bytes, None)
-    }
-
-    /// Queues a write that was held back only to report the earlier `refusal`.
-    pub(super) fn readmit(&self, origin: &WriteOrigin, write: Write, refusal: Mark) -> Submitted {
-        let bytes = payload(&write);
-        self.enqueue(origin, write, bytes, Some(refusal))
-    }
-
-    fn enqueue(
-        &self,
-        origin: &WriteOrigin,
-        write: Write,
-        bytes: usize,
-        readmitted: Option<Mark>,
-    ) -> Submitted {
         let mut state = lock(&self.state);
         if let Some(refusal) = &state.refusal {
             return Submitted::Failed(refusal.clone());
         }
         let limit = limits::COMMANDS_QUEUED_BYTES;
         let queue = QueueState { next: state.accepted, bytes: state.queued_bytes, limit };
-        match readmitted
-            .map_or_else(|| origin.admit(queue), |refusal| origin.readmit(queue, refusal))
-        {
-            Ok(()) => {}
-            Err(Denied::Full) => return Submitted::Failed(Failure::Refused(Rejection::QueueFull)),
-            Err(Denied::Gap(refusal)) => return Submitted::AfterGap(Box::new(write), refusal),
+        if !origin.has_room(queue) {
+            return Submitted::Failed(Failure::Refused(Rejection::QueueFull));
         }
         let submitted = state.push(origin, write, bytes as u64 + WRITE_COST);
         drop(state);

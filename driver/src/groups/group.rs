@@ -59,18 +59,17 @@ pub enum Consistency {
 /// # Write order
 ///
 /// [`execute`](Self::execute), [`feed`](Self::feed) and their variants queue their commands before
-/// they return, and dropping the future does not cancel them. The commands of one node are applied
-/// in call order. Beyond [`limits::COMMANDS_QUEUED_BYTES`] calls fail with
-/// [`Rejection::QueueFull`]. To give up on a command, use [`with_deadline`](super::with_deadline).
+/// they return. The commands of one node are applied in call order, or not at all. Beyond
+/// [`limits::COMMANDS_QUEUED_BYTES`] calls fail with [`Rejection::QueueFull`].
 ///
 /// Await each write, add it to a `collections::WriteBatch`, or make it with
 /// `collections::best_effort`. The rules below are a safety net for other writes. They do not apply
 /// to batches and best-effort writes.
 ///
 /// If a command fails and its future was dropped without being polled, a warning is logged. The next
-/// awaited call through the same handle fails with [`Rejection::EarlierWriteFailed`], and so does the
-/// next one of the same task to this group or store. One call can be both. Their later commands that
-/// are already in flight end as `Unknown`.
+/// awaited call through the same handle that would succeed ends as `Unknown` instead, and so does the
+/// next one of the same task to this group or store. One call can be both. Its own command is
+/// applied. Their later commands that were in flight meanwhile may end as `Unknown` too.
 ///
 /// - On tokio, a thread outside any task counts as a task. On smol and in your own loop, all tasks
 ///   count as one, so another one may receive that report.
@@ -81,11 +80,9 @@ pub enum Consistency {
 /// - A transaction counts as a write through each handle that it changes. An empty `extend`,
 ///   `remove_many` or `remove_keys` is a write too, so it can wait for a quorum or fail.
 /// - The confirmation of a job also reports a write to its store that was made and failed while the
-///   job ran, because that may be its effect. It is refused then. After a refusal by a collection it
-///   is committed and ends as `Unknown`, so that a full queue can drain. Writes to the job's own
+///   job ran, because that may be its effect. It is not sent then, unless a collection has
+///   refused that write, so that a full queue can drain. Writes to the job's own
 ///   queue count only for the handle that created the worker.
-/// - A call that would report such a failure is held back. If its future is dropped unpolled, the
-///   command is queued then, so calls that were made meanwhile come first.
 /// - If a failed command's future is kept and was never polled, the task's next result of a later
 ///   command is `Unknown` instead of `Ok`. A task that awaits all its futures in call order gets
 ///   their own results. The branches of a `join!` are one task.
@@ -94,6 +91,17 @@ pub enum Consistency {
 ///
 /// Each queued command counts 160 bytes besides its own. Once the queue has been full for a handle,
 /// its calls fail until one has returned that error, so its accepted commands have no gaps.
+///
+/// # Dropping a write
+///
+/// A future that is dropped before its first poll leaves its command queued, like an awaited one.
+///
+/// Dropping it later, as a timeout, `select!` or the end of a task does, gives the command up: it still
+/// takes effect if the leader is reachable, but waits for no other leader and is not sent again. The
+/// confirmations of jobs, the commands of locks and best-effort writes continue.
+///
+/// A command that was sent before may still be committed, also after a later write of another node.
+/// [`with_deadline`](super::with_deadline) prevents that.
 ///
 /// # Examples
 /// ```no_run
@@ -112,7 +120,6 @@ pub enum Consistency {
 ///
 /// [`limits::COMMANDS_QUEUED_BYTES`]: mosaik_proto::limits::COMMANDS_QUEUED_BYTES
 /// [`Rejection::QueueFull`]: mosaik_proto::groups::Rejection::QueueFull
-/// [`Rejection::EarlierWriteFailed`]: mosaik_proto::groups::Rejection::EarlierWriteFailed
 #[doc(alias = "raft", alias = "cluster")]
 pub struct Group<M: StateMachine> {
     member: Arc<LocalMember>,
@@ -247,8 +254,8 @@ impl<M: StateMachine> Group<M> {
     /// ```
     ///
     /// # Cancel safety
-    /// The command is queued before this method returns. Dropping the future does not cancel it:
-    /// see [Write order](#write-order).
+    /// The command is queued before this method returns. Dropping the future
+    /// [may give it up](#dropping-a-write).
     ///
     /// # Errors
     /// A [`CommandError`](crate::groups::CommandError), which says whether the command may have
@@ -289,8 +296,8 @@ impl<M: StateMachine> Group<M> {
     /// ```
     ///
     /// # Cancel safety
-    /// All commands are queued before this method returns. Dropping the future does not cancel
-    /// them.
+    /// All commands are queued before this method returns. Dropping the future
+    /// [may give them up](#dropping-a-write).
     ///
     /// # Errors
     /// As [`execute`](Self::execute), and [`NoCommands`](crate::groups::CommandError::NoCommands)
@@ -326,7 +333,7 @@ impl<M: StateMachine> Group<M> {
     /// ```
     ///
     /// # Cancel safety
-    /// The command is queued before this method returns. Dropping the future does not cancel it.
+    /// The command is queued before this method returns. Dropping the future [may give it up](#dropping-a-write).
     ///
     /// # Errors
     /// As [`execute`](Self::execute).
@@ -335,7 +342,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Replicates several commands in order, and resolves as soon as the leader has appended them,
-    /// like [`feed`](Self::feed). Dropping the future does not cancel them.
+    /// like [`feed`](Self::feed). Dropping the future [may give them up](#dropping-a-write).
     ///
     /// # Errors
     /// As [`execute_many`](Self::execute_many).

@@ -15,6 +15,7 @@ mod client;
 pub(super) mod control;
 mod deadlines;
 mod deduplication;
+mod dropped;
 mod pipeline;
 mod reads;
 mod sequence_ranges;
@@ -125,6 +126,11 @@ impl Commands {
         self.calls.client.abandon(command, &mut self.calls.out);
     }
 
+    /// Handles commands whose caller has stopped waiting.
+    pub(super) fn on_dropped(&mut self, commands: Vec<u64>) {
+        commands.into_iter().for_each(|command| self.calls.client.on_dropped(command));
+    }
+
     /// Queues a linearizable read. It fails at once if `serves` is false because this member cannot
     /// serve requests.
     pub(super) fn read(&mut self, id: u64, serves: bool, now: Instant) {
@@ -194,6 +200,7 @@ impl Commands {
         let outcome =
             if self.split_brain().is_stopped() { Output::ReadFailed } else { Output::ReadReady };
         self.calls.reads.serve(self.apply_queue.dispatched(), outcome, &mut self.calls.out);
+        self.calls.client.end_given_up(&mut self.calls.out);
         self.calls.client.tune(|| step.commit_rtt(), step.now());
         self.calls.client.open_window(&mut self.calls.out);
         self.flush(step);
@@ -241,6 +248,7 @@ impl Commands {
     }
 
     fn next_request(&mut self, now: Instant) -> Option<Request> {
+        self.calls.client.end_given_up(&mut self.calls.out);
         let request = self.calls.client.next(now)?;
         if let Request::Commands { session, number, count, .. } = request {
             self.spans.on_numbered(

@@ -232,6 +232,7 @@ impl Group {
             Fact::SkipPast { request, index, .. } => member.skip_past(request, index, cx),
             Fact::SetAside { store, .. } => member.on_set_aside(store),
             Fact::Abandoned { command, .. } => member.commands.abandon(command),
+            Fact::Dropped { commands, .. } => member.commands.on_dropped(commands),
             Fact::Layouts { layouts, .. } => member.bonds.add_layouts(layouts),
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),

@@ -321,6 +321,14 @@ pub enum Fact {
         /// The driver's sequence number of the command.
         command: u64,
     },
+    /// The caller of local commands has stopped waiting, so they wait for no leader and are not sent
+    /// again (GRP-199). This may precede their [`Input::Execute`](super::Input::Execute).
+    Dropped {
+        /// The id of the group.
+        group: GroupId,
+        /// The driver's sequence numbers of the commands.
+        commands: Vec<u64>,
+    },
     /// The id of this run of the node. The driver responds to [`Report::CheckProcess`]. Report this
     /// before joining any group (GRP-140).
     Process(ProcessId),

@@ -48,12 +48,6 @@ pub enum Rejection {
         crate::limits::COMMANDS_QUEUED_BYTES >> 20
     )]
     QueueFull,
-    /// An earlier write of this handle or task failed, and its future was dropped without being polled. The
-    /// failure is reported once, so a retry can succeed.
-    #[error(
-        "an earlier write of this handle or task that was not awaited failed; check for missing writes, then retry"
-    )]
-    EarlierWriteFailed,
     /// This node could not open the group: see [`Blocked::TooManyGroups`](super::Blocked::TooManyGroups).
     #[error(
         "this node has no room for another group or collection; close some, or combine collections in a Store"

@@ -1,10 +1,11 @@
-//! Tasks that do not await each write: batches, best-effort writes, and futures that are dropped or
-//! kept (COL-40, COL-42, GRP-70, GRP-144, GRP-153, GRP-155, GRP-156).
+//! Tasks that do not await each write: batches, best-effort writes, and futures that are dropped, kept
+//! or cancelled (COL-40, COL-42, GRP-70, GRP-144, GRP-153, GRP-155, GRP-156, GRP-199).
 //!
 //! The checks compare the content of a store with what each task was told. A restore or a deletion
 //! would excuse any missing write, so these nodes have a network of their own.
 
 mod batch;
+mod cut_off;
 mod history;
 mod plan;
 mod steps;
@@ -51,7 +52,7 @@ pub(super) fn run(seed: u64, trace: bool) -> Flow {
         let shared = Shared::new(host.clone(), store.clone(), round, names_tasks);
         run_round(&mut servers, &Arc::new(shared))?;
     }
-    Ok(())
+    cut_off::run(&mut servers, host.id(), &store)
 }
 
 fn run_round(servers: &mut Servers, shared: &Arc<Shared>) -> Flow {

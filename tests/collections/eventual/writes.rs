@@ -2,7 +2,6 @@
 
 use mosaik::{
     collections::eventual::{Cell, Error, Map, Set, Vec as List},
-    groups::Rejection,
     proto::limits,
     *,
 };
@@ -30,21 +29,21 @@ async fn an_unawaited_failure_is_reported_by_the_next_awaited_write() {
     drop(map.insert(1, large()));
     drop(map.insert(2, Bytes::new()));
     let next = soon(map.insert(3, Bytes::new())).await;
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
     soon(map.insert(4, Bytes::new())).await.expect("the failure is reported once");
-    assert!(map.keys().eq([2, 4]));
+    assert!(map.keys().eq([2, 3, 4]));
 
     let values = List::<serde_json::Value>::new(&node, "values");
     assert!(matches!(soon(values.push_back(true.into())).await, Err(Error::Encoding(..))));
     drop(values.push_back(true.into()));
     let next = soon(values.clear()).await;
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
 
     // This failure is known only when the write is applied.
     let list = List::<u8>::new(&node, "list");
     drop(list.insert(1, 1));
     let next = soon(list.push_back(2)).await;
-    assert!(matches!(next, Err(Error::Unknown(2) | Error::Refused(2, _))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(2))), "{next:?}");
 }
 
 #[tokio::test]

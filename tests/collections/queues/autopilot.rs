@@ -3,7 +3,6 @@
 use mosaik::{
     collections::{Error, NewJob, Queue, Store},
     driver::Network,
-    groups::Rejection,
 };
 use mosaik_sim::{Cluster, Role};
 
@@ -37,7 +36,7 @@ fn que_32_a_write_that_is_dropped_before_the_gate_fails_the_next_one() {
     cluster.wait(queue.when().online());
     drop(queue.replace(NewJob::new(1)));
     let next = cluster.wait(queue.push(2));
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
     cluster.wait(queue.replace(NewJob::new(1))).expect("committed");
 }
 

@@ -1,9 +1,6 @@
 //! Writes that the state machine refuses after their futures were dropped (GRP-70, GRP-145, GRP-154).
 
-use mosaik::{
-    collections::{self, Error, JobId, Queue, best_effort},
-    groups::Rejection,
-};
+use mosaik::collections::{self, Error, JobId, Queue, best_effort};
 use mosaik_sim::Cluster;
 
 use super::shop::{SECOND, next, shop};
@@ -13,7 +10,7 @@ use crate::{collections::failure_scopes::in_task, common::simulated_nodes::Nodes
 const JOB: u64 = 193;
 
 fn is_reported<T, R>(result: Result<R, Error<T>>) -> bool {
-    matches!(result, Err(Error::Refused(_, Rejection::EarlierWriteFailed)))
+    matches!(result, Err(Error::Unknown(_)))
 }
 
 #[test]
@@ -95,7 +92,7 @@ fn each_kind_of_refusal_fails_the_next_awaited_write() {
     assert!(matches!(cluster.wait(steps.insert(1, 0)), Err(Error::OutOfRange(_))));
     drop(steps.pop_back());
     cluster.wait(visits.add(1)).expect("committed");
-    assert_eq!(visits.get(), 2);
+    assert_eq!(visits.get(), 7, "the writes that have reported are applied too");
 }
 
 #[test]
@@ -145,7 +142,7 @@ fn each_kind_of_refusal_is_reported_by_its_handles() {
     drop(steps.pop_back());
     assert!(!through_steps(&mut cluster));
     cluster.wait(visits.add(1)).expect("committed");
-    assert_eq!(visits.get(), 2);
+    assert_eq!(visits.get(), 4);
 }
 
 #[test]

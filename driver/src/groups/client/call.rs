@@ -73,7 +73,7 @@ impl<M: StateMachine, A: Datum> std::error::Error for CallError<M, A> {}
 /// The future of [`Group::call`]. Resolves to the command's log index and the state machine's
 /// response.
 ///
-/// Dropping it does not cancel the command.
+/// Dropping it does not undo the command, but [may give it up](Group#dropping-a-write).
 #[must_use = "await it to get the state machine's response"]
 pub struct CallFuture<M: StateMachine, A: Datum> {
     command: ExecuteFuture<M>,
@@ -128,7 +128,7 @@ impl<M: Answering> Group<M> {
     ///
     /// # Cancel safety
     /// The command is queued before this method returns. Dropping the future loses the response,
-    /// but does not cancel the command.
+    /// and [may give the command up](Group#dropping-a-write).
     ///
     /// # Errors
     /// [`CallError`] says whether the command was committed.

@@ -29,6 +29,8 @@ pub(super) enum Caller {
     Batch,
     /// The write neither reports a failure nor leaves one.
     Exempt,
+    /// The same, and dropping its future does not give it up.
+    Background,
 }
 
 impl Caller {
@@ -38,7 +40,7 @@ impl Caller {
     }
 
     pub(super) const fn is_declared(self) -> bool {
-        matches!(self, Self::Batch | Self::Exempt)
+        matches!(self, Self::Batch | Self::Exempt | Self::Background)
     }
 }
 
@@ -49,6 +51,8 @@ pub struct WriteContext(Caller);
 impl WriteContext {
     /// Each write has only its own result.
     pub const EXEMPT: Self = Self(Caller::Exempt);
+    /// Nobody waits for the writes, so they continue when their futures are dropped.
+    pub const BACKGROUND: Self = Self(Caller::Background);
 
     /// Calls `work` in this context.
     #[inline]

@@ -27,7 +27,7 @@ use super::{
     current_request,
     wake_batch::WakeBatch,
     write_options::WriteOptions,
-    write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
+    write_scope::{QueueState, UnsentWrite, WriteOrigin, WriteScope},
 };
 use crate::{
     groups::apply::response_cache::EncodedResponse, runtime::clock::Clock, sync::watch::lock,
@@ -67,8 +67,6 @@ pub(crate) enum Refused<E> {
     Ended(Rejection),
     /// The queue overflowed, and the caller has not received that error yet.
     Full,
-    /// An earlier write failed unnoticed. Holds the mark of this refusal.
-    Gap(Mark),
     /// The command could not be encoded.
     Unwritten(E),
 }
@@ -390,9 +388,10 @@ impl CommandQueue {
         Ok((call, first))
     }
 
-    /// Queues the first command of an application's proposal, like [`call`](Self::call).
+    /// Queues the first command of an application's proposal, like [`call`](Self::call). Returns
+    /// its number too.
     ///
-    /// Write step 3, in the caller's task. One lock covers the check for earlier failures, the
+    /// Write step 3, in the caller's task. One lock covers the check for room, the
     /// command's number and its place in the batch, so the order of the numbers is that of the
     /// bytes. The loop is notified only for the first waiting command, or to end a delay; the
     /// others join the batch meanwhile. Next: `LoopHandler::next`, which calls
@@ -402,25 +401,24 @@ impl CommandQueue {
         &self,
         call: &Arc<Proposal>,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
-    ) -> Result<bool, Refused<E>> {
+    ) -> Result<(u64, bool), Refused<E>> {
         let state = &mut *lock(&self.state);
-        if let Some(origin) = call.origin.as_ref().filter(|_| state.ended.is_none()) {
-            match origin.admit(state.for_admission(self.limit)) {
-                Ok(()) => {}
-                Err(Denied::Full) => return Err(Refused::Full),
-                Err(Denied::Gap(refusal)) => return Err(Refused::Gap(refusal)),
-            }
+        if let Some(origin) = call.origin.as_ref().filter(|_| state.ended.is_none())
+            && !origin.has_room(state.for_admission(self.limit))
+        {
+            return Err(Refused::Full);
         }
-        state.push_for_application(call, write).inspect(|_| self.on_queued(state))
+        state.push_for_application(call, write).map(|wakes| (self.on_queued(state), wakes))
     }
 
-    /// Gives the last command the deadline of the request that has made it.
+    /// Gives the last command the deadline of the request that has made it, and returns its number.
     #[inline]
-    fn on_queued(&self, state: &mut State) {
+    fn on_queued(&self, state: &mut State) -> u64 {
         let command = state.accepted.0 - 1;
         if let Some(deadline) = current_request::on_queued(&self.group, command, &self.clock) {
             self.set_deadline(state, command, deadline);
         }
+        command
     }
 
     /// Makes the core reject a command. Returns false if it has taken the command already.
@@ -445,16 +443,9 @@ impl CommandQueue {
         &self,
         call: &Arc<Proposal>,
         write: impl FnOnce(&mut BytesMut, bool) -> Result<usize, E>,
-    ) -> Result<bool, Refused<E>> {
+    ) -> Result<(u64, bool), Refused<E>> {
         let state = &mut *lock(&self.state);
-        state.push_for_application(call, write).inspect(|_| self.on_queued(state))
-    }
-
-    /// Returns true if a proposal that got [`Refused::Gap`] and was dropped unawaited may be queued
-    /// after all. That keeps the order only if no other proposal was made since.
-    pub(crate) fn readmit(&self, origin: &WriteOrigin, refusal: Mark) -> bool {
-        let state = lock(&self.state);
-        origin.readmit(state.for_admission(self.limit), refusal).is_ok()
+        state.push_for_application(call, write).map(|wakes| (self.on_queued(state), wakes))
     }
 
     /// Returns true if a write that may be the effect of a job is pending.

@@ -20,9 +20,9 @@ use crate::groups::{admin::Admin, member::LocalMember};
 
 /// Makes a write that fails after `timeout`, and that no leader accepts later.
 ///
-/// Use it in place of a timer around the write. A timer only stops the waiting: the node keeps
-/// sending that write for the group's `command_timeout` (30 s by default), so it can replace a value
-/// that was written in the meantime.
+/// Use it in place of a timer around a write that must not land late. A timer makes the node stop
+/// sending the write, but a copy that is already on its way can still reach the leader, and replace
+/// a value that was written in the meantime.
 ///
 /// `write` is called at once. The deadline applies to every write that it or its future makes, to any
 /// collection or group, and the time starts with the first of them. It does not extend `command_timeout`.
@@ -40,7 +40,7 @@ use crate::groups::{admin::Admin, member::LocalMember};
 /// for its data directory. Such a write is not sent late either.
 ///
 /// # Cancel safety
-/// Dropping the future cancels no write, and each keeps its deadline.
+/// Dropping the future drops that of the write, which keeps its deadline.
 ///
 /// # Examples
 /// ```
@@ -63,7 +63,7 @@ pub fn with_deadline<W: IntoFuture>(
 ) -> WithDeadline<W::IntoFuture> {
     let mut request = Some(Request::Program { timeout, start: None });
     let entered = Entered::new(&mut request);
-    let write = Some(Box::pin(write().into_future()));
+    let write = Box::pin(write().into_future());
     drop(entered);
     WithDeadline { write, request }
 }
@@ -71,8 +71,7 @@ pub fn with_deadline<W: IntoFuture>(
 /// The future of [`with_deadline`].
 #[must_use = "await it to learn whether the write succeeded"]
 pub struct WithDeadline<F> {
-    /// `None` only during the drop.
-    write: Option<Pin<Box<F>>>,
+    write: Pin<Box<F>>,
     /// `None` during a poll.
     request: Option<Request>,
 }
@@ -83,15 +82,7 @@ impl<F: Future> Future for WithDeadline<F> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let Self { write, request } = &mut *self;
         let _entered = Entered::new(request);
-        write.as_mut().map_or(Poll::Pending, |write| write.as_mut().poll(cx))
-    }
-}
-
-impl<F> Drop for WithDeadline<F> {
-    fn drop(&mut self) {
-        // GRP-70: a write that was held back to report an earlier failure is queued by its drop.
-        let _entered = Entered::new(&mut self.request);
-        self.write = None;
+        write.as_mut().poll(cx)
     }
 }
 

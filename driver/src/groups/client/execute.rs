@@ -2,28 +2,28 @@
 
 use std::{
     fmt,
-    future::{self, Future},
+    future::{self, Future, poll_fn},
     pin::Pin,
     slice,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use mosaik_proto::groups::{Index, IndexRange, Rejection};
+use mosaik_proto::groups::{Fact, Index, IndexRange, Rejection};
 
 use super::{
     caller::WriteLoad,
-    command_queue::{Completion, Proposal, Refused, Until},
+    command_queue::{CommandQueue, Completion, Proposal, Refused, Until},
     encoding::{Unsendable, prepare},
     proposed::ProposedCommands,
     write_options::WriteOptions,
-    write_scope::{Mark, UnsentWrite, WriteOrigin, WriteScope},
+    write_scope::{UnsentWrite, WriteOrigin, WriteScope},
 };
 use crate::{
     groups::{
         apply::{machine_lock::MachineLock, response_cache::IndexedResponse},
         error::CommandError,
-        member::LocalMember,
+        member::{LocalMember, outbox::Outbox},
         state_machine::StateMachine,
     },
     sync::budget::Budget,
@@ -32,7 +32,7 @@ use crate::{
 
 /// A submitted command. Resolves to its log index.
 ///
-/// Dropping it does not cancel the command.
+/// Dropping it does not undo the command, but may [give it up](crate::groups::Group#dropping-a-write).
 #[must_use = "await it to learn whether the command was committed"]
 pub struct ExecuteFuture<M: StateMachine> {
     command: Option<M::Command>,
@@ -81,7 +81,7 @@ impl<M: StateMachine> Future for ExecuteFuture<M> {
 
 /// Several submitted commands. Resolves to the range of their log indexes.
 ///
-/// Dropping it does not cancel the commands.
+/// Dropping it does not undo the commands, but may [give them up](crate::groups::Group#dropping-a-write).
 #[must_use = "await it to learn whether the commands were committed"]
 pub struct ExecuteManyFuture<M: StateMachine> {
     commands: Vec<M::Command>,
@@ -122,16 +122,15 @@ impl<M: StateMachine> Future for ExecuteManyFuture<M> {
 enum Stage<M: StateMachine> {
     /// The commands are queued or in flight. This does not hold the group, because callers on
     /// several threads would contend for its reference count.
-    Queued(Arc<Proposal>),
+    Queued(Queued),
     /// The commands were not queued.
     Rejected(Rejection),
     /// The queue overflowed.
     Full(WriteOrigin),
     /// The commands add data, for which there is no room.
     NoRoom(Rejection, UnsentWrite),
-    /// An earlier write failed unnoticed. This call reports that if it is polled, and is queued after
-    /// all if it is dropped, so that a program which never awaits its writes recovers from an outage.
-    AfterGap(Box<HeldBack>),
+    /// The command confirms a job that may have lost an effect, so it was not queued (GRP-145).
+    LostEffect(UnsentWrite),
     /// The command at this position cannot be sent. Those before it are queued.
     Unsendable(Box<(usize, Unsendable<M::Command>, UnsentWrite)>),
     /// There are no commands.
@@ -140,12 +139,34 @@ enum Stage<M: StateMachine> {
     Done,
 }
 
-/// What is needed to queue the commands of a [`Stage::AfterGap`].
-struct HeldBack {
-    member: Arc<LocalMember>,
-    origin: WriteOrigin,
-    refusal: Mark,
-    options: WriteOptions,
+/// A proposal in the queue. Dropping it gives it up, if its caller or a batch was waiting (GRP-199).
+struct Queued {
+    call: Arc<Proposal>,
+    /// `None` once the result is known.
+    out: Option<Arc<Outbox>>,
+    /// The number of its first command, and those of the others. Other threads may queue between them.
+    first: u64,
+    rest: Vec<u64>,
+}
+
+impl Queued {
+    /// Polls for the success of a write that a batch awaits in place of the program.
+    fn poll_adopted(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
+        let has_succeeded = ready!(self.call.poll_success(cx));
+        self.out = None;
+        Poll::Ready(has_succeeded)
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        if let Some(out) = &self.out
+            && self.call.ends_with_caller()
+        {
+            let commands = [&[self.first], &self.rest[..]].concat();
+            out.fact(Fact::Dropped { group: out.group, commands });
+        }
+    }
 }
 
 impl<M: StateMachine> Stage<M> {
@@ -173,7 +194,11 @@ impl<M: StateMachine> Stage<M> {
         // Write steps 2 and 3. Admission may lock the queue and the state machine, so it comes
         // before `submit` takes the queue's lock.
         match space.admit(&proposed) {
-            Ok(()) => Self::submit(member, origin, until, options, commands, true),
+            Ok(()) if origin.confirms_lost_effect() => {
+                origin.on_not_confirmed();
+                Self::LostEffect(queue.unsent(origin))
+            }
+            Ok(()) => Self::submit(member, origin, until, options, commands),
             // The room of a closed group is no longer updated, and freeing space would not help.
             Err(why) => {
                 member.callers.metrics.refused(commands.len());
@@ -184,7 +209,7 @@ impl<M: StateMachine> Stage<M> {
         }
     }
 
-    /// Queues the commands in order. `checked` is false for a call that was admitted already.
+    /// Queues the commands in order.
     #[inline]
     fn submit(
         member: &Arc<LocalMember>,
@@ -192,43 +217,38 @@ impl<M: StateMachine> Stage<M> {
         until: Until,
         options: WriteOptions,
         commands: &[M::Command],
-        checked: bool,
     ) -> Self {
         let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
         let call = Proposal::new(commands.len(), until, options, Some(origin));
+        let mut first = 0;
+        let mut rest = Vec::new();
         let mut wake = false;
-        let queued = commands.iter().enumerate().try_for_each(|(at, command)| {
-            let encode = prepare(command, tracer);
-            let pushed = if checked && at == 0 {
-                queue.submit(&call, encode)
-            } else {
-                queue.push(&call, encode)
-            };
-            pushed.map(|first| wake |= first).map_err(|why| (at, why))
+        let result = commands.iter().enumerate().try_for_each(|(at, command)| {
+            let push = if at == 0 { CommandQueue::submit } else { CommandQueue::push };
+            let pushed = push(queue, &call, prepare(command, tracer));
+            let (number, wakes) = pushed.map_err(|why| (at, why))?;
+            wake |= wakes;
+            match at {
+                0 => first = number,
+                _ => rest.push(number),
+            }
+            Ok(())
         });
         // After the commands are queued, or the loop could find nothing and sleep. Also after an
         // error, because the commands before the failed one are queued.
         if wake {
             member.out.notify();
         }
-        match queued {
-            Ok(()) => Self::Queued(call),
-            Err((0, Refused::Ended(why))) => Self::Rejected(why),
-            Err((at, Refused::Ended(_))) => {
-                call.close(commands.len() - at);
-                Self::Queued(call)
-            }
-            Err((_, Refused::Full)) => Self::Full(call.origin()),
-            Err((_, Refused::Gap(refusal))) => Self::AfterGap(Box::new(HeldBack {
-                member: Arc::clone(member),
-                origin: call.origin(),
-                refusal,
-                options,
-            })),
+        match result {
+            Ok(()) => {}
+            Err((0, Refused::Ended(why))) => return Self::Rejected(why),
+            Err((at, Refused::Ended(_))) => call.close(commands.len() - at),
+            Err((_, Refused::Full)) => return Self::Full(call.origin()),
             Err((at, Refused::Unwritten(why))) => {
-                Self::Unsendable(Box::new((at, why, queue.unsent(call.origin()))))
+                return Self::Unsendable(Box::new((at, why, queue.unsent(call.origin()))));
             }
         }
+        Self::Queued(Queued { call, out: Some(Arc::clone(&member.out)), first, rest })
     }
 
     /// Polls for the log index and response of the first command, and the log index of the last.
@@ -240,11 +260,12 @@ impl<M: StateMachine> Stage<M> {
         span: &Span,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Poll<Result<(IndexedResponse, Index), CommandError<M>>> {
-        if let Self::Queued(call) = self {
+        if let Self::Queued(Queued { call, out, .. }) = self {
             // Write step 12, in the caller's task. Except for a `feed`, a success comes from the
             // executor, after it has applied the command (`CommandQueue::ended`). A local read now
             // sees the write.
             let mut completion = ready!(call.poll(cx));
+            *out = None;
             // The proposal keeps its result for the next poll.
             ready!(budget.poll(cx));
             // Last, because this uses up the report of an earlier write's failure (GRP-155). If the
@@ -263,10 +284,6 @@ impl<M: StateMachine> Stage<M> {
             _ => {}
         }
         ready!(budget.poll(cx));
-        let reported = |origin: WriteOrigin, why| {
-            origin.on_reported(why);
-            why
-        };
         let why = match std::mem::replace(self, Self::Done) {
             Self::Queued(_) | Self::Done => return Poll::Pending,
             Self::Empty => return Poll::Ready(Err(CommandError::NoCommands)),
@@ -278,42 +295,31 @@ impl<M: StateMachine> Stage<M> {
                 return Poll::Ready(Err(unsendable(commands().split_off(at), why)));
             }
             Self::Rejected(why) | Self::NoRoom(why, _) => why,
-            Self::Full(origin) => reported(origin, Rejection::QueueFull),
-            Self::AfterGap(held) => {
-                held.origin.release(held.refusal);
-                reported(held.origin, Rejection::EarlierWriteFailed)
+            Self::Full(origin) => {
+                origin.on_overflow_reported();
+                Rejection::QueueFull
+            }
+            Self::LostEffect(mut unsent) => {
+                unsent.report_earlier_failures();
+                return Poll::Ready(Err(CommandError::Unknown(commands())));
             }
         };
         Poll::Ready(Err(CommandError::Rejected(commands(), why)))
     }
 
-    /// Called when the future is dropped. Queues commands that were held back only to report an
-    /// earlier failure.
+    /// Called when the future is dropped. Hands a write that was not polled to its batch.
     #[inline]
-    fn abandon(&self, commands: &[M::Command]) {
-        match self {
-            Self::Queued(call) => call.abandon(),
-            Self::NoRoom(..) | Self::Unsendable(_) | Self::Empty | Self::Done => {}
-            Self::AfterGap(held) => Self::readmit(held, commands),
-            Self::Rejected(_) | Self::Full(_) => adopt_refused(),
+    fn on_drop(&mut self) {
+        match std::mem::replace(self, Self::Done) {
+            Self::Queued(mut queued)
+                if queued.call.unawaited_origin().is_some_and(WriteOrigin::is_in_batch) =>
+            {
+                WriteLoad::adopt(poll_fn(move |cx| queued.poll_adopted(cx)));
+            }
+            Self::Rejected(_) | Self::Full(_) => WriteLoad::adopt(future::ready(false)),
+            _ => {}
         }
     }
-
-    #[cold]
-    #[inline(never)]
-    fn readmit(held: &HeldBack, commands: &[M::Command]) {
-        let HeldBack { member, origin, refusal, options } = held;
-        if member.callers.commands.readmit(origin, *refusal) {
-            // A job may have reported the earlier failure, and the next must learn of this one.
-            let until = if options.is_refusal.is_some() { Until::Answered } else { Until::Applied };
-            drop(Self::submit(member, origin.clone(), until, *options, commands, false));
-        }
-    }
-}
-
-#[cold]
-fn adopt_refused() {
-    WriteLoad::adopt(future::ready(false));
 }
 
 fn unsendable<M: StateMachine>(
@@ -350,13 +356,13 @@ fn result<M: StateMachine>(
 
 impl<M: StateMachine> Drop for ExecuteFuture<M> {
     fn drop(&mut self) {
-        self.stage.abandon(self.command.as_slice());
+        self.stage.on_drop();
     }
 }
 
 impl<M: StateMachine> Drop for ExecuteManyFuture<M> {
     fn drop(&mut self) {
-        self.stage.abandon(&self.commands);
+        self.stage.on_drop();
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::{
 };
 
 use mosaik_proto::{
-    groups::Rejection,
     ids::{GroupId, StoreId},
     internal::sorted::{self, SortedMap, SortedSet},
 };
@@ -25,7 +24,7 @@ pub(super) const TASK_RECORDS: usize = 8_192;
 pub(super) struct UnreportedFailures {
     pub(super) group: GroupId,
     pub(super) runtime: Clock,
-    /// A logical clock, which orders the creation of scopes, failures and refusals.
+    /// A logical clock, which orders the creation of scopes and failures.
     clock: AtomicU64,
     /// False while there is no record, so that a write needs no lock.
     has_records: AtomicBool,
@@ -87,20 +86,13 @@ pub(super) struct Failure {
     pub(super) first: Option<u64>,
     /// True from an overflow of the queue until a caller has received that error.
     pub(super) overflowed: bool,
-    /// The latest failure, and the latest of a write that was not committed.
+    /// The latest failure, and the latest of a write that was not committed and confirms no job.
     pub(super) latest: Mark,
     pub(super) latest_uncommitted: Mark,
     /// The caller of the latter.
     pub(super) caller: Caller,
-    /// False if a write is queued nevertheless, and reports the failure by ending as unknown.
-    pub(super) holds_back: bool,
     /// The time of the handle's last write. A handle that is older does not inherit the failure.
     pub(super) written: u64,
-    /// The time at which a write was last checked against this record, but at most `relieved_at`. A
-    /// write that was held back earlier has lost its place in the order.
-    pub(super) refused_at: u64,
-    /// The time at which a task's record stopped holding writes back, or `u64::MAX`.
-    pub(super) relieved_at: u64,
 }
 
 /// A command number and a time. Writes that were never queued share a number, so both are needed.
@@ -178,36 +170,25 @@ impl Tables {
     }
 
     fn merge_for_task(&mut self, key: TaskKey, failure: Failure) {
-        let record = self.tasks.entry(key).or_insert(failure);
-        record.merge(failure);
-        record.holds_back |= key.1 == Reporter::Sessions && failure.holds_back;
-    }
-
-    pub(super) fn clear_for_task(&mut self, key: TaskKey, why: Rejection) {
-        if self.tasks.get_mut(&key).is_some_and(|failure| failure.clear(why)) {
-            self.tasks.remove(&key);
-        }
+        self.tasks.entry(key).or_insert(failure).merge(failure);
     }
 }
 
 impl Failure {
-    /// Describes a failed write. `is_committed` is true if the state machine refused it.
-    pub(super) fn of_write(at: Mark, is_committed: bool, caller: Caller) -> Self {
+    /// Describes a failed write. `is_lost_effect` is true if it keeps running jobs from being confirmed.
+    pub(super) fn of_write(at: Mark, is_lost_effect: bool, caller: Caller) -> Self {
         Self {
             first: Some(at.number),
             overflowed: false,
             latest: at,
-            latest_uncommitted: if is_committed { Mark::default() } else { at },
+            latest_uncommitted: if is_lost_effect { at } else { Mark::default() },
             caller,
-            holds_back: true,
             written: 0,
-            refused_at: 0,
-            relieved_at: u64::MAX,
         }
     }
 
     pub(super) fn of_overflow(at: Mark, caller: Caller) -> Self {
-        Self { first: None, overflowed: true, ..Self::of_write(at, false, caller) }
+        Self { first: None, overflowed: true, ..Self::of_write(at, true, caller) }
     }
 
     /// Returns true if the command with this number was submitted after a failed write.
@@ -223,20 +204,6 @@ impl Failure {
         records.entry(key).or_insert(self).merge(self);
     }
 
-    pub(super) const fn has_uncommitted(&self) -> bool {
-        self.latest_uncommitted.time > 0
-    }
-
-    /// Removes what a caller has learnt from this error. Returns true if nothing is left.
-    pub(super) fn clear(&mut self, why: Rejection) -> bool {
-        if why == Rejection::QueueFull {
-            self.overflowed = false;
-        } else {
-            self.first = None;
-        }
-        self.first.is_none() && !self.overflowed
-    }
-
     fn merge(&mut self, other: Self) {
         if other.latest_uncommitted.time > self.latest_uncommitted.time {
             self.caller = other.caller;
@@ -246,7 +213,6 @@ impl Failure {
         self.latest = self.latest.join(other.latest);
         self.latest_uncommitted = self.latest_uncommitted.join(other.latest_uncommitted);
         self.written = self.written.min(other.written);
-        self.refused_at = self.refused_at.max(other.refused_at);
     }
 }
 

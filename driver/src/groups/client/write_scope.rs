@@ -66,15 +66,6 @@ struct Job {
     is_excused: AtomicBool,
 }
 
-/// The reason why a write is not queued.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Denied {
-    /// The queue overflowed, and the caller has not received that error yet.
-    Full,
-    /// An earlier write failed unnoticed. Holds the mark of this refusal.
-    Gap(Mark),
-}
-
 /// The state of the queue that a write is about to enter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QueueState {
@@ -107,7 +98,7 @@ impl WriteScope {
         self.child(Some(Target::Collection(name)))
     }
 
-    /// Returns a scope whose writes neither report failures nor leave any.
+    /// Returns a scope whose writes neither report failures nor leave any, and are never given up.
     #[must_use]
     pub fn detached(&self) -> Self {
         self.with(Handles::Detached, Vec::new())
@@ -167,7 +158,7 @@ impl WriteScope {
     pub(crate) fn origin(&self, of_session: bool) -> WriteOrigin {
         let Inner { failures, handles, .. } = &*self.inner;
         let caller = match handles {
-            Handles::Detached => Caller::Exempt,
+            Handles::Detached => Caller::Background,
             _ => Caller::current(&failures.runtime),
         };
         let origin = WriteOrigin { scope: Arc::clone(&self.inner), caller, of_session };
@@ -186,6 +177,7 @@ impl WriteScope {
         origin.follows_held(u64::MAX)
             || origin.follows_failure(u64::MAX)
             || origin.follows_overflow()
+            || origin.confirms_lost_effect()
     }
 
     /// Returns true if that failure is an overflow of the queue.

@@ -20,7 +20,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{batch::Batch, deadlines::Deadlines};
+use super::{batch::Batch, deadlines::Deadlines, dropped::DroppedCommands};
 use crate::{
     admission::EntryCounter,
     core::Outbox,
@@ -121,6 +121,7 @@ pub(super) struct Client {
     /// The maximum bytes of commands that may be awaiting their outcome (WIN-11).
     window_bytes: u64,
     pub(super) deadlines: Deadlines,
+    dropped: DroppedCommands,
     pub(super) entry_counter: Option<EntryCounter>,
 }
 
@@ -150,6 +151,7 @@ impl Client {
             meter: (Meter::default(), 0),
             window_bytes: limits::COMMANDS_BYTES,
             deadlines: Deadlines::default(),
+            dropped: DroppedCommands::default(),
             entry_counter: None,
         }
     }
@@ -184,10 +186,11 @@ impl Client {
         now: Instant,
         out: &mut Outbox<Output>,
     ) {
+        let oldest = || self.batches.iter().find(|it| !it.reported).map_or(first, |it| it.first);
         if self.deadlines.has_announced() {
-            let oldest = self.batches.iter().find(|batch| !batch.reported);
-            self.deadlines.start(oldest.map_or(first, |batch| batch.first));
+            self.deadlines.start(oldest());
         }
+        self.dropped.on_received(first + u64::from(count), oldest);
         let deadline = now + self.command_timeout;
         let mut batch =
             Batch { first, count, data, deadline, reported: false, ..Batch::PLACEHOLDER };
@@ -329,6 +332,7 @@ impl Client {
 
     fn resend_all(&mut self) {
         self.batches.range_mut(..self.progress.sent).for_each(|batch| batch.may_be_appended = true);
+        self.dropped.on_attempt_failed();
         self.withdraw(0);
     }
 
@@ -419,7 +423,10 @@ impl Client {
                     self.leave_ended_session(out);
                 }
             }
-            RefusalReason::Founders => self.timeout_rejection = Rejection::Founders,
+            RefusalReason::Founders => {
+                self.timeout_rejection = Rejection::Founders;
+                self.dropped.on_attempt_failed();
+            }
             RefusalReason::LogFull => self.reject_from(at, Rejection::LogFull, out),
             // GRP-23: this member has just announced on another channel that it may write, and the
             // leader may not have received that yet.
@@ -471,6 +478,21 @@ impl Client {
         }
         if self.progress.waiting.is_some_and(|since| since + self.forward_timeout <= now) {
             self.resend_all();
+        }
+    }
+
+    /// GRP-199: handles a command whose caller has stopped waiting.
+    pub(super) fn on_dropped(&mut self, command: u64) {
+        let next = self.batches.get(self.progress.sent);
+        let awaits_resend = next.is_some_and(|it| it.may_be_appended && it.first <= command);
+        self.dropped.add(command, self.leader.is_some() && !awaits_resend);
+    }
+
+    /// Times out the dropped commands that must not be sent. Call it before [`next`](Self::next).
+    #[inline]
+    pub(super) fn end_given_up(&mut self, out: &mut Outbox<Output>) {
+        while let Some(command) = self.dropped.pop_given_up() {
+            self.abandon(command, out);
         }
     }
 

@@ -131,7 +131,7 @@ fn check(
             history.on_result::<()>(number, None);
             continue;
         };
-        if step.is_valid() && !history.is_due_to_incident(error) {
+        if step.is_valid() && !history.has_incident() {
             return unsafe_because(format!("a valid step of a batch fails: {error}"));
         }
         // The error of a step with two writes does not say which one has failed.

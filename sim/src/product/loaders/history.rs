@@ -1,7 +1,6 @@
 //! What the tasks of a round have called and were told, and the rules that the content must meet.
 
 use mosaik_collections::Error;
-use mosaik_proto::groups::Rejection;
 
 use super::{
     Flow,
@@ -25,8 +24,8 @@ struct Entry {
     task: Option<usize>,
     called_at: u64,
     polled_at: Option<u64>,
-    /// When its future was dropped, if that was kept before.
-    dropped_at: Option<u64>,
+    /// True if its future was polled and dropped while the member had no leader.
+    is_given_up: bool,
     result: Option<(u64, Outcome)>,
 }
 
@@ -36,7 +35,6 @@ enum Outcome {
     Unknown,
     /// It was committed, but the response is lost.
     Unheard,
-    EarlierWriteFailed,
     /// Any other error, after which the write is never applied.
     Refused,
 }
@@ -49,8 +47,15 @@ impl History {
     /// Returns the number of the write.
     pub(super) fn on_call(&mut self, write: Write, habit: Habit, task: Option<usize>) -> usize {
         let called_at = self.tick();
-        let (polled_at, dropped_at, result) = (None, None, None);
-        self.entries.push(Entry { write, habit, task, called_at, polled_at, dropped_at, result });
+        self.entries.push(Entry {
+            write,
+            habit,
+            task,
+            called_at,
+            polled_at: None,
+            is_given_up: false,
+            result: None,
+        });
         self.entries.len() - 1
     }
 
@@ -58,16 +63,16 @@ impl History {
         self.entries[number].polled_at = Some(self.tick());
     }
 
-    pub(super) fn on_late_drop(&mut self, number: usize) {
-        self.entries[number].dropped_at = Some(self.tick());
+    pub(super) fn on_given_up(&mut self, number: usize) {
+        self.entries[number].is_given_up = true;
     }
 
     pub(super) fn on_result<T>(&mut self, number: usize, error: Option<&Error<T>>) {
         self.entries[number].result = Some((self.tick(), Outcome::of(error)));
     }
 
-    pub(super) fn is_due_to_incident<T>(&self, error: &Error<T>) -> bool {
-        self.has_incident && Outcome::of(Some(error)) != Outcome::EarlierWriteFailed
+    pub(super) const fn has_incident(&self) -> bool {
+        self.has_incident
     }
 
     /// Checks the content of the vectors, once no write is pending.
@@ -93,25 +98,21 @@ impl History {
 
     /// Requires that writes are applied in call order.
     fn check_order(&self, vector: &[usize]) -> Flow {
-        let mut last = 0;
-        for entry in vector.iter().map(|number| &self.entries[*number]) {
-            // A call that is held back to report a failure is queued only when it is dropped.
-            let mut times = [Some(entry.called_at), entry.dropped_at].into_iter().flatten();
-            let Some(queued_at) = times.find(|time| *time > last) else {
-                return unsafe_because(format!("a write is applied after a later one: {entry:?}"));
-            };
-            last = queued_at;
+        match vector.windows(2).find(|pair| pair[0] > pair[1]) {
+            Some(pair) => {
+                let entry = &self.entries[pair[1]];
+                unsafe_because(format!("a write is applied after a later one: {entry:?}"))
+            }
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Requires that no later write of the lost one's task or handle succeeds without a report.
     fn check_reported(&self, lost: &Entry, party: &str, is_party: impl Fn(&Entry) -> bool) -> Flow {
         let writes = || self.entries.iter().filter(|it| it.is_ordinary() && is_party(it));
-        let reports = writes().filter_map(|it| it.result).filter(|(at, outcome)| {
-            *at > lost.called_at
-                && matches!(outcome, Outcome::Unknown | Outcome::EarlierWriteFailed)
-        });
+        let reports = writes()
+            .filter_map(|it| it.result)
+            .filter(|(at, outcome)| *at > lost.called_at && *outcome == Outcome::Unknown);
         let told_at = reports.map(|(at, _)| at).chain(lost.polled_at).min().unwrap_or(u64::MAX);
         let false_success = writes().find(|it| {
             it.called_at > lost.called_at
@@ -127,19 +128,18 @@ impl History {
 
     /// Requires a cause if a valid write fails. A batch or a best-effort write is none (GRP-156).
     fn check_cause(&self, entry: &Entry, effects: u32) -> Flow {
-        let outcome = entry.result.map(|(_, outcome)| outcome);
-        let has_failed = outcome.map_or(effects == 0, |outcome| outcome != Outcome::Success);
-        if !has_failed || !entry.write.is_valid {
+        if self.has_incident || !entry.write.is_valid {
             return Ok(());
         }
+        // An earlier failure changes the result of a write, but does not keep it from being applied.
         let is_cause = |other: &Entry| {
-            other.called_at < entry.called_at
-                && other.may_leave_failure()
-                && (self.has_incident || !other.write.is_valid)
+            other.called_at < entry.called_at && other.may_leave_failure() && !other.write.is_valid
         };
-        if self.has_incident && outcome != Some(Outcome::EarlierWriteFailed)
-            || entry.is_ordinary() && self.entries.iter().any(is_cause)
-        {
+        let is_explained = match entry.result {
+            None | Some((_, Outcome::Success)) => true,
+            Some(_) => entry.is_ordinary() && self.entries.iter().any(is_cause),
+        };
+        if effects == 1 && is_explained {
             return Ok(());
         }
         unsafe_because(format!("a valid write fails without a cause: {entry:?}"))
@@ -162,12 +162,12 @@ impl Entry {
     }
 
     fn check_effects(&self, effects: u32) -> Flow {
-        let most = u32::from(self.write.is_valid);
+        let most = u32::from(self.write.is_valid && !self.is_given_up);
         let allowed = match self.result.map(|(_, outcome)| outcome) {
             Some(Outcome::Success) => 1..=1,
             Some(Outcome::Unheard) => most..=most,
             Some(Outcome::Unknown) | None => 0..=most,
-            Some(Outcome::EarlierWriteFailed | Outcome::Refused) => 0..=0,
+            Some(Outcome::Refused) => 0..=0,
         };
         if allowed.contains(&effects) {
             return Ok(());
@@ -182,7 +182,6 @@ impl Outcome {
             None => Self::Success,
             Some(Error::Unknown(_)) => Self::Unknown,
             Some(Error::Unheard(_)) => Self::Unheard,
-            Some(Error::Refused(_, Rejection::EarlierWriteFailed)) => Self::EarlierWriteFailed,
             Some(_) => Self::Refused,
         }
     }

@@ -35,6 +35,8 @@ pub(super) enum Habit {
     Drop,
     /// Keeps it without polling it, and awaits or drops it after further writes.
     Keep,
+    /// Polls it once, and drops it.
+    Cancel,
     BestEffort,
     Batch,
 }
@@ -60,7 +62,8 @@ impl Round {
     pub(super) fn draw(number: usize, rng: &mut Rng) -> Self {
         let incident = rng.chance(700_000).then(|| draw_incident(rng));
         let deadline = (incident.is_some() && rng.chance(800_000)).then(|| millis(rng, 50, 1_500));
-        let mut habits = vec![Habit::Drop, Habit::Keep, Habit::BestEffort, Habit::Batch];
+        let mut habits =
+            vec![Habit::Drop, Habit::Keep, Habit::Cancel, Habit::BestEffort, Habit::Batch];
         habits.retain(|_| rng.chance(650_000));
         habits.push(Habit::Await);
         Self {

@@ -51,6 +51,10 @@ impl Shared {
         self.vectors.each_ref().map(|vector| vector.iter().map(|value| value as usize).collect())
     }
 
+    pub(super) fn has_leader(&self) -> bool {
+        self.store.admin().status().leader.is_some()
+    }
+
     pub(super) fn check(&self) -> Flow {
         let content = self.content();
         lock(&self.history).check(&content)

@@ -213,8 +213,7 @@ impl Backlog {
         for (number, result) in numbers.zip(self.wait("a push", pushes)?) {
             match result {
                 Ok(_) => _ = self.waiting.insert(number),
-                // The second error follows from a refusal of an earlier push.
-                Err(Error::Refused(_, Rejection::MemoryFull | Rejection::EarlierWriteFailed)) => {}
+                Err(Error::Refused(_, Rejection::MemoryFull)) => {}
                 Err(error) => return Err(self.stalled(&error.to_string())),
             }
         }

@@ -1,7 +1,6 @@
 //! A proposal of one or more commands, and its result.
 
 use std::{
-    future::poll_fn,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
@@ -12,7 +11,6 @@ use std::{
 use mosaik_proto::groups::{Index, Outcome, Rejection};
 
 use crate::groups::client::{
-    caller::WriteLoad,
     write_options::WriteOptions,
     write_scope::{Mark, WriteOrigin},
 };
@@ -146,19 +144,20 @@ impl Proposal {
         origin.poll_held(number, &self.yields, cx).map(|()| origin.ends_as_unknown(number))
     }
 
-    /// Called when the future is dropped before it has returned the result.
-    pub(crate) fn abandon(self: &Arc<Self>) {
-        if self.unawaited_origin().is_some_and(WriteOrigin::is_in_batch) {
-            let call = Arc::clone(self);
-            // It stays unawaited, so that a refusing response counts as a failure.
-            WriteLoad::adopt(poll_fn(move |cx| {
-                call.answer.poll(cx).map(|it| it.error().is_none() && call.failed.get().is_none())
-            }));
-        }
+    /// Polls for the success of a write that a batch has adopted. It stays unawaited, so that a
+    /// refusing response counts as a failure.
+    pub(crate) fn poll_success(&self, cx: &mut Context<'_>) -> Poll<bool> {
+        self.answer.poll(cx).map(|it| it.error().is_none() && self.failed.get().is_none())
+    }
+
+    /// GRP-199: returns true if the commands are given up when their future or batch is dropped.
+    pub(crate) fn ends_with_caller(&self) -> bool {
+        let is_awaited = self.unawaited_origin().is_none_or(WriteOrigin::is_in_batch);
+        is_awaited && !self.origin.as_ref().is_some_and(WriteOrigin::outlives_caller)
     }
 
     /// Returns the origin, unless the caller has polled.
-    pub(super) fn unawaited_origin(&self) -> Option<&WriteOrigin> {
+    pub(crate) fn unawaited_origin(&self) -> Option<&WriteOrigin> {
         self.origin.as_ref().filter(|_| !self.awaited.load(Ordering::Relaxed))
     }
 

@@ -155,7 +155,7 @@ fn grp_70_a_dropped_feed_that_is_lost_after_its_append_is_reported() {
     take(&calls);
     calls.taken(0, 1, Index(1), &mut Vec::new());
     ended(&calls, 0, 1, Outcome::Unknown);
-    assert!(matches!(submit(&calls), Err(Refused::Gap(_))));
+    assert!(calls.scope.has_failure());
 }
 
 /// Submits a command as a handle does.
@@ -188,7 +188,7 @@ fn grp_70_an_overflow_refuses_calls_until_it_is_reported() {
     assert_eq!(accepted, 10);
     assert_eq!(take(&calls).map(|batch| batch.count), Some(10));
     assert!(matches!(submit(&calls), Err(Refused::Full)), "it would follow a lost write");
-    calls.scope.origin(false).on_reported(Rejection::QueueFull);
+    calls.scope.origin(false).on_overflow_reported();
     assert!(submit(&calls).is_ok());
 }
 
@@ -203,15 +203,11 @@ fn grp_70_no_call_succeeds_after_an_unnoticed_failure() {
     ended(&calls, 2, 1, committed(2));
     assert_eq!(poll(&before), Some(Completion::Committed(Index(1), Index(1))));
     assert_eq!(poll(&after), Some(Completion::Unknown));
-    let [Err(Refused::Gap(first)), Err(Refused::Gap(last))] = [submit(&calls), submit(&calls)]
-    else {
-        panic!("a write was accepted after a lost one");
-    };
-    let readmitted =
-        [first, last].map(|refusal| calls.readmit(&calls.scope.origin(false), refusal));
-    assert_eq!(readmitted, [false, true], "only the last keeps its place in the order");
-    calls.scope.origin(false).on_reported(Rejection::EarlierWriteFailed);
-    assert!(submit(&calls).is_ok());
+    let next = submit(&calls).expect("a failure holds no write back");
+    take(&calls);
+    ended(&calls, 3, 1, committed(3));
+    assert_eq!(next.poll_unknown(&Context::from_waker(Waker::noop())), Poll::Ready(true));
+    assert!(!calls.scope.has_failure(), "it is reported once");
 }
 
 #[test]
@@ -223,9 +219,10 @@ fn grp_70_an_awaited_failure_does_not_fail_later_writes() {
     call(&calls, Until::Applied);
     take(&calls);
     ended(&calls, 0, 3, Outcome::Unknown);
-    assert!(submit(&calls).is_ok());
+    let origin = calls.scope.origin(false);
+    assert!(!origin.follows_failure(3));
     drop(held);
-    assert!(matches!(submit(&calls), Err(Refused::Gap(_))), "its caller gave up the result");
+    assert!(origin.follows_failure(3), "its caller gave up the result");
 }
 
 #[test]

@@ -10,9 +10,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use mosaik_proto::groups::Rejection;
-
-use super::{Denied, Handles, Inner, Job, QueueState, handle::Handle};
+use super::{Handles, Inner, Job, QueueState, handle::Handle};
 use crate::{
     groups::client::{
         caller::{Caller, WriteLoad},
@@ -47,7 +45,12 @@ impl WriteOrigin {
     /// Returns true if the write may be the effect of a job.
     #[inline]
     pub(crate) const fn may_be_effect(&self) -> bool {
-        !self.of_session && !matches!(self.caller, Caller::Exempt)
+        !self.of_session && !matches!(self.caller, Caller::Exempt | Caller::Background)
+    }
+
+    /// GRP-199: returns true if the write keeps waiting for a leader after its caller has left.
+    pub(crate) const fn outlives_caller(&self) -> bool {
+        self.of_session || matches!(self.caller, Caller::Background)
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
@@ -57,88 +60,65 @@ impl WriteOrigin {
 
     // --- admitting the write ---------------------------------------------------------------
 
-    /// Checks the write, so that none is accepted after a lost one. Call it under the queue's lock.
-    /// After [`Denied::Gap`] the write is [held](Self::hold).
+    /// Returns false if the queue is full, or was until an overflow that the caller has yet to
+    /// receive. Call it under the queue's lock.
     #[inline]
-    pub(crate) fn admit(&self, queue: QueueState) -> Result<(), Denied> {
-        if queue.bytes < queue.limit && self.is_clear() {
-            return Ok(());
-        }
-        self.check(queue)
+    pub(crate) fn has_room(&self, queue: QueueState) -> bool {
+        queue.bytes < queue.limit && self.is_clear() || self.check_room(queue)
     }
 
     #[cold]
-    fn check(&self, queue: QueueState) -> Result<(), Denied> {
+    fn check_room(&self, queue: QueueState) -> bool {
         let failures = &self.scope.failures;
+        let mut is_full = queue.bytes >= queue.limit;
         // Callers that await their writes get the error themselves; one line is enough for the rest.
-        if queue.bytes >= queue.limit && failures.overflows.fetch_add(1, Relaxed) == 0 {
+        if is_full && failures.overflows.fetch_add(1, Relaxed) == 0 {
             tracing::warn!(
                 group = %title(&failures.group),
                 limit = queue.limit,
                 "the write queue is full; writes are refused until one of them is awaited"
             );
         }
-        let at = self.mark(queue.next);
         failures.with_tables(|tables| {
-            self.check_room(tables, queue)?;
-            let mut is_gap = self.has_lost_effect(tables);
-            self.for_each_record(tables, &mut |failure| {
-                // `readmit` queues a held-back write only if no later write has been checked
-                // against its records, because it would otherwise run after that one. A task's
-                // record that has stopped holding writes back keeps the time at which it did. If it
-                // went on counting, the task's writes through other handles would cost each
-                // held-back write its place.
-                failure.refused_at = at.time.min(failure.relieved_at);
-                is_gap |= failure.holds_back;
-            });
-            if !is_gap {
-                return Ok(());
+            self.for_each_record(tables, &mut |failure| is_full |= failure.overflowed);
+            if is_full {
+                let failure = Failure::of_overflow(self.mark(queue.next), self.caller);
+                // The caller may await this write, so only the records that it clears are made.
+                let reporters = self.reporters().filter(|it| self.speaks_for(*it));
+                self.record(tables, failure, &Vec::from_iter(reporters));
             }
-            self.hold_in(tables, at);
-            Err(Denied::Gap(at))
-        })
+        });
+        !is_full
     }
 
-    /// Checks a write that got [`Denied::Gap`], and was then dropped without being awaited. It keeps
-    /// its place in the order only if its handles and its caller have made no other write since.
-    pub(crate) fn readmit(&self, queue: QueueState, refusal: Mark) -> Result<(), Denied> {
+    /// GRP-145: returns true if the write confirms a job that may have lost an effect. The job has
+    /// to run again then. An overflow refuses the write with its own error.
+    #[inline]
+    pub(crate) fn confirms_lost_effect(&self) -> bool {
+        !self.jobs().is_empty() && !self.is_clear() && self.finds_lost_effect()
+    }
+
+    #[cold]
+    fn finds_lost_effect(&self) -> bool {
+        // A refusal by the state machine does not count, or a full queue could not drain.
+        let is_lost = |failure: &Failure, start| failure.latest_uncommitted.follows(start);
+        !self.follows_overflow()
+            && self.scope.failures.with_tables(|tables| {
+                self.jobs().iter().any(|job| {
+                    let keys = self.task_keys(Reporter::Sessions);
+                    let mut of_task = keys.filter_map(|key| tables.tasks.get(&key));
+                    of_task.any(|it| is_lost(it, job.start()))
+                        || job.has_effect(&tables.handles, is_lost)
+                })
+            })
+    }
+
+    /// QUE-49: records whose failure has kept the write from confirming its jobs.
+    #[cold]
+    pub(crate) fn on_not_confirmed(&self) {
         self.scope.failures.with_tables(|tables| {
-            let mut is_open = self.has_lost_effect(tables);
-            let mut is_last = true;
-            self.for_each_record(tables, &mut |failure| {
-                is_open = true;
-                is_last &= failure.refused_at <= refusal.time;
-            });
-            let uninformed = self.release_in(tables, refusal);
-            if is_open && is_last {
-                return self.check_room(tables, queue);
-            }
-            // Those that have received an error since get no second one, or a `try_join_all` that
-            // is retried would fail for ever.
-            let failure = Failure::of_write(self.mark(refusal.number), false, self.caller);
-            self.record(tables, failure, &uninformed);
-            // Writes through independent handles would go on displacing each other.
-            for key in self.task_keys(Reporter::Task) {
-                if let Some(record) = tables.tasks.get_mut(&key) {
-                    record.holds_back = false;
-                    record.relieved_at = record.relieved_at.min(failure.latest.time);
-                }
-            }
-            Err(Denied::Gap(refusal))
-        })
-    }
-
-    fn check_room(&self, tables: &mut Tables, queue: QueueState) -> Result<(), Denied> {
-        let mut is_full = queue.bytes >= queue.limit;
-        self.for_each_record(tables, &mut |failure| is_full |= failure.overflowed);
-        if !is_full {
-            return Ok(());
-        }
-        let failure = Failure::of_overflow(self.mark(queue.next), self.caller);
-        // The caller may await this write, so only the records that it clears are made.
-        let reporters = self.reporters().filter(|it| self.speaks_for(*it));
-        self.record(tables, failure, &Vec::from_iter(reporters));
-        Err(Denied::Full)
+            self.jobs().iter().for_each(|job| job.on_refused(tables, self.caller));
+        });
     }
 
     // --- its own failure -------------------------------------------------------------------
@@ -157,18 +137,17 @@ impl WriteOrigin {
     /// Undoes [`hold`](Self::hold), because the future was polled or dropped.
     #[cold]
     pub(crate) fn release(&self, at: Mark) {
-        self.scope.failures.with_tables(|tables| self.release_in(tables, at));
+        self.scope.failures.with_tables(|tables| {
+            for reporter in self.reporters() {
+                tables.held.remove(&((self.caller, reporter), at));
+            }
+        });
     }
 
     fn hold_in(&self, tables: &mut Tables, at: Mark) {
         for reporter in self.reporters() {
             tables.held.insert(((self.caller, reporter), at));
         }
-    }
-
-    /// Returns those that have not reported the failure.
-    fn release_in(&self, tables: &mut Tables, at: Mark) -> Vec<Reporter> {
-        self.reporters().filter(|it| tables.held.remove(&((self.caller, *it), at))).collect()
     }
 
     /// Records that the write with this number failed, and that nobody awaits it. `is_committed` is
@@ -184,7 +163,9 @@ impl WriteOrigin {
             }
             return;
         }
-        let failure = Failure::of_write(self.mark(number), is_committed, self.caller);
+        // A lost confirmation returns its own job. If it stopped others too, they would stop it again.
+        let is_lost_effect = !is_committed && self.jobs().is_empty();
+        let failure = Failure::of_write(self.mark(number), is_lost_effect, self.caller);
         let is_first = failures.with_tables(|tables| {
             let mut is_first = true;
             self.for_each_record(tables, &mut |_| is_first = false);
@@ -207,13 +188,10 @@ impl WriteOrigin {
                 handle.record(&mut tables.handles, failure);
             }
         }
-        if reporters.contains(&Reporter::Task) {
-            tables.record_for_task((self.caller, Reporter::Task), failure);
-        }
-        if reporters.contains(&Reporter::Sessions) {
-            // As in `has_lost_effect`.
-            let failure = Failure { holds_back: failure.has_uncommitted(), ..failure };
-            tables.record_for_task((self.caller, Reporter::Sessions), failure);
+        for reporter in [Reporter::Task, Reporter::Sessions] {
+            if reporters.contains(&reporter) {
+                tables.record_for_task((self.caller, reporter), failure);
+            }
         }
     }
 
@@ -276,46 +254,42 @@ impl WriteOrigin {
     fn report_as_unknown(&self, number: u64) -> bool {
         // In this order, because a future that is dropped meanwhile moves its failure to the records.
         let was_held = self.scope.failures.with_tables(|tables| self.take_held(tables, number));
-        if !self.finds_failure(number) {
-            return was_held;
+        let has_failure = self.finds_failure(number);
+        if has_failure {
+            self.on_failures_reported(number);
         }
-        // A record normally stays, and refuses the next write. A job's retry has to succeed.
-        self.restart_jobs();
-        let is_job = !self.jobs().is_empty();
-        self.scope.failures.with_tables(|tables| {
-            for key in self.task_keys(self.role()) {
-                // The result of a write says nothing about the failure of a later one.
-                let covers = |it: &Failure| self.of_session || it.latest.number <= number;
-                let is_done =
-                    |it: &Failure| it.precedes(number) && covers(it) && (is_job || !it.holds_back);
-                if tables.tasks.get(&key).is_some_and(is_done) {
-                    tables.clear_for_task(key, Rejection::EarlierWriteFailed);
-                }
-            }
-        });
-        true
+        was_held || has_failure
     }
 
-    /// Records that the caller has received this error, so its later writes are accepted again.
-    pub(crate) fn on_reported(&self, why: Rejection) {
-        if !matches!(why, Rejection::QueueFull | Rejection::EarlierWriteFailed) {
-            return;
-        }
+    /// Records that the caller has learnt of the failures before the write with this number.
+    pub(crate) fn on_failures_reported(&self, number: u64) {
+        self.jobs().iter().for_each(|job| job.since.store(self.scope.failures.tick(), Relaxed));
+        // The result of a write says nothing about the failure of a later one.
+        self.clear(|failure| _ = failure.first.take_if(|_| failure.latest.number <= number));
+    }
+
+    /// Records that the caller has learnt of an overflow, so its later writes are accepted again.
+    pub(crate) fn on_overflow_reported(&self) {
+        self.on_not_confirmed();
+        self.clear(|failure| failure.overflowed = false);
+    }
+
+    /// Applies `forget` to the records that this write reports, and removes those that it empties.
+    fn clear(&self, forget: impl Fn(&mut Failure)) {
+        let is_emptied = |failure: &mut Failure| {
+            forget(failure);
+            failure.first.is_none() && !failure.overflowed
+        };
         self.scope.failures.with_tables(|tables| {
-            for job in self.jobs() {
-                job.on_refused(tables, self.caller);
-            }
-            if why == Rejection::EarlierWriteFailed {
-                self.restart_jobs();
-                self.take_held(tables, u64::MAX);
-            }
             for key in self.handle_keys(tables) {
-                if tables.handles.get_mut(&key).is_some_and(|failure| failure.clear(why)) {
+                if tables.handles.get_mut(&key).is_some_and(is_emptied) {
                     tables.handles.remove(&key);
                 }
             }
             for key in self.task_keys(self.role()).chain(self.task_keys(Reporter::Sessions)) {
-                tables.clear_for_task(key, why);
+                if tables.tasks.get_mut(&key).is_some_and(is_emptied) {
+                    tables.tasks.remove(&key);
+                }
             }
         });
     }
@@ -329,16 +303,6 @@ impl WriteOrigin {
             }
         }
         tables.held.len() < before
-    }
-
-    fn restart_jobs(&self) {
-        self.jobs().iter().for_each(|job| job.since.store(self.scope.failures.tick(), Relaxed));
-    }
-
-    /// A refusal by the state machine does not hold a confirmation back, or a full queue could not drain.
-    fn has_lost_effect(&self, tables: &Tables) -> bool {
-        let is_lost = |failure: &Failure, start| failure.latest_uncommitted.follows(start);
-        self.jobs().iter().any(|job| job.has_effect(&tables.handles, is_lost))
     }
 
     // --- the records that concern the write ------------------------------------------------
@@ -421,6 +385,14 @@ impl UnsentWrite {
         let at = origin.mark(number);
         origin.hold(at);
         Self(Some(Box::new((origin, at))))
+    }
+
+    /// Like [`report`](Self::report), for a write that fails because earlier ones have.
+    pub(crate) fn report_earlier_failures(&mut self) {
+        if let Some((origin, at)) = self.0.as_deref() {
+            origin.on_failures_reported(at.number);
+        }
+        self.report();
     }
 
     /// Records that the caller awaits the write, so no later write fails in its place.

@@ -1,7 +1,5 @@
 #![expect(clippy::redundant_clone, reason = "a clone is the scope of another handle")]
 
-use mosaik_proto::groups::Rejection;
-
 use super::*;
 use crate::groups::client::unreported_failure::{RECORDS, TASK_RECORDS};
 
@@ -23,10 +21,7 @@ fn fail(scope: &WriteScope) {
 
 /// Awaits a write in a new task, and returns true if it reports a failure.
 fn reports(scope: &WriteScope) -> bool {
-    let origin = task(scope);
-    let is_refused = origin.admit(ROOM).is_err();
-    origin.on_reported(Rejection::EarlierWriteFailed);
-    is_refused
+    task(scope).ends_as_unknown(ROOM.next)
 }
 
 #[test]
@@ -34,12 +29,12 @@ fn grp_70_an_overflow_holds_back_only_the_callers_that_it_refused() {
     let original = handle();
     let clone = original.clone();
     let [loader, other] = [&original, &clone].map(task);
-    assert_eq!([loader.admit(FULL), other.admit(FULL)], [Err(Denied::Full); 2]);
-    other.on_reported(Rejection::QueueFull);
+    assert!(!loader.has_room(FULL) && !other.has_room(FULL));
+    other.on_overflow_reported();
     assert!(original.has_failure() && !clone.has_failure());
-    assert_eq!([loader.admit(ROOM), other.admit(ROOM)], [Err(Denied::Full), Ok(())]);
-    loader.on_reported(Rejection::QueueFull);
-    assert_eq!(loader.admit(ROOM), Ok(()));
+    assert!(!loader.has_room(ROOM) && other.has_room(ROOM));
+    loader.on_overflow_reported();
+    assert!(loader.has_room(ROOM));
     assert!(original.inner.failures.is_empty());
 }
 
@@ -58,24 +53,16 @@ fn grp_153_the_failures_of_too_many_tasks_pass_to_the_store() {
 fn grp_153_an_overflow_passes_to_the_store_as_an_ordinary_failure() {
     let shared = handle();
     let other = task(&shared.clone());
-    assert!((0..=TASK_RECORDS / 2).all(|_| task(&shared).admit(FULL).is_err()));
-    let Err(Denied::Gap(refusal)) = other.admit(ROOM) else { panic!("no report") };
-    assert_eq!(other.readmit(ROOM, refusal), Ok(()));
+    assert!((0..=TASK_RECORDS / 2).all(|_| !task(&shared).has_room(FULL)));
+    assert!(other.has_room(ROOM) && other.ends_as_unknown(ROOM.next));
 }
 
 #[test]
-fn grp_153_unnamed_tasks_displace_each_others_writes_only_once() {
-    let store = handle();
-    let handles = [(); 3].map(|()| store.clone());
-    let [failed, first, second] = handles.each_ref().map(|handle| handle.origin(false));
-    failed.on_failure(0, false, &"a test");
-    let [Err(Denied::Gap(a)), Err(Denied::Gap(b))] = [first.admit(ROOM), second.admit(ROOM)] else {
-        panic!("a write was accepted after a lost one");
-    };
-    assert!(second.readmit(ROOM, b).is_ok() && first.readmit(ROOM, a).is_err());
-    assert_eq!(second.admit(ROOM), Ok(()));
-    assert!(second.ends_as_unknown(ROOM.next) && !second.ends_as_unknown(ROOM.next));
-    assert!(first.admit(ROOM).is_err(), "the displaced write is reported by its handle");
+fn grp_70_a_report_leaves_the_failure_of_a_later_write() {
+    let origin = task(&handle());
+    [3, 5].into_iter().for_each(|number| origin.on_failure(number, false, &"a test"));
+    let reports = [2, 4, 6, 7].map(|number| origin.ends_as_unknown(number));
+    assert_eq!(reports, [false, true, true, false]);
 }
 
 #[test]
