@@ -225,7 +225,7 @@ impl<D: Datum> Producer<D> {
     /// direction or a group command.
     ///
     /// Workers must also have confirmed their jobs, unless their group is
-    /// [abandoned](super::Worker#failing-and-abandoned-jobs) for blocking other consumers.
+    /// [abandoned](super::worker::Worker#failing-and-abandoned-jobs) for blocking other consumers.
     ///
     /// Only current consumers count, and not for items that they [missed](Self::missed). One that
     /// leaves or is disconnected as too slow is no longer waited for. One that loses its
