@@ -28,9 +28,9 @@ pub(crate) type HolderId = [u8; 8];
 pub enum StoreRole {
     /// It has commands that the group relies on.
     Data,
-    /// It is a reader's copy, also after a restart.
+    /// No new group waits for it, also after a restart: it is a reader's copy, or a singleton's log.
     Copy,
-    /// It has no commands, or its member retires whenever it leaves.
+    /// It has no commands.
     Dispensable,
 }
 

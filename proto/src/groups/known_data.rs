@@ -156,10 +156,8 @@ impl LocalMember {
         }
         let role = if last.is_zero() || self.withdrawn {
             StoreRole::Dispensable
-        } else if !self.config.can_vote && !self.cluster.holds() {
+        } else if self.options.retires_on_leave || !self.config.can_vote && !self.cluster.holds() {
             StoreRole::Copy
-        } else if self.options.retires_on_leave {
-            StoreRole::Dispensable
         } else {
             StoreRole::Data
         };

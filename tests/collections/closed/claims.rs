@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use mosaik::{collections::Map, groups::Blocked};
+use mosaik::{
+    collections::Map,
+    groups::{Blocked, GroupKey},
+};
 use mosaik_sim::{HostId, Role};
 
 use super::hosts::{Command, Numbers, SETTLE, Site};
@@ -69,4 +72,23 @@ fn grp_166_a_readers_copy_delays_no_group_whether_it_is_open_closed_or_away() {
         let (_, new) = add(&mut site, Role::Server);
         assert_starts_empty(&mut site, &new);
     }
+}
+
+#[test]
+fn grp_166_the_log_of_a_finished_singleton_delays_no_later_run() {
+    let mut site = Site::new(1);
+    let key = GroupKey::from_secret("import");
+    let server = site.cluster.add_node(Role::Server, |builder| builder);
+    let run = |network: mosaik::driver::Network| async move {
+        network.groups().singleton(key, async |token| token).await
+    };
+    let network = site.cluster.start(server);
+    let first = site.cluster.wait(run(network)).expect("it has run");
+    site.cluster.pass(SETTLE);
+    site.cluster.stop(server);
+    site.cluster.start(server);
+    site.cluster.pass(SETTLE);
+    let worker = site.cluster.add_node(Role::Client, |builder| builder);
+    let network = site.cluster.start(worker);
+    assert!(site.cluster.within(SOON, run(network)).flatten() > Some(first));
 }
