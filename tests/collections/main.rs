@@ -31,6 +31,8 @@ mod map_transactions;
 mod map_versions;
 mod membership;
 mod migration;
+#[cfg(mosaik_mutants)]
+mod mutants;
 mod queues;
 mod readiness;
 mod recovery;

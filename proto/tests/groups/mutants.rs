@@ -9,8 +9,8 @@ use crate::random_faults::SEEDED_TESTS;
 #[test]
 fn every_mutant_is_caught() {
     let skip = &["eventual::", "random_faults::", "traces::"];
-    Suite { seeded: SEEDED_TESTS, seeds: 12, skip }.run(Mutant::GROUPS);
+    Suite { seeded: SEEDED_TESTS, seeds: 12, only: &[], skip }.run(Mutant::GROUPS);
     // The randomized tests alone have to find these.
     let seeded = crate::eventual::random_faults::SEEDED_TESTS;
-    Suite { seeded, seeds: 48, skip: &["::"] }.run(Mutant::EVENTUAL);
+    Suite { seeded, seeds: 48, only: &[], skip: &["::"] }.run(Mutant::EVENTUAL);
 }

@@ -8,5 +8,5 @@ use crate::random_faults::SEEDED_TESTS;
 #[test]
 fn every_mutant_is_caught() {
     let skip = &["random_faults::"];
-    Suite { seeded: SEEDED_TESTS, seeds: 1_000, skip }.run(Mutant::RAFT);
+    Suite { seeded: SEEDED_TESTS, seeds: 1_000, only: &[], skip }.run(Mutant::RAFT);
 }

@@ -27,7 +27,7 @@ const MUTANT: &str = "MOSAIK_MUTANT";
 
 crate::before_main!({
     if let Ok(name) = env::var(MUTANT) {
-        let mut all = Mutant::RAFT.iter().chain(Mutant::GROUPS).copied();
+        let mut all = Mutant::RAFT.iter().chain(Mutant::GROUPS).chain(Mutant::FOUNDING).copied();
         select(all.find(|mutant| format!("{mutant:?}") == name));
     }
 });
@@ -39,6 +39,8 @@ pub struct Suite {
     pub seeded: &'static [SeededTest],
     /// The number of seeds per randomized test to try before giving up on a mutant.
     pub seeds: u64,
+    /// The modules of the scripted tests to run. If there are none, all run.
+    pub only: &'static [&'static str],
     /// The modules to leave out when running the scripted tests, such as `random_faults::`.
     pub skip: &'static [&'static str],
 }
@@ -87,6 +89,7 @@ impl Suite {
     fn failed_scripted(&self, mutant: Option<Mutant>) -> Vec<String> {
         let mut child = Command::new(env::current_exe().expect("the test binary has a path"));
         child.args(self.skip.iter().chain(&["mutants::"]).flat_map(|module| ["--skip", module]));
+        child.args(self.only);
         child.envs(mutant.map(|mutant| (MUTANT, format!("{mutant:?}")))).env("RUST_BACKTRACE", "0");
         child.stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = child.spawn().expect("the test binary can be started");

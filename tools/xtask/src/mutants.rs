@@ -9,14 +9,14 @@ use std::path::Path;
 use crate::{finding::Finding, optimized::Build};
 
 /// The test targets that activate mutants, including the simulator.
-const TARGETS: &str = "--test raft --test groups --test worlds";
+const TARGETS: &str = "--test raft --test groups --test all --test worlds";
 /// The number of seeds after which a bug counts as undetected.
 const SEEDS: &str = "200";
 
-/// The protocol test binaries that activate mutants.
-const TESTS: [&str; 2] = ["raft", "groups"];
+/// The test binaries that activate mutants.
+const TESTS: [&str; 3] = ["raft", "groups", "all"];
 /// The arguments that select the mutation test in each of those binaries.
-const TEST: [&str; 3] = ["mutants::every_mutant_is_caught", "--exact", "--nocapture"];
+const TEST: [&str; 2] = ["mutants::every_mutant_is_caught", "--nocapture"];
 
 /// Builds the simulator and these tests with the bugs in them, and runs all.
 pub(crate) fn mutants(root: &Path) -> Vec<Finding> {
