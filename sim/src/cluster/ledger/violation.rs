@@ -34,8 +34,8 @@ pub enum Rule {
     ExtraProcess,
     /// A graceful stop hands its data and vote to an available successor, or reports failure.
     Handover,
-    /// A diskless group resumes by itself once every member is connected or proven dead, and
-    /// reports possible loss.
+    /// A diskless group resumes by itself if at most half of its voters are proven dead. A cache does
+    /// once every member is connected or proven dead, and reports possible loss.
     SelfRecovery,
     /// Where an operator is needed, the commands that the statuses name restore one cluster.
     Guidance,

@@ -74,13 +74,8 @@ fn deploy(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
         fleet.run_for(millis(rng, 10_000, 20_000))?;
         fleet.heal();
     }
-    // By default, any one seed lets the nodes on its side bootstrap.
-    let is_safe = !is_split
-        || match setup.discovery {
-            Discovery::WriterSeeds => setup.has_autopilot || setup.seeds == 1,
-            Discovery::DedicatedSeeds => true,
-            Discovery::Lan | Discovery::OneMachine => false,
-        };
+    // Without seeds, a simulated host bootstraps alone, as one with a fixed port does.
+    let is_safe = !is_split || setup.seeds > 0;
     settle(fleet, rng, is_safe.then_some(Demand::UNHARMED))?;
     if rng.chance(700_000) {
         // Diskless members get their votes only after ten seconds.
@@ -123,19 +118,14 @@ fn draw(fleet: &Fleet, rng: &mut Rng) -> Episode {
     let setup = fleet.setup;
     let uses = |discovery| setup.discovery == discovery;
     let has_servers = promises::Voters::of(fleet).are_servers(fleet) && !fleet.has_slow_disks();
-    let has_seeds = setup.seeds > 0 && setup.has_autopilot && !fleet.has_slow_disks();
+    let has_seeds = setup.seeds > 0 && !fleet.has_slow_disks();
     add(
         favoured(uses(Discovery::DedicatedSeeds)),
         has_servers,
         "early workers",
         workers::start_early,
     );
-    add(
-        favoured(setup.has_unused_map),
-        has_servers && setup.has_autopilot,
-        "killed workers",
-        workers::die,
-    );
+    add(favoured(setup.has_unused_map), has_servers, "killed workers", workers::die);
     add(favoured(!setup.dns_ttl.is_zero()) / 2, has_seeds, "replaced seeds", seeds::replace);
     add(
         6,
@@ -143,6 +133,9 @@ fn draw(fleet: &Fleet, rng: &mut Rng) -> Episode {
         "seeds restart in a partition",
         seeds::restart_in_partition,
     );
+    let has_three_seeds = has_seeds && setup.seeds == 3;
+    add(5, has_three_seeds && uses(Discovery::WriterSeeds), "wiped seeds", seeds::wipe_most);
+    add(5, has_three_seeds, "new map", seeds::open_map_without_one);
     add(12, setup.has_tickets && writers < 9, "late ticket", delays::late_ticket);
     add(2, true, "pause", delays::pause);
     add(

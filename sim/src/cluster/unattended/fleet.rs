@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use mosaik_driver::NotReady;
+use mosaik_driver::{Network, NotReady};
 use mosaik_proto::{internal::sorted::SortedMap, rng::Rng, time::Instant};
 
 use self::seeds::Seeds;
@@ -75,7 +75,7 @@ impl Fleet {
         Self {
             cluster: Cluster::without_tokio(world),
             setup,
-            ledger: Ledger::new(setup.founders.is_some()),
+            ledger: Ledger::new(setup.is_cache),
             programs: SortedMap::new(),
             writers: Vec::new(),
             processes: SortedMap::new(),
@@ -104,6 +104,10 @@ impl Fleet {
 
     pub(super) fn mailbox(&self, host: HostId) -> MutexGuard<'_, Mailbox> {
         lock(&self.programs[&host].mailbox)
+    }
+
+    pub(super) fn network(&self, host: HostId) -> Option<Network> {
+        self.cluster.network(host)
     }
 
     /// Returns a host that fails its readiness probe, and the reason.
@@ -336,6 +340,7 @@ impl Fleet {
             let why = deployment.hosts.last_error(host).unwrap_or_default();
             return self.fail(Rule::Progress, format_args!("{host} does not start: {why}"));
         }
+        self.inform_seeds();
         self.ledger.check().or_else(|violation| self.raise(violation))
     }
 

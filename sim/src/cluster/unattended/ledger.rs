@@ -43,8 +43,12 @@ pub(super) struct Ledger {
     has_failed_handover: bool,
     /// The reason why no second cluster may get a write until the group next works.
     pub(super) forbids_rivals: Option<&'static str>,
+    /// True while most seeds have the claim of a disk, or are connected to a writer with data.
+    pub(super) are_seeds_informed: bool,
     /// True once the operator has declared that the network exists, for all later processes.
     pub(super) network_exists: bool,
+    /// The lineages that began empty while most seeds were informed.
+    unexcused: Vec<Lineage>,
     discards: Vec<Discard>,
     starts: Vec<Start>,
 }
@@ -61,17 +65,19 @@ pub(super) enum Order {
 }
 
 impl Ledger {
-    pub(super) fn new(has_founders: bool) -> Self {
+    pub(super) fn new(is_cache: bool) -> Self {
         Self {
             now: Instant::ZERO,
             members: Members::default(),
             writes: Writes::default(),
-            lineages: Lineages::new(has_founders),
+            lineages: Lineages::new(is_cache),
             orders: Vec::new(),
             home: None,
             has_failed_handover: false,
             forbids_rivals: None,
+            are_seeds_informed: false,
             network_exists: false,
+            unexcused: Vec::new(),
             discards: Vec::new(),
             starts: Vec::new(),
         }
@@ -94,6 +100,10 @@ impl Ledger {
             };
             let is_ordered = orders.contains(&Order::Recover(host))
                 || members.on(host).is_durable && members.running().any(has_forked);
+            let is_empty = view.parent.is_none() && view.keys.is_empty();
+            if self.are_seeds_informed && self.home.is_some() && is_empty && !is_ordered {
+                self.unexcused.extend(view.lineage);
+            }
             self.starts.extend(Start::of(host, &view, is_ordered, members, lineages, *now));
         }
         if let Some(replica) = members.take_replaced(host, &view) {
@@ -141,8 +151,9 @@ impl Ledger {
     pub(super) fn demand(&self, promise: Option<Demand>) -> Option<Demand> {
         let demand =
             self.binding(promise).or_else(|| Demand::of_the_living(&self.members, &self.lineages));
-        // GRP-165: in such a network, only an operator starts again after a total loss.
-        demand.filter(|demand| !(self.network_exists && *demand == Demand::NEW))
+        // GRP-91, GRP-165: only an operator gives up a disk, or starts again in such a network.
+        let awaits_data = self.network_exists || self.members.has_had_data_on_disk();
+        demand.filter(|demand| !(awaits_data && *demand == Demand::NEW))
     }
 
     /// Checks the content of a group that works again, in `lineage`, and begins a new period.
@@ -153,7 +164,7 @@ impl Ledger {
         promise: Option<Demand>,
     ) -> Result<(), Violation> {
         let promise = self.binding(promise);
-        let mut forfeited = self.lineages.at_risk(&self.members);
+        let mut forfeited = self.lineages.at_risk();
         forfeited.extend(self.orders.iter().filter_map(|order| match order {
             Order::Yield { from, .. } => Some(*from),
             Order::Recover(_) => None,

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_collections::{Map, MapReader, MapWriter};
+use mosaik_collections::{CollectionConfig, Map, MapReader, MapWriter};
 use mosaik_driver::{Error, book::Books};
 
 use super::setup::{Setup, secs};
@@ -19,6 +19,7 @@ use crate::{
 
 const MAP: &str = "items";
 const UNUSED_MAP: &str = "unused";
+const SECRET: &str = "f3a1c09b7e6d4258a0b1c2d3e4f59687";
 /// Tickets outlast every run.
 const TICKET_LIFETIME_MS: u64 = 86_400_000;
 
@@ -79,8 +80,11 @@ impl Program {
         }
         let _unused = (self.setup.has_unused_map && self.spec.is_writer)
             .then(|| Map::<u64, String>::writer(&network, UNUSED_MAP));
-        let writer = self.spec.is_writer.then(|| Map::<u64, String>::writer(&network, MAP));
-        let reader = Map::<u64, String>::reader(&network, MAP);
+        let config = CollectionConfig::default();
+        let config = if self.setup.is_cache { config.lossy_cache() } else { config };
+        let open = || Map::<u64, String>::writer_with_config(&network, MAP, config.clone());
+        let writer = self.spec.is_writer.then(open);
+        let reader = Map::<u64, String>::reader_with_config(&network, MAP, config);
         lock(&self.mailbox).handles = Some(Handles { reader, writer });
         let ticket_delay = lock(&self.mailbox).ticket_delay.take();
         if let Some(delay) = ticket_delay {
@@ -103,6 +107,9 @@ impl Program {
         let seeds: Vec<_> = self.seeds.iter().map(|name| format!("{name}:{port}")).collect();
         if self.setup.has_fixed_keys && !self.spec.is_durable {
             builder = builder.with_secret_key(host.key());
+        }
+        if self.setup.has_secret {
+            builder = builder.with_secret(SECRET);
         }
         if let Some(founders) = self.setup.founders {
             builder = builder.with_founders(founders);

@@ -23,6 +23,11 @@ pub(super) struct Setup {
     /// True if the writers also open a map to which nobody writes.
     pub(super) has_unused_map: bool,
     pub(super) has_autopilot: bool,
+    pub(super) has_secret: bool,
+    /// True if the map is declared a cache.
+    pub(super) is_cache: bool,
+    /// True if the operator declares that the network exists before most seeds start empty.
+    pub(super) declares_network: bool,
     /// True if writers declare their zones as failure domains.
     pub(super) has_domains: bool,
     /// False for the modelled transport, which takes less processor time.
@@ -53,32 +58,64 @@ pub(super) enum Discovery {
 
 impl Setup {
     pub(super) fn draw(rng: &mut Rng) -> Self {
-        let mut setup = Self::draw_plain(rng);
-        if rng.chance(600_000) {
-            setup.draw_surroundings(rng);
+        let mut setup = Self::without_settings(rng);
+        match rng.below(20) {
+            0..11 => setup.draw_recommended(rng),
+            11..14 => {}
+            _ => setup.draw_settings(rng),
         }
         setup
     }
 
-    fn draw_plain(rng: &mut Rng) -> Self {
-        use Storage::{Diskless, Durable, Mixed};
+    fn without_settings(rng: &mut Rng) -> Self {
         let writers = pick(rng, &[1, 1, 2, 2, 3, 3, 3, 3, 3, 4, 5, 6, 7, 7, 8, 9, 9]);
-        let has_autopilot = rng.chance(400_000);
         Self {
             writers,
             readers: pick(rng, &[0, 0, 0, 1, 1, 2]),
-            storage: pick(rng, &[Diskless, Diskless, Diskless, Durable, Durable, Mixed]),
-            has_fixed_keys: rng.chance(400_000),
-            // More than three founders would forbid scaling down to three.
-            founders: (rng.chance(350_000) && writers > 1).then_some((writers / 2 + 1).min(3)),
-            seeds: if rng.chance(650_000) && writers >= 3 { 3 } else { 1 },
-            has_autopilot,
-            has_domains: rng.chance(if has_autopilot { 750_000 } else { 250_000 }),
-            speaks_quic: rng.chance(150_000) || writers <= 2,
-            discovery: Discovery::WriterSeeds,
+            storage: Storage::Diskless,
+            has_fixed_keys: false,
+            founders: None,
+            discovery: pick(rng, &[Discovery::Lan, Discovery::OneMachine, Discovery::OneMachine]),
+            seeds: 0,
             dns_ttl: Duration::ZERO,
             has_tickets: false,
             has_unused_map: false,
+            has_autopilot: true,
+            has_secret: false,
+            is_cache: false,
+            declares_network: false,
+            has_domains: false,
+            speaks_quic: rng.chance(150_000) || writers <= 2,
+        }
+    }
+
+    /// A directory, seeds and a secret, and no other setting.
+    fn draw_recommended(&mut self, rng: &mut Rng) {
+        use Discovery::{DedicatedSeeds, WriterSeeds};
+        self.storage = pick(rng, &[Storage::Durable, Storage::Durable, Storage::Tiered]);
+        self.discovery = pick(rng, &[WriterSeeds, WriterSeeds, WriterSeeds, DedicatedSeeds]);
+        let has_hosts = self.writers >= 3 || self.discovery == DedicatedSeeds;
+        self.seeds = if has_hosts && rng.chance(900_000) { 3 } else { 1 };
+        self.has_secret = true;
+        self.has_unused_map = rng.chance(300_000);
+        self.dns_ttl = secs(pick(rng, &[0, 0, 10, 30]));
+    }
+
+    fn draw_settings(&mut self, rng: &mut Rng) {
+        use Storage::{Diskless, Durable, Mixed};
+        let writers = self.writers;
+        self.storage = pick(rng, &[Diskless, Diskless, Diskless, Durable, Durable, Mixed]);
+        self.has_fixed_keys = rng.chance(400_000);
+        // More than three founders would forbid scaling down to three.
+        self.founders = (rng.chance(350_000) && writers > 1).then_some((writers / 2 + 1).min(3));
+        self.discovery = Discovery::WriterSeeds;
+        self.seeds = if rng.chance(650_000) && writers >= 3 { 3 } else { 1 };
+        self.has_autopilot = rng.chance(700_000);
+        self.has_domains = rng.chance(600_000);
+        self.is_cache = rng.chance(300_000);
+        self.declares_network = rng.chance(300_000);
+        if rng.chance(600_000) {
+            self.draw_surroundings(rng);
         }
     }
 
@@ -86,9 +123,8 @@ impl Setup {
         use Discovery::{DedicatedSeeds, Lan, OneMachine, WriterSeeds};
         self.discovery =
             pick(rng, &[WriterSeeds, WriterSeeds, DedicatedSeeds, DedicatedSeeds, Lan, OneMachine]);
-        self.has_autopilot |= rng.chance(700_000);
         self.has_tickets = rng.chance(if self.discovery == Lan { 700_000 } else { 250_000 });
-        self.has_unused_map = rng.chance(400_000) && self.has_autopilot;
+        self.has_unused_map = rng.chance(400_000);
         self.dns_ttl = secs(pick(rng, &[0, 10, 30]));
         // The episodes for these settings add hosts, and the cost grows with their square.
         self.writers = self.writers.min(6);

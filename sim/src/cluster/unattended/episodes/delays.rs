@@ -28,11 +28,10 @@ pub(super) fn late_ticket(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     let delay = secs(pick(rng, &[3, 25, 25, 80]));
     fleet.note(format_args!("* the ticket of {host} takes {delay:?}"));
     fleet.mailbox(host).ticket_delay = Some(delay);
-    let must_wait = fleet.setup.has_autopilot;
-    fleet.ledger.forbids_rivals = must_wait.then_some("its peers have refused it");
+    fleet.ledger.forbids_rivals = Some("its peers have refused it");
     fleet.start(&[host]);
     fleet.run_for(delay)?;
-    settle(fleet, rng, must_wait.then_some(Demand::UNHARMED))
+    settle(fleet, rng, Some(Demand::UNHARMED))
 }
 
 /// Any processes are paused, at times for longer than every timeout.

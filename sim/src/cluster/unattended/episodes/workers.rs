@@ -23,20 +23,20 @@ pub(super) fn start_early(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     // The seeds need time to hear of the servers' stores, and may be new themselves.
     fleet.run_for(secs(5))?;
     let down = if rng.chance(700_000) { fleet.running() } else { fleet.durable_writers() };
-    // GRP-91: the wait for a store expires. The workers' cluster must then lose.
+    // GRP-91: the wait for a store in a zone expires. The workers' cluster must then lose.
     let outlasts_wait = rng.chance(250_000);
     let seeds = fleet.seeds();
     let seeds_down = seeds.iter().filter(|seed| down.contains(seed)).count();
-    let must_wait = fleet.setup.has_autopilot
-        && match fleet.setup.discovery {
-            Discovery::DedicatedSeeds => !outlasts_wait,
-            // A seed that restarts without a disk knows nothing.
-            Discovery::WriterSeeds if seeds_down == seeds.len() => {
-                seeds.iter().all(|seed| fleet.spec(*seed).is_durable)
-            }
-            Discovery::WriterSeeds => seeds_down == 0 && !outlasts_wait,
-            Discovery::Lan | Discovery::OneMachine => false,
-        };
+    let expires = outlasts_wait && fleet.setup.has_tickets;
+    let must_wait = match fleet.setup.discovery {
+        Discovery::DedicatedSeeds => !expires,
+        // A seed that restarts without a disk knows nothing.
+        Discovery::WriterSeeds if seeds_down == seeds.len() => {
+            seeds.iter().all(|seed| fleet.spec(*seed).is_durable)
+        }
+        Discovery::WriterSeeds => seeds_down == 0 && !expires,
+        Discovery::Lan | Discovery::OneMachine => false,
+    };
     fleet.ledger.forbids_rivals = must_wait.then_some("the seeds are servers, or have known them");
     fleet.stop(&down, pick(rng, Exit::ALL))?;
     fleet.run_for(millis(rng, 0, 30_000))?;

@@ -2,21 +2,32 @@
 
 use std::time::Duration;
 
-use super::Fleet;
+use mosaik_proto::internal::sorted::SortedMap;
+
+use super::{Fleet, TICK};
 use crate::{
     cluster::unattended::{
+        ledger::Order,
+        process::Process,
         program::{Program, Spec},
-        setup::Discovery,
+        setup::{Discovery, secs},
     },
     net::HostId,
     world::Fault,
 };
+
+/// The time in which a seed learns of a holder that it can reach, and saves that.
+const LEARNING: Duration = secs(4);
 
 #[derive(Default)]
 pub(super) struct Seeds {
     /// The host behind each name.
     named: Vec<HostId>,
     dedicated: Vec<HostId>,
+    /// How long each seed has been connected to a writer that has the map on its disk.
+    beside_disk: SortedMap<HostId, Duration>,
+    /// The same for any writer with data. Only a connection tells of that, so a partition ends it.
+    beside_memory: SortedMap<HostId, Duration>,
 }
 
 impl Fleet {
@@ -31,7 +42,7 @@ impl Fleet {
             self.world().kill(host);
         }
         for zone in 0..self.setup.seeds {
-            let spec = Spec { is_writer: false, is_durable: false, zone };
+            let spec = Spec { is_writer: false, is_durable: self.setup.has_secret, zone };
             let host = self.install(Program { opens_map: false, ..self.program(spec) });
             self.world().inject(Fault::Start(host));
             self.seeds.dedicated.push(host);
@@ -47,6 +58,49 @@ impl Fleet {
         }
         self.publish_seeds();
         new
+    }
+
+    /// Tells the ledger whether most seeds must know of the map, so that no second cluster may form.
+    pub(super) fn inform_seeds(&mut self) {
+        // `recover` voids the claims.
+        if self.ledger.orders.iter().any(|order| matches!(order, Order::Recover(_))) {
+            self.seeds.beside_disk.clear();
+        }
+        let is_whole = self.cut.is_empty() && !self.has_slow_disks();
+        let has_data = self.processes.iter().filter(|(_, it)| it.status.committed.0 > 0);
+        let holders: Vec<_> = has_data.filter(|(host, _)| self.spec(**host).is_writer).collect();
+        let stored = |(host, it): &(&HostId, &Process)| {
+            self.spec(**host).is_durable && it.status.durable.0 > 0
+        };
+        let mut known = 0;
+        let mut seen = 0;
+        for seed in self.seeds.named.clone() {
+            let peer = self.network(seed).map(|it| it.local().id());
+            let is_connected = |(host, _): &&(&HostId, &Process)| {
+                let sees = |peer| {
+                    self.network(**host)
+                        .is_some_and(|it| it.discovery().catalog().get(&peer).is_some())
+                };
+                is_whole && peer.is_some_and(|peer| **host == seed || sees(peer))
+            };
+            let beside_memory = holders.iter().any(|it| is_connected(&it));
+            let beside_disk = holders.iter().filter(is_connected).any(stored);
+            let has_disk =
+                self.programs.get(&seed).map_or(self.setup.has_secret, |it| it.spec.is_durable);
+            let on_disk = self.seeds.beside_disk.entry(seed).or_default();
+            if beside_disk {
+                *on_disk += TICK;
+            } else if peer.is_none() && !has_disk || *on_disk < LEARNING {
+                *on_disk = Duration::ZERO;
+            }
+            let in_memory = self.seeds.beside_memory.entry(seed).or_default();
+            *in_memory = if beside_memory { *in_memory + TICK } else { Duration::ZERO };
+            known += usize::from(*on_disk >= LEARNING);
+            seen += usize::from(*in_memory >= LEARNING);
+        }
+        // The claim of a store in a zone is coarse, and expires.
+        let most = |count| 2 * count > self.seeds.named.len() && !self.setup.has_tickets;
+        self.ledger.are_seeds_informed = most(known) || most(seen);
     }
 
     pub(super) fn publish_seeds(&mut self) {

@@ -47,7 +47,8 @@ impl Demand {
     pub(super) const NEW: Self = Self::new(Rule::Progress, "no running writer knows of any data");
     const HALF: Self =
         Self::new(Rule::SelfRecovery, "half of the voters run, and the others are proven dead");
-    const PROVEN: Self = Self::new(Rule::SelfRecovery, "every writer runs or is proven dead");
+    const PROVEN: Self =
+        Self::new(Rule::SelfRecovery, "every writer of the cache runs or is proven dead");
     const GUIDED: Self = Self::new(Rule::Guidance, "the operator has followed every status");
 
     const fn new(rule: Rule, why: &'static str) -> Self {
@@ -62,32 +63,28 @@ impl Demand {
             .filter_map(|member| member.view.lineage)
             .collect();
         if held.len() > 1 {
-            // A provisional cluster merges through its leader.
+            // The clusters of a cache merge through their leaders.
             let is_led =
                 |it| writers().any(|member| member.view.leads && member.view.lineage == Some(it));
-            held.retain(|it| !(lineages.is_provisional(*it, members) && is_led(*it)));
-            if held.is_empty() {
-                return Some(Self::QUORUM);
-            } else if !held.iter().all(|it| is_led(*it)) {
-                return None;
-            }
+            return (lineages.is_cache && held.into_iter().all(is_led)).then_some(Self::QUORUM);
         }
         let Some(lineage) = held.pop_first() else {
             // GRP-10: a durable member waits for a cluster of which it has only heard.
             let is_blank = |it: &Member| !it.is_durable && it.view.voters.len() <= 1;
             return writers().all(is_blank).then_some(Self::NEW);
         };
-        // Only an operator can choose between two clusters, or revive the loser of a split brain.
-        if !held.is_empty() || writers().any(|member| member.view.stopped_by.is_some()) {
+        // Only an operator can revive the loser of a split brain.
+        if writers().any(|member| member.view.stopped_by.is_some()) {
             return None;
         }
         let sets = lineages.voter_sets(lineage);
-        let demands: Vec<_> =
-            sets.map(|set| Self::of_voters(set, members)).collect::<Option<_>>()?;
+        let demands: Vec<_> = sets
+            .map(|set| Self::of_voters(set, members, lineages.is_cache))
+            .collect::<Option<_>>()?;
         [Self::PROVEN, Self::HALF, Self::QUORUM].into_iter().find(|it| demands.contains(it))
     }
 
-    fn of_voters(voters: &BTreeSet<Seat>, members: &Members) -> Option<Self> {
+    fn of_voters(voters: &BTreeSet<Seat>, members: &Members, is_cache: bool) -> Option<Self> {
         let living = members.count_living(voters);
         if 2 * living > voters.len() {
             Some(Self::QUORUM)
@@ -96,7 +93,7 @@ impl Demand {
         } else if 2 * living == voters.len() {
             Some(Self::HALF)
         } else {
-            members.are_writers_accounted_for().then_some(Self::PROVEN)
+            (is_cache && members.are_writers_accounted_for()).then_some(Self::PROVEN)
         }
     }
 }

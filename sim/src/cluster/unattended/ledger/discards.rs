@@ -21,7 +21,7 @@ pub(super) struct Discard {
     at: Instant,
     from: Lineage,
     keys: BTreeSet<u64>,
-    /// True for a cache or a provisional cluster, which only has to report its loss.
+    /// True for a reader's copy or a cache, which only has to report its loss.
     is_exempt: bool,
 }
 
@@ -34,8 +34,7 @@ impl Discard {
         at: Instant,
     ) -> Self {
         let from = replica.lineage;
-        let is_exempt =
-            members.is_cache(members.on(host), &replica) || lineages.is_provisional(from, members);
+        let is_exempt = members.is_reader_copy(members.on(host), &replica) || lineages.is_cache;
         Self { host, at, from, keys: replica.keys.into_keys().collect(), is_exempt }
     }
 

@@ -10,7 +10,8 @@ use mosaik_proto::{
 use super::members::{Members, View};
 
 pub(super) struct Lineages {
-    has_founders: bool,
+    /// True if the map is declared a cache.
+    pub(super) is_cache: bool,
     records: SortedMap<Lineage, Record>,
 }
 
@@ -27,8 +28,8 @@ struct Record {
 }
 
 impl Lineages {
-    pub(super) const fn new(has_founders: bool) -> Self {
-        Self { has_founders, records: SortedMap::new() }
+    pub(super) const fn new(is_cache: bool) -> Self {
+        Self { is_cache, records: SortedMap::new() }
     }
 
     pub(super) fn observe(&mut self, view: &View) {
@@ -79,12 +80,6 @@ impl Lineages {
         self.records.get(&lineage).into_iter().flat_map(|record| &record.sets)
     }
 
-    /// GRP-12: returns true if a lineage has only ever had one diskless voter, and no founders.
-    pub(super) fn is_provisional(&self, lineage: Lineage, members: &Members) -> bool {
-        let voters = &self.records[&lineage].voters;
-        !self.has_founders && voters.len() <= 1 && !voters.iter().any(|it| members.is_durable(it))
-    }
-
     /// Returns true if a lineage is known, and has never had a durable voter.
     pub(super) fn is_diskless(&self, lineage: Lineage, members: &Members) -> bool {
         let record = self.records.get(&lineage).filter(|record| record.was_led);
@@ -92,9 +87,7 @@ impl Lineages {
     }
 
     /// Returns the lineages whose writes the guarantee of durability does not cover.
-    pub(super) fn at_risk(&self, members: &Members) -> Vec<Lineage> {
-        let is_at_risk =
-            |it: &Lineage| self.records[it].has_lost_majority || self.is_provisional(*it, members);
-        self.all().filter(is_at_risk).collect()
+    pub(super) fn at_risk(&self) -> Vec<Lineage> {
+        self.all().filter(|it| self.is_cache || self.records[it].has_lost_majority).collect()
     }
 }

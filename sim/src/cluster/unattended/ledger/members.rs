@@ -21,6 +21,7 @@ pub(crate) struct Members {
     latest: SortedMap<HostId, usize>,
     /// The last process that had each replica id, and the name of that id in the timeline.
     seats: SortedMap<Seat, (usize, String)>,
+    has_had_data_on_disk: bool,
 }
 
 pub(super) struct Member {
@@ -132,6 +133,7 @@ impl Members {
             let name = || if earlier == 0 { host.to_string() } else { format!("{host}.{earlier}") };
             self.seats.entry(seat).or_insert_with(|| (0, name())).0 = self.latest[&host];
         }
+        self.has_had_data_on_disk |= view.has_commands && self.on(host).is_durable;
         let member = self.on_mut(host);
         if let (Some(seat), Some(lineage), Some(content)) = (view.seat, view.lineage, content) {
             let empty =
@@ -172,8 +174,12 @@ impl Members {
         self.owner(seat).is_some_and(|member| member.is_durable)
     }
 
+    pub(super) const fn has_had_data_on_disk(&self) -> bool {
+        self.has_had_data_on_disk
+    }
+
     /// Returns true for the replica of a reader, or of a diskless learner of durable voters.
-    pub(super) fn is_cache(&self, member: &Member, replica: &Replica) -> bool {
+    pub(super) fn is_reader_copy(&self, member: &Member, replica: &Replica) -> bool {
         let is_diskless_learner = !member.is_durable && !replica.voters.contains(&replica.seat);
         !member.is_writer
             || is_diskless_learner && replica.voters.iter().any(|it| self.is_durable(it))

@@ -27,6 +27,8 @@ enum Kind {
     /// A bootstrap beside the data of this host.
     Empty(HostId),
     NeedlessRecovery,
+    /// A recovery of a map that is no cache.
+    LossyRecovery,
     Recovery,
 }
 
@@ -52,9 +54,10 @@ impl Start {
             Some(_) => Kind::NeedlessRecovery,
             // A fork may name its parent only later.
             None if members.on(host).data().is_some_and(is_kept) => Kind::Recovery,
-            None => Kind::Empty(ignored_holder(members.on(host), view, members, lineages)?),
+            None => Kind::Empty(ignored_holder(members.on(host), view, members)?),
         };
-        Some(Self { host, at, kind })
+        let is_lossy = matches!(kind, Kind::Recovery) && !lineages.is_cache;
+        Some(Self { host, at, kind: if is_lossy { Kind::LossyRecovery } else { kind } })
     }
 
     /// Returns the start again if it is too early to tell.
@@ -70,6 +73,9 @@ impl Start {
                 Rule::Durability,
                 "it bypassed the quorum, although no diskless majority was dead",
             ),
+            Kind::LossyRecovery => {
+                broken(Rule::Durability, "it bypassed the quorum, although it is no cache")
+            }
             Kind::Recovery if is_reported => Ok(None),
             Kind::Recovery if now < self.at + GRACE => Ok(Some(self)),
             Kind::Recovery => broken(Rule::SelfRecovery, "it recovered without a notice"),
@@ -78,21 +84,14 @@ impl Start {
 }
 
 /// Returns a host whose data should have kept `founder` from bootstrapping.
-fn ignored_holder(
-    founder: &Member,
-    view: &View,
-    members: &Members,
-    lineages: &Lineages,
-) -> Option<HostId> {
+fn ignored_holder(founder: &Member, view: &View, members: &Members) -> Option<HostId> {
     let holds_back = |member: &&Member| {
         let Some(replica) = member.data().filter(|it| Some(it.lineage) != view.lineage) else {
             return false;
         };
         let is_connected = member.is_connected_to(founder)
             && member.peer().is_some_and(|peer| view.bonds.contains(&peer));
-        let is_exempt = members.is_cache(member, replica) && !founder.is_durable
-            || lineages.is_provisional(replica.lineage, members);
-        member.host == founder.host || is_connected && !is_exempt
+        member.host == founder.host || is_connected && member.is_writer
     };
     members.running().find(holds_back).map(|member| member.host)
 }

@@ -49,6 +49,12 @@ fn group(writers: usize, voters: usize, has_disks: bool) -> Ledger {
     ledger
 }
 
+fn cache(writers: usize, voters: usize) -> Ledger {
+    let mut ledger = group(writers, voters, false);
+    ledger.lineages.is_cache = true;
+    ledger
+}
+
 fn end(ledger: &mut Ledger, hosts: &[usize], is_heard: bool) {
     for host in hosts {
         ledger.members.begin_exit(HostId(*host));
@@ -113,11 +119,16 @@ fn only_a_yield_for_that_member_permits_a_loss() {
 }
 
 #[test]
-fn only_caches_and_provisional_clusters_may_lose_writes_with_a_notice() {
-    for (voters, has_disks, is_exempt) in [(3, true, true), (1, false, true), (3, false, false)] {
-        let mut ledger = group(4, voters, has_disks);
-        assert_eq!(show(&mut ledger, 3, in_new(3, &[])), Some(Rule::NoDiscard));
-        let mut ledger = group(4, voters, has_disks);
+fn only_readers_copies_and_caches_may_lose_writes_with_a_notice() {
+    let groups: [(fn() -> Ledger, bool); 4] = [
+        (|| group(4, 3, true), true),
+        (|| cache(4, 3), true),
+        (|| group(4, 1, false), false),
+        (|| group(4, 3, false), false),
+    ];
+    for (group, is_exempt) in groups {
+        assert_eq!(show(&mut group(), 3, in_new(3, &[])), Some(Rule::NoDiscard));
+        let mut ledger = group();
         ledger.report(HostId(3), Report::WritesDiscarded(OLD));
         assert_eq!(show(&mut ledger, 3, in_new(3, &[])).is_none(), is_exempt);
     }
@@ -167,7 +178,7 @@ fn a_group_must_resume_once_its_diskless_dead_are_proven_dead() {
         end(&mut ledger, &[1], true);
         assert_eq!(stall(&ledger, None), rule);
     }
-    let mut ledger = group(4, 3, false);
+    let mut ledger = cache(4, 3);
     end(&mut ledger, &[1, 2, 3], false);
     for host in 1..=3 {
         assert_eq!(stall(&ledger, None), Rule::Guidance, "h{host} is only silent");
@@ -175,16 +186,19 @@ fn a_group_must_resume_once_its_diskless_dead_are_proven_dead() {
         ledger.observe(HostId(host), blank(host));
     }
     assert_eq!(stall(&ledger, None), Rule::SelfRecovery);
+    ledger.lineages.is_cache = false;
+    assert_eq!(stall(&ledger, None), Rule::Guidance);
 }
 
 #[test]
-fn an_automatic_recovery_needs_a_dead_majority_and_a_notice() {
-    for (dead, is_reported, rule) in [
-        (&[1][..], true, Some(Rule::Durability)),
-        (&[1, 2], false, Some(Rule::SelfRecovery)),
-        (&[1, 2], true, None),
+fn an_automatic_recovery_needs_a_cache_a_dead_majority_and_a_notice() {
+    for (is_cache, dead, is_reported, rule) in [
+        (true, &[1][..], true, Some(Rule::Durability)),
+        (true, &[1, 2], false, Some(Rule::SelfRecovery)),
+        (true, &[1, 2], true, None),
+        (false, &[1, 2], true, Some(Rule::Durability)),
     ] {
-        let mut ledger = group(3, 3, false);
+        let mut ledger = if is_cache { cache(3, 3) } else { group(3, 3, false) };
         end(&mut ledger, dead, true);
         if is_reported {
             ledger.report(HostId(0), Report::Recovered);
@@ -214,6 +228,17 @@ fn a_forbidden_second_cluster_fails_with_its_first_write() {
         ledger.forbids_rivals = Some("the seeds know the servers");
         ledger.members.start(HostId(3), true, false);
         let founder = View { leads: true, has_commands, bonds: BTreeSet::new(), ..in_new(3, &[]) };
+        assert_eq!(show(&mut ledger, 3, founder), rule);
+    }
+}
+
+#[test]
+fn a_second_cluster_is_excused_only_if_most_seeds_knew_nothing() {
+    for (are_informed, rule) in [(false, None), (true, Some(Rule::NoEmptyStart))] {
+        let mut ledger = group(3, 3, true);
+        ledger.are_seeds_informed = are_informed;
+        ledger.members.start(HostId(3), true, false);
+        let founder = View { leads: true, bonds: BTreeSet::new(), ..in_new(3, &[]) };
         assert_eq!(show(&mut ledger, 3, founder), rule);
     }
 }
