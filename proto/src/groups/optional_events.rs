@@ -737,6 +737,7 @@ impl Default for MemberOptions {
             postpones_entries: false,
             autopilot: true,
             begins_with_gap: false,
+            requires_founders: false,
             existing_network: false,
             failure_domain: None,
             avoids_leadership: false,
