@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use mosaik_driver::Network;
 use mosaik_proto::internal::sorted::SortedMap;
 
 use super::{Fleet, TICK};
 use crate::{
     cluster::unattended::{
         ledger::Order,
-        process::Process,
         program::{Program, Spec},
         setup::{Discovery, secs},
     },
@@ -66,31 +66,22 @@ impl Fleet {
         if self.ledger.orders.iter().any(|order| matches!(order, Order::Recover(_))) {
             self.seeds.beside_disk.clear();
         }
-        let is_whole = self.cut.is_empty() && !self.has_slow_disks();
-        let has_data = self.processes.iter().filter(|(_, it)| it.status.committed.0 > 0);
-        let holders: Vec<_> = has_data.filter(|(host, _)| self.spec(**host).is_writer).collect();
-        let stored = |(host, it): &(&HostId, &Process)| {
-            self.spec(**host).is_durable && it.status.durable.0 > 0
-        };
         let mut known = 0;
         let mut seen = 0;
         for seed in self.seeds.named.clone() {
-            let peer = self.network(seed).map(|it| it.local().id());
-            let is_connected = |(host, _): &&(&HostId, &Process)| {
-                let sees = |peer| {
-                    self.network(**host)
-                        .is_some_and(|it| it.discovery().catalog().get(&peer).is_some())
-                };
-                is_whole && peer.is_some_and(|peer| **host == seed || sees(peer))
+            let holders = self.holders_beside(seed);
+            let is_stored = |host: &HostId| {
+                self.spec(*host).is_durable && self.processes[host].status.durable.0 > 0
             };
-            let beside_memory = holders.iter().any(|it| is_connected(&it));
-            let beside_disk = holders.iter().filter(is_connected).any(stored);
+            let beside_memory = !holders.is_empty();
+            let beside_disk = holders.iter().any(is_stored);
             let has_disk =
                 self.programs.get(&seed).map_or(self.setup.has_secret, |it| it.spec.is_durable);
+            let has_forgotten = !has_disk && self.network(seed).is_none();
             let on_disk = self.seeds.beside_disk.entry(seed).or_default();
             if beside_disk {
                 *on_disk += TICK;
-            } else if peer.is_none() && !has_disk || *on_disk < LEARNING {
+            } else if has_forgotten || *on_disk < LEARNING {
                 *on_disk = Duration::ZERO;
             }
             let in_memory = self.seeds.beside_memory.entry(seed).or_default();
@@ -101,6 +92,20 @@ impl Fleet {
         // The claim of a store in a zone is coarse, and expires.
         let most = |count| 2 * count > self.seeds.named.len() && !self.setup.has_tickets;
         self.ledger.are_seeds_informed = most(known) || most(seen);
+    }
+
+    /// Returns the writers with data that have this seed in their catalogs, and can reach it.
+    fn holders_beside(&self, seed: HostId) -> Vec<HostId> {
+        let is_whole = self.cut.is_empty() && !self.has_slow_disks();
+        let Some(node) = self.network(seed).filter(|_| is_whole) else { return Vec::new() };
+        let sees_seed = |it: Network| it.discovery().catalog().get(&node.local().id()).is_some();
+        let mut hosts: Vec<_> = self.processes.keys().copied().collect();
+        hosts.retain(|host| {
+            self.spec(*host).is_writer
+                && self.processes[host].status.committed.0 > 0
+                && (*host == seed || self.network(*host).is_some_and(sees_seed))
+        });
+        hosts
     }
 
     pub(super) fn publish_seeds(&mut self) {

@@ -86,9 +86,9 @@ impl Start {
 /// Returns a host whose data should have kept `founder` from bootstrapping.
 fn ignored_holder(founder: &Member, view: &View, members: &Members) -> Option<HostId> {
     let holds_back = |member: &&Member| {
-        let Some(replica) = member.data().filter(|it| Some(it.lineage) != view.lineage) else {
+        if member.data().is_none_or(|it| Some(it.lineage) == view.lineage) {
             return false;
-        };
+        }
         let is_connected = member.is_connected_to(founder)
             && member.peer().is_some_and(|peer| view.bonds.contains(&peer));
         member.host == founder.host || is_connected && member.is_writer
