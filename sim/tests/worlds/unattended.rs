@@ -109,8 +109,8 @@ fn a_writer_continues_after_the_other_returns_from_main() {
     });
     group.start(job);
     group.assert_writes(job, ENTRIES, secs(10));
-    group.pass(secs(2));
-    assert_eq!(group.status(first).voters.len(), 2);
+    // RAFT-41: a diskless writer on another host votes once it is stable.
+    group.cluster.wait_until(|| group.maps[&first].admin().status().voters.len() == 2);
     group.cluster.stop(job);
     group.assert_writes(first, ENTRIES + 1, secs(30));
 }

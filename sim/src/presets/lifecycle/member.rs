@@ -58,6 +58,7 @@ pub(super) struct State {
     pub(super) slow: bool,
     /// True if snapshots are frequent. With the default size there are none.
     pub(super) snapshots: bool,
+    pub(super) has_autopilot: bool,
     /// How hosts open the map at their next start, unless at once and with default settings.
     pub(super) openings: SortedMap<HostId, Opening>,
 }
@@ -162,6 +163,9 @@ impl Shared {
         let mut builder = host.network("life cycle").with_bootstrap(state.seeds.clone());
         if state.roles[&host.id()] == Role::Foreign || !state.multicast {
             builder = builder.with_books(Books::isolated());
+        }
+        if !state.has_autopilot {
+            builder = builder.without_autopilot();
         }
         if durable && state.snapshots { builder.with_log_bytes(LOG.0, LOG.1) } else { builder }
     }

@@ -42,6 +42,7 @@ impl Site {
         let shared = Arc::new(Shared::default());
         shared.lock().multicast = rng.chance(500_000);
         shared.lock().snapshots = rng.fork("snapshots").chance(500_000);
+        shared.lock().has_autopilot = rng.fork("autopilot").chance(700_000);
         let pinned = rng.chance(500_000);
         Self {
             cluster: Cluster::preset(world, Load(Arc::clone(&shared), Member::run)),
@@ -178,15 +179,18 @@ impl Site {
 
     pub(super) fn is_healthy(&self, voters: &[HostId], readers: &[HostId]) -> bool {
         let Some(first) = self.status(voters[0]) else { return false };
+        // RAFT-41: with autopilot, more than two voters are an odd number.
+        let is_even = voters.len() > 2 && voters.len().is_multiple_of(2);
+        let seats = voters.len() - usize::from(is_even && self.shared.lock().has_autopilot);
         let agrees = |status: Arc<Status>| {
-            let votes = |host: &HostId| {
-                let seat = self.status(*host).and_then(|status| status.seat);
+            let votes = |host: &&HostId| {
+                let seat = self.status(**host).and_then(|status| status.seat);
                 status.voters.iter().any(|voter| voter.linked && Some(voter.seat) == seat)
             };
             status.online
                 && (status.lineage, status.term) == (first.lineage, first.term)
-                && status.voters.len() == voters.len()
-                && voters.iter().all(votes)
+                && status.voters.len() == seats
+                && voters.iter().filter(votes).count() == seats
         };
         voters.iter().chain(readers).all(|host| self.status(*host).is_some_and(agrees))
     }

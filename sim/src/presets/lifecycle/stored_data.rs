@@ -27,9 +27,12 @@ pub(super) fn restore_apart(site: &mut Site) -> Result<(), Failure> {
     let target = restore_backup(site)?;
     // These have no clients, so that the ledger holds no write which is going to be discarded.
     let others = [(); 2].map(|()| site.spawn(Role::Foreign, true));
-    site.set_seeds(&[target, others[0], others[1]]);
     let heal = site.partition(&others);
-    site.start(&[target, others[0], others[1]])?;
+    // They would wait for the restored host if it were among their seeds (DISC-56).
+    site.set_seeds(&others);
+    site.start(&others)?;
+    site.set_seeds(&[target, others[0], others[1]]);
+    site.start(&[target])?;
     let member = site.member(others[0]);
     site.call("a write of the empty hosts", async move { member.writer().insert(0, 0).await })?;
     site.until("the second cluster", |site| site.is_healthy(&others, &[]))?;
