@@ -1,30 +1,33 @@
 //! The [`Datum`] trait: how values are serialized for streams, functions (RPC) and groups.
 
+mod canonical;
 mod cbor;
 mod field_hash;
 mod forward_macros;
 mod layout;
 mod ordered;
+mod round_trip;
 mod schema_probe;
 mod serializer_wrapper;
 mod stack_buffer;
 
-use std::any::Any;
+use std::any::{Any, type_name};
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{groups::Schema, ids::StreamId, internal::Layout};
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use self::cbor::Cbor;
 use self::field_hash::fields;
 pub(crate) use self::layout::layout_of;
+pub use self::{canonical::Canonical, cbor::Cbor};
 
 /// A type whose values can be sent between nodes.
 ///
 /// It is implemented for every `Serialize + DeserializeOwned + Send + 'static` type, using
 /// postcard. That encoding is compact and fast but has no field names, so both ends need the same
-/// type, and values with skipped fields are rejected. Use [`Cbor`] for types that evolve, or
-/// implement this trait by hand for another encoding.
+/// type. Values with skipped fields are rejected, and so are a `#[serde(other)]` variant and a variant
+/// that follows a `#[serde(skip)]` one. Use [`Cbor`] for types that evolve, or implement this trait
+/// by hand for another encoding.
 ///
 /// Encoding and decoding run in the caller's task, not in the event loop.
 #[diagnostic::on_unimplemented(
@@ -47,7 +50,7 @@ pub trait Datum: Sized + Send + 'static {
     /// when the type is renamed.
     #[must_use]
     fn derived_stream_id() -> StreamId {
-        core::any::type_name::<Self>().into()
+        type_name::<Self>().into()
     }
 
     /// A hash of the type's fields, to compare it with a type of the same name in another program.
@@ -143,6 +146,12 @@ pub trait Datum: Sized + Send + 'static {
         None
     }
 
+    /// Returns the form in which values are compared if their encodings differ.
+    #[doc(hidden)]
+    fn canonical(&self) -> Option<Canonical> {
+        None
+    }
+
     /// Advice that is appended to encoding and decoding errors.
     #[doc(hidden)]
     const ADVICE: &'static str = "";
@@ -177,11 +186,13 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn layout(root: &str) -> Layout {
-        layout::derive(root, |route, sample| schema_probe::run::<T>(route, None, sample))
+        layout::derive(type_name::<T>(), root, |route, sample| {
+            schema_probe::run::<T>(route, None, sample)
+        })
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {
-        stack_buffer::to_bytes(self)
+        stack_buffer::to_bytes(self).or_else(|_| round_trip::encode(self, stack_buffer::to_bytes))
     }
 
     #[inline]
@@ -201,7 +212,12 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     #[inline]
     fn encode_into(&self, into: &mut BytesMut) -> Result<(), postcard::Error> {
-        stack_buffer::encode(self, into)
+        let start = into.len();
+        stack_buffer::encode(self, into).or_else(|_| {
+            into.truncate(start);
+            round_trip::encode(self, stack_buffer::to_bytes)
+                .map(|bytes| into.extend_from_slice(&bytes))
+        })
     }
 
     fn encode_ordered(&self) -> Result<Bytes, postcard::Error> {
@@ -220,7 +236,11 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         cbor::with_text_forms(|| self.encode().ok())
     }
 
-    const ADVICE: &'static str = "; the default encoding does not support `skip_serializing_if`, `flatten`, `untagged`, `tag` or `serde_json::Value`: wrap such types in `Cbor<T>`";
+    fn canonical(&self) -> Option<Canonical> {
+        Canonical::of(self)
+    }
+
+    const ADVICE: &'static str = "; the default encoding does not support `skip_serializing_if`, `flatten`, `untagged`, `tag` or `serde_json::Value`: wrap such types in `Cbor<T>`. It also refuses a `serde(other)` variant and one after a `serde(skip)` variant, which must come last; `Cbor` refuses `Some(None)`, so use an enum for it";
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ fn fun_25_each_type_and_form_is_checked_also_in_local_calls() {
     for stats in [unary.stats(), streaming.stats(), upload.stats()] {
         assert_eq!((stats.served(), stats.failed()), (0, 0));
     }
-    let narrow = caller::<u32, u32, ()>(&b, "unary");
+    let narrow = caller::<u32, u32, u16>(&b, "unary");
     assert_eq!(sim.wait(narrow.call(7)).expect("the encoding is the same"), 7);
 }
 

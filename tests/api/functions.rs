@@ -249,7 +249,7 @@ async fn why_explains_failing_calls() -> anyhow::Result<()> {
     }
     drop(full);
     let other = serving.functions().handler().with_function_id("price");
-    let _other = other.serve(|text: String, _| async move { Ok::<_, ()>(text) })?;
+    let _other = other.serve(|narrow: u16, _| async move { Ok::<_, ()>(narrow) })?;
     let error = soon(price.call(u64::MAX)).await;
     let text = calling.why("price").await.to_string();
     assert!(text.contains("not of the function's type"), "{error:?}: {text}");

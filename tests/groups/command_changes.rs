@@ -30,9 +30,9 @@ trait Booking: Command {
 }
 
 macro_rules! commands {
-    ($($name:ident { $($variant:ident => $sign:literal),* })*) => {$(
+    ($($name:ident { $($variant:ident $(| $alias:literal)? => $sign:literal),* })*) => {$(
         #[derive(Clone, Serialize, Deserialize)]
-        enum $name { $($variant(i64)),* }
+        enum $name { $($(#[serde(alias = $alias)])? $variant(i64)),* }
 
         impl Booking for $name {
             fn cents(self) -> i64 {
@@ -47,7 +47,7 @@ commands! {
     Inserted { Charge => -1, Deposit => 1, Withdraw => -1 }
     Appended { Deposit => 1, Withdraw => -1, Charge => -1 }
     BeforeCharge { Deposit => 1, Withdraw => -1, Refund => 1, Charge => -1 }
-    Renamed { Credit => 1, Debit => -1 }
+    Renamed { Credit | "Deposit" => 1, Debit | "Withdraw" => -1 }
     RenamedAndSwapped { Debit => -1, Credit => 1 }
     NamesExchanged { Withdraw => 1, Deposit => -1 }
 }
@@ -187,7 +187,9 @@ async fn grp_85_a_rename_is_remembered() {
     let site = Site::new();
     site.run([First::Deposit(170)]).await;
     assert_eq!(site.run::<Renamed>([]).await, 170);
-    assert!(site.refusal::<RenamedAndSwapped>(1).await.contains("{ Credit, Debit }"));
+    assert!(
+        site.refusal::<RenamedAndSwapped>(1).await.contains("{ Credit|Deposit, Debit|Withdraw }")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -84,10 +84,10 @@ async fn an_encoding_error_does_not_wait_for_a_consumer() {
 fn str_25_both_ends_report_undecodable_items() -> anyhow::Result<()> {
     let mut sim = Cluster::empty(1);
     let [n0, n1] = sim.connected();
-    let (producer, mut consumer) = sim.wait(pair::<V1, V2>(&n0, &n1));
+    let (producer, mut consumer) = sim.wait(pair::<u64, u16>(&n0, &n1));
     let (mut theirs, mut ours) = (producer.events(), consumer.events());
     for id in 0..3 {
-        sim.wait(producer.send(V1 { id, name: "a".into() }))?;
+        sim.wait(producer.send(u64::MAX - id))?;
     }
     assert!(sim.wait(producer.flush()).is_ok());
     sim.assert_pending(Duration::from_secs(2), consumer.next());

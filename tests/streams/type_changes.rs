@@ -34,6 +34,7 @@ enum Inserted {
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Appended {
+    #[serde(alias = "Buy")]
     Purchase(u32),
     Sell(u32),
     Cancel(u32),

@@ -314,15 +314,15 @@ async fn a_datum_with_a_custom_encoding() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Two programs disagree about a type: the items are skipped, and the node lives on.
+/// Items that exceed the consumer's type: they are skipped, and the node lives on.
 #[tokio::test]
 async fn datums_that_cannot_be_decoded() -> anyhow::Result<()> {
     let [n0, n1] = nodes().await;
-    let producer = n0.streams().producer::<Vec<u8>>().with_stream_id("typed").build()?;
-    let mut consumer = n1.streams().consumer::<(u8, u8)>().with_stream_id("typed").build();
-    soon(producer.send(vec![1; 100])).await?;
-    soon(producer.send(vec![7])).await?;
-    assert_eq!(soon(consumer.next()).await, Some((1, 7)), "a decodable item still arrives");
+    let producer = n0.streams().producer::<u64>().with_stream_id("typed").build()?;
+    let mut consumer = n1.streams().consumer::<u16>().with_stream_id("typed").build();
+    soon(producer.send(u64::MAX)).await?;
+    soon(producer.send(7)).await?;
+    assert_eq!(soon(consumer.next()).await, Some(7), "a decodable item still arrives");
     Ok(())
 }
 

@@ -42,12 +42,12 @@ async fn blocked_sends_and_undecodable_items_are_logged_once() -> anyhow::Result
 
     // A thousand items that do not decode cause one line at each end.
     let texts = n0.streams().producer::<Data1>().with_stream_id("texts").build()?;
-    let mut numbers = n1.streams().consumer::<(Data2, Data2)>().with_stream_id("texts").build();
+    let mut dates = n1.streams().consumer::<chrono::NaiveDate>().with_stream_id("texts").build();
     soon(texts.when().subscribed()).await;
     for _ in 0..1_000 {
-        texts.send(Data1("no number".into())).await?;
+        texts.send(Data1("no date".into())).await?;
     }
-    let reader = tokio::spawn(async move { numbers.next().await });
+    let reader = tokio::spawn(async move { dates.next().await });
     eventually(|| texts.missed() == 1_000).await;
     assert_eq!(lines("cannot decode an item as"), 1);
     assert_eq!(lines("a consumer cannot decode our items"), 1);

@@ -52,10 +52,10 @@ async fn mismatched_types() {
 async fn mismatched_types_under_one_id() {
     let (host, till, stock) = shop().await;
     let producer = till.streams().producer().with_stream_id("orders").build().unwrap();
-    let mut consumer = stock.streams().consumer::<String>().with_stream_id("orders").build();
+    let mut consumer = stock.streams().consumer::<u16>().with_stream_id("orders").build();
     tokio::spawn(async move { consumer.next().await });
-    soon(producer.send(Order(77))).await.unwrap();
-    host.expect_output("why orders", 1, &["type mismatch", "cannot be decoded as `String`"]).await;
+    soon(producer.send(Order(77_000))).await.unwrap();
+    host.expect_output("why orders", 1, &["type mismatch", "cannot be decoded as `u16`"]).await;
 }
 
 #[tokio::test]

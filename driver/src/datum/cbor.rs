@@ -13,7 +13,11 @@ use serde::{
     ser::Error as _,
 };
 
-use super::{schema_probe, serializer_wrapper::readable};
+use super::{
+    round_trip, schema_probe,
+    serializer_wrapper::{CBOR, Part, TEXT_FORMS},
+    stack_buffer,
+};
 
 /// The CBOR tag in front of a value that was written [with text forms](with_text_forms).
 const TEXT_FORMS_TAG: &[u8] = b"\xdamosk";
@@ -32,6 +36,9 @@ thread_local! {
 ///
 /// Inside a `tag`, `untagged` or `flatten` type, a field with separate text and binary forms, such
 /// as an `IpAddr`, works only in a collection's value.
+///
+/// CBOR writes `Some(None)` and `Some(Value::Null)` like `None`. A write of such a value fails,
+/// unless the field's `deserialize_with` restores it. Use an enum instead.
 ///
 /// ```
 /// use mosaik::Cbor;
@@ -84,13 +91,17 @@ impl<T: Serialize> Serialize for Cbor<T> {
             return self.0.serialize(serializer);
         }
         let mut bytes = Vec::new();
-        let written = if USES_TEXT_FORMS.get() {
-            bytes.extend_from_slice(TEXT_FORMS_TAG);
-            ciborium::into_writer(&TextForms(&self.0), &mut bytes)
-        } else {
-            ciborium::into_writer(&self.0, &mut bytes)
-        };
+        let (written, is_doubtful) = round_trip::watch_nulls(|| {
+            if USES_TEXT_FORMS.get() {
+                bytes.extend_from_slice(TEXT_FORMS_TAG);
+                return ciborium::into_writer(&Part::<_, TEXT_FORMS>(&self.0), &mut bytes);
+            }
+            ciborium::into_writer(&Part::<_, CBOR>(&self.0), &mut bytes)
+        });
         written.map_err(S::Error::custom)?;
+        if is_doubtful && stack_buffer::is_own::<S>() {
+            return Err(S::Error::custom("`Some(None)` may be read as `None`"));
+        }
         serializer.serialize_bytes(&bytes)
     }
 }
@@ -127,20 +138,18 @@ pub(super) fn with_text_forms<R>(encode: impl FnOnce() -> R) -> R {
     encode()
 }
 
-/// Writes the human-readable form of a value.
-struct TextForms<'a, T>(&'a T);
-
-impl<T: Serialize> Serialize for TextForms<'_, T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(readable(serializer))
-    }
-}
-
-/// Reads what [`TextForms`] has written, by passing all of it through serde's buffer.
+/// Reads a value that was written with text forms, by passing all of it through serde's buffer.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Buffered<T> {
     Value(T),
+}
+
+/// ciborium fails on borrowed text or bytes, such as a nested `Cbor`, that exceed its buffer.
+fn read<T: DeserializeOwned, E: serde::de::Error>(bytes: &mut &[u8]) -> Result<T, E> {
+    let len = bytes.len();
+    let buffer: &mut [u8] = if len <= 4_096 { &mut [0; 4_096] } else { &mut vec![0; len] };
+    ciborium::de::from_reader_with_buffer(bytes, buffer).map_err(E::custom)
 }
 
 /// The visitor that decodes a value from its CBOR bytes.
@@ -156,10 +165,10 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for CborVisitor<T> {
     fn visit_bytes<E: serde::de::Error>(self, mut bytes: &[u8]) -> Result<T, E> {
         let value = if let Some(rest) = bytes.strip_prefix(TEXT_FORMS_TAG) {
             bytes = rest;
-            let Buffered::Value(value) = ciborium::from_reader(&mut bytes).map_err(E::custom)?;
+            let Buffered::Value(value) = read(&mut bytes)?;
             value
         } else {
-            ciborium::from_reader(&mut bytes).map_err(E::custom)?
+            read(&mut bytes)?
         };
         if bytes.is_empty() {
             Ok(value)

@@ -59,15 +59,16 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The default, and then values for times, dates, URLs, decimals and UUIDs.
+    /// The default, and then values for times, dates, URLs, decimals, versions and UUIDs.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        const TEXTS: [&str; 7] = [
+        const TEXTS: [&str; 8] = [
             "1970-01-01T00:00:00Z",
             "1970-01-01T00:00:00",
             "1970-01-01",
             "00:00:00",
             "http://a/",
             "1",
+            "1.0.0",
             "00000000-0000-0000-0000-000000000000",
         ];
         let with =

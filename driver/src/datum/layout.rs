@@ -48,19 +48,41 @@ struct Pending {
     outer: Vec<&'static str>,
 }
 
-/// Describes a type breadth first. `run` finds the part at the end of a route.
-pub(super) fn derive(root: &str, run: fn(&[usize], Sample) -> Option<Found>) -> Layout {
+/// Describes a type. `run` finds the part at the end of a route.
+pub(super) fn derive(name: &str, root: &str, run: fn(&[usize], Sample) -> Option<Found>) -> Layout {
     // An element of a tuple is reached only through values for those before it.
     let probe = |route: &[usize]| Sample::all().find_map(|sample| run(route, sample));
+    // Nodes of 0.1.7 compare nothing after a short array that lacks elements, so all are listed if they fit.
+    let schema = describe(root, &probe, false).or_else(|_| describe(root, &probe, true));
+    Layout::new(schema.unwrap_or_else(|cut| {
+        tracing::warn!(name, "the type is too large to compare all of it; wrap parts in `Cbor`");
+        cut
+    }))
+}
+
+/// Describes a type breadth first. The error has as much as fits. If `is_compact`, each array is
+/// described by one element.
+fn describe(
+    root: &str,
+    probe: &dyn Fn(&[usize]) -> Option<Found>,
+    is_compact: bool,
+) -> Result<Schema, Schema> {
     let mut schema = Schema::default();
-    let first = |found| Pending { path: root.into(), route: Vec::new(), found, outer: Vec::new() };
-    let mut pending = VecDeque::from_iter(probe(&[]).map(first));
+    let Some(found) = probe(&[]) else { return Ok(schema) };
+    schema.insert(format!("{root}{}", Layout::STRICT), Shape::Other(String::new()));
+    let first = Pending { path: root.into(), route: Vec::new(), found, outer: Vec::new() };
+    let mut pending = VecDeque::from([first]);
     for _ in 0..PATHS {
         let Some(Pending { path, route, found, mut outer }) = pending.pop_front() else { break };
         let child_route = |index| [&route[..], &[index]].concat();
-        let (shape, children) = children(&found, |index| probe(&child_route(index)));
-        if !schema.insert(path.clone(), shape) {
-            break;
+        let (shape, mut children) = children(&found, |index| probe(&child_route(index)));
+        let note = note(&shape, &children);
+        if is_compact && note.is_none() && is_positional(&shape) {
+            children.truncate(1);
+        }
+        let note = note.map(|names| (format!("{path}{}", Layout::NOTE), Shape::Enum(names)));
+        if !note.into_iter().chain([(path.clone(), shape)]).all(|(at, it)| schema.insert(at, it)) {
+            return Err(schema);
         }
         // A recursive type is described once.
         if outer.contains(&found.visitor) {
@@ -76,7 +98,28 @@ pub(super) fn derive(root: &str, run: fn(&[usize], Sample) -> Option<Found>) -> 
             })
         }));
     }
-    Layout::new(schema)
+    if pending.is_empty() { Ok(schema) } else { Err(schema) }
+}
+
+/// Returns the [note](Layout::NOTE) of a part, if it has one.
+fn note(shape: &Shape, children: &[Child]) -> Option<Vec<String>> {
+    if let Shape::Enum(names) = shape {
+        return Some(vec![children.get(names.len())?.segment["::".len()..].into()]);
+    }
+    let kind = |child: &Child| child.found.as_ref().map(|it| (it.origin.element, it.visitor));
+    let is_array = is_positional(shape) && children.iter().all(|it| kind(it) == kind(&children[0]));
+    let has_elements = is_positional(shape) || *shape == Shape::Other("map".into());
+    let name = |child| without_modules(kind(child).unwrap_or_default().0);
+    (has_elements && !is_array).then(|| children.iter().map(name).collect())
+}
+
+fn is_positional(shape: &Shape) -> bool {
+    matches!(shape, Shape::Other(kind) if kind.starts_with("tuple"))
+}
+
+fn without_modules(path: &str) -> String {
+    let words = path.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_');
+    words.filter(|word| !word.ends_with(':')).collect()
 }
 
 struct Child {
@@ -92,8 +135,8 @@ fn children(parent: &Found, probe: impl Fn(usize) -> Option<Found>) -> (Shape, V
     if parent.shape == Shape::Other("Cbor".into()) {
         return (parent.shape.clone(), Vec::new());
     }
-    let key = |found: &Option<Found>| found.as_ref()?.key;
-    // Only `serde(other)` accepts a name beyond the list. New variants are meant to go before it.
+    let key = |found: &Option<Found>| found.as_ref()?.origin.key;
+    // Only `serde(other)` accepts a name beyond the list.
     let other = is_enum.then(|| key(&probe(parent.children.len()))).flatten();
     let prefix = if is_enum { "::" } else { "." };
     let mut children = Vec::<Child>::new();
@@ -101,7 +144,6 @@ fn children(parent: &Found, probe: impl Fn(usize) -> Option<Found>) -> (Shape, V
         let found = probe(index);
         let key_here = key(&found).filter(|_| is_enum || parent.is_struct);
         match children.last_mut() {
-            _ if other.is_some() && key_here == other => {}
             // Serde lists aliases beside their names, although they have no position of their own.
             Some(last) if key_here.is_some() && key(&last.found) == key_here => {
                 last.segment = format!("{}|{}", last.segment, &segment[prefix.len()..]);
@@ -109,7 +151,8 @@ fn children(parent: &Found, probe: impl Fn(usize) -> Option<Found>) -> (Shape, V
             _ => children.push(Child { segment: segment.clone(), index, found }),
         }
     }
-    let names = || children.iter().map(|child| child.segment[prefix.len()..].into()).collect();
+    let listed = children.iter().filter(|child| other.is_none() || key(&child.found) != other);
+    let names = || listed.map(|child| child.segment[prefix.len()..].into()).collect();
     let shape = match parent.shape {
         Shape::Enum(_) => Shape::Enum(names()),
         _ if parent.is_struct => Shape::Fields { names: names(), required: Vec::new() },

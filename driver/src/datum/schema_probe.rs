@@ -91,8 +91,8 @@ fn run_with(
     deserialize: fn(Probe<'_>) -> bool,
 ) -> Option<Found> {
     let mut found = None;
-    let probe =
-        Probe { route, found: &mut found, depth: 0, cbor: false, omitted, sample, key: None };
+    let origin = Origin::default();
+    let probe = Probe { route, found: &mut found, depth: 0, cbor: false, omitted, sample, origin };
     // A run always ends in an error. A panic leaves its path undescribed.
     let _ = TypeProbe.catch(|| deserialize(probe));
     found
@@ -107,10 +107,18 @@ pub(super) struct Found {
     pub(super) visitor: &'static str,
     /// True for a struct with named fields.
     pub(super) is_struct: bool,
-    /// Identifies the last field or variant on the route. Its aliases have the same key.
-    pub(super) key: Option<u64>,
+    pub(super) origin: Origin,
     /// True if a struct in CBOR decoded from placeholders for all fields but the omitted one.
     decodes: bool,
+}
+
+/// What the way to a part has shown about it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Origin {
+    /// Identifies the last field or variant on the route. Its aliases have the same key.
+    pub(super) key: Option<u64>,
+    /// The Rust type of the last element of a tuple, sequence or map on the route.
+    pub(super) element: &'static str,
 }
 
 /// A deserializer that follows `route`, the index of the part to enter at each level.
@@ -124,8 +132,7 @@ struct Probe<'a> {
     omitted: Option<usize>,
     /// For the elements of a tuple or map that precede the one on the route.
     sample: Sample,
-    /// See [`Found::key`].
-    key: Option<u64>,
+    origin: Origin,
 }
 
 impl<'a> Probe<'a> {
@@ -146,8 +153,8 @@ impl<'a> Probe<'a> {
 
     fn record(self, shape: Shape, children: Vec<String>, visitor: &'static str) -> &'a mut Found {
         let is_struct = matches!(&shape, Shape::Other(text) if text.starts_with(STRUCT));
-        let key = self.key;
-        self.found.insert(Found { shape, children, visitor, is_struct, key, decodes: false })
+        let origin = self.origin;
+        self.found.insert(Found { shape, children, visitor, is_struct, origin, decodes: false })
     }
 
     fn deeper(self) -> Result<Self, Stop> {
@@ -327,7 +334,9 @@ impl<'a> Parts<'a> {
             self.before = before;
             return placeholder(seed, self.probe.as_ref().ok_or(Stop)?.sample);
         }
-        seed.deserialize(self.probe.take().ok_or(Stop)?)
+        let mut probe = self.probe.take().ok_or(Stop)?;
+        probe.origin.element = type_name::<T::Value>();
+        seed.deserialize(probe)
     }
 }
 
@@ -392,7 +401,7 @@ impl Named<'_> {
         hash(&mut hasher);
         if let Some(probe) = &mut self.1 {
             // Only the identifiers of serde's derive are known to be enums with one variant per position.
-            probe.key = identifier.ends_with("::__Field").then(|| hasher.finish());
+            probe.origin.key = identifier.ends_with("::__Field").then(|| hasher.finish());
         }
     }
 }

@@ -1,8 +1,6 @@
-//! A serializer wrapper that forwards every call at no run-time cost, except for one of two changes.
-//!
-//! postcard writes no field names, so a reader cannot detect that `skip_serializing_if` omitted a
-//! field: it fails or decodes wrong values. [`strict`] therefore fails on a skipped field.
-//! [`readable`] makes a binary format ask for the text forms of values, such as addresses.
+//! A serializer wrapper that forwards every call, except for the changes of its mode.
+
+use std::{any::type_name, marker::PhantomData};
 
 use serde::{
     Serialize, Serializer,
@@ -12,27 +10,43 @@ use serde::{
     },
 };
 
-/// Returns a serializer that fails on skipped fields.
-#[inline]
-pub(super) const fn strict<S>(serializer: S) -> Wrapper<S, false> {
-    Wrapper(serializer)
-}
+use super::round_trip;
 
-/// Returns a serializer that is human-readable.
-pub(super) const fn readable<S>(serializer: S) -> Wrapper<S, true> {
-    Wrapper(serializer)
-}
+/// For postcard, which writes no names. A reader cannot detect an omitted field or a shifted
+/// variant, so this fails on the former and has the latter [checked](round_trip).
+pub(super) const PLAIN: u8 = 0;
+/// For CBOR, in which `Some` leaves no trace. This has a `Some(None)` [checked](round_trip).
+pub(super) const CBOR: u8 = 1;
+/// Like [`CBOR`], but asks for the text forms of values, such as addresses.
+pub(super) const TEXT_FORMS: u8 = 2;
+/// For the [canonical form](super::canonical). This marks each `Some` and each hash container.
+pub(super) const CANONICAL: u8 = 3;
 
-/// Wraps a serializer or one of its compound serializers.
-pub(super) struct Wrapper<S, const READABLE: bool>(S);
+/// The name of the variant that wraps the members of a hash container.
+pub(super) const UNORDERED: &str = "\0unordered";
 
-/// Wraps a nested value, so that it is serialized with [`Wrapper`] too.
-struct Part<'a, T: ?Sized, const READABLE: bool>(&'a T);
+/// Wraps a serializer for a value of type `Of`, or one of its compound serializers.
+struct Wrapper<S, Of, const MODE: u8>(S, PhantomData<Of>);
 
-impl<T: ?Sized + Serialize, const READABLE: bool> Serialize for Part<'_, T, READABLE> {
+/// Wraps a value, so that it and all its parts are serialized with [`Wrapper`].
+pub(super) struct Part<T, const MODE: u8>(pub(super) T);
+
+impl<T: Serialize, const MODE: u8> Serialize for Part<T, MODE> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(Wrapper::<S, READABLE>(serializer))
+        self.0.serialize(Wrapper::<S, T, MODE>(serializer, PhantomData))
+    }
+}
+
+impl<S: Serializer, Of, const MODE: u8> Wrapper<S, Of, MODE> {
+    /// Returns the index to write for a variant.
+    #[inline]
+    fn index(index: u32, variant: &'static str) -> Result<u32, S::Error> {
+        if MODE != PLAIN {
+            return Ok(index);
+        }
+        round_trip::on_variant((type_name::<Of>(), variant, index))
+            .ok_or_else(|| S::Error::custom("the variant is not checked yet"))
     }
 }
 
@@ -50,26 +64,27 @@ macro_rules! plain {
 
 /// Forwards the methods that start a compound value.
 macro_rules! compound {
-    ($($method:ident($($arg:ident: $type:ty),*) -> $compound:ident;)*) => {
+    ($($method:ident($($arg:ident: $type:ty),*) -> $compound:ident $(, $index:ident of $variant:ident)?;)*) => {
         $(
             #[inline]
             fn $method(self, $($arg: $type),*) -> Result<Self::$compound, S::Error> {
-                self.0.$method($($arg),*).map(Wrapper)
+                $(let $index = Self::index($index, $variant)?;)?
+                self.0.$method($($arg),*).map(|compound| Wrapper(compound, PhantomData))
             }
         )*
     };
 }
 
-impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
+impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
     type Ok = S::Ok;
     type Error = S::Error;
-    type SerializeSeq = Wrapper<S::SerializeSeq, READABLE>;
-    type SerializeTuple = Wrapper<S::SerializeTuple, READABLE>;
-    type SerializeTupleStruct = Wrapper<S::SerializeTupleStruct, READABLE>;
-    type SerializeTupleVariant = Wrapper<S::SerializeTupleVariant, READABLE>;
-    type SerializeMap = Wrapper<S::SerializeMap, READABLE>;
-    type SerializeStruct = Wrapper<S::SerializeStruct, READABLE>;
-    type SerializeStructVariant = Wrapper<S::SerializeStructVariant, READABLE>;
+    type SerializeSeq = Wrapper<S::SerializeSeq, (), MODE>;
+    type SerializeTuple = Wrapper<S::SerializeTuple, (), MODE>;
+    type SerializeTupleStruct = Wrapper<S::SerializeTupleStruct, (), MODE>;
+    type SerializeTupleVariant = Wrapper<S::SerializeTupleVariant, (), MODE>;
+    type SerializeMap = Wrapper<S::SerializeMap, (), MODE>;
+    type SerializeStruct = Wrapper<S::SerializeStruct, (), MODE>;
+    type SerializeStructVariant = Wrapper<S::SerializeStructVariant, (), MODE>;
 
     plain! {
         serialize_bool(value: bool);
@@ -91,7 +106,6 @@ impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
         serialize_none();
         serialize_unit();
         serialize_unit_struct(name: &'static str);
-        serialize_unit_variant(name: &'static str, index: u32, variant: &'static str);
     }
 
     compound! {
@@ -100,17 +114,33 @@ impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
         serialize_tuple_struct(name: &'static str, length: usize) -> SerializeTupleStruct;
         serialize_tuple_variant(
             name: &'static str, index: u32, variant: &'static str, length: usize
-        ) -> SerializeTupleVariant;
+        ) -> SerializeTupleVariant, index of variant;
         serialize_map(length: Option<usize>) -> SerializeMap;
         serialize_struct(name: &'static str, length: usize) -> SerializeStruct;
         serialize_struct_variant(
             name: &'static str, index: u32, variant: &'static str, length: usize
-        ) -> SerializeStructVariant;
+        ) -> SerializeStructVariant, index of variant;
     }
 
     #[inline]
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<S::Ok, S::Error> {
-        self.0.serialize_some(&Part::<T, READABLE>(value))
+        if const { MODE == CANONICAL } {
+            return self.0.serialize_newtype_variant("", 0, "Some", &Part::<_, MODE>(value));
+        }
+        if const { MODE != PLAIN } && is_null(value) {
+            round_trip::on_inner_null();
+        }
+        self.0.serialize_some(&Part::<_, MODE>(value))
+    }
+
+    #[inline]
+    fn serialize_unit_variant(
+        self,
+        name: &'static str,
+        index: u32,
+        variant: &'static str,
+    ) -> Result<S::Ok, S::Error> {
+        self.0.serialize_unit_variant(name, Self::index(index, variant)?, variant)
     }
 
     #[inline]
@@ -119,7 +149,7 @@ impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
         name: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.0.serialize_newtype_struct(name, &Part::<T, READABLE>(value))
+        self.0.serialize_newtype_struct(name, &Part::<_, MODE>(value))
     }
 
     #[inline]
@@ -130,7 +160,29 @@ impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
         variant: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.0.serialize_newtype_variant(name, index, variant, &Part::<T, READABLE>(value))
+        let index = Self::index(index, variant)?;
+        self.0.serialize_newtype_variant(name, index, variant, &Part::<_, MODE>(value))
+    }
+
+    #[inline]
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<S::Ok, S::Error> {
+        let parts = items.into_iter().map(Part::<_, MODE>);
+        if const { MODE == CANONICAL } && is_hashed::<I>() {
+            return self.0.serialize_newtype_variant("", 0, UNORDERED, &Vec::from_iter(parts));
+        }
+        self.0.collect_seq(parts)
+    }
+
+    #[inline]
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(
+        self,
+        pairs: I,
+    ) -> Result<S::Ok, S::Error> {
+        let parts = pairs.into_iter().map(|(k, v)| (Part::<_, MODE>(k), Part::<_, MODE>(v)));
+        if const { MODE == CANONICAL } && is_hashed::<I>() {
+            return self.0.serialize_newtype_variant("", 0, UNORDERED, &Vec::from_iter(parts));
+        }
+        self.0.collect_map(parts)
     }
 
     #[inline]
@@ -140,21 +192,34 @@ impl<S: Serializer, const READABLE: bool> Serializer for Wrapper<S, READABLE> {
 
     #[inline]
     fn is_human_readable(&self) -> bool {
-        READABLE || self.0.is_human_readable()
+        // A `Cbor` then passes its content on, instead of its bytes.
+        matches!(MODE, TEXT_FORMS | CANONICAL)
     }
+}
+
+/// Only the name of its type tells a hash set from a list.
+fn is_hashed<T>() -> bool {
+    let path = type_name::<T>().split('<').next().unwrap_or_default();
+    path.ends_with("HashSet") || path.ends_with("HashMap")
+}
+
+/// Returns true if the value is `null` in CBOR. Any longer value fails at its second byte.
+fn is_null<T: ?Sized + Serialize>(value: &T) -> bool {
+    let mut first = [0];
+    ciborium::into_writer(value, &mut first[..]).is_ok() && first == [0xf6]
 }
 
 /// Implements the compound serializers for sequences and tuples.
 macro_rules! row {
     ($($compound:ident::$method:ident;)*) => {
         $(
-            impl<S: $compound, const READABLE: bool> $compound for Wrapper<S, READABLE> {
+            impl<S: $compound, const MODE: u8> $compound for Wrapper<S, (), MODE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
                 #[inline]
                 fn $method<T: ?Sized + Serialize>(&mut self, part: &T) -> Result<(), S::Error> {
-                    self.0.$method(&Part::<T, READABLE>(part))
+                    self.0.$method(&Part::<_, MODE>(part))
                 }
 
                 #[inline]
@@ -177,7 +242,7 @@ row! {
 macro_rules! named {
     ($($compound:ident;)*) => {
         $(
-            impl<S: $compound, const READABLE: bool> $compound for Wrapper<S, READABLE> {
+            impl<S: $compound, const MODE: u8> $compound for Wrapper<S, (), MODE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
@@ -187,12 +252,12 @@ macro_rules! named {
                     name: &'static str,
                     part: &T,
                 ) -> Result<(), S::Error> {
-                    self.0.serialize_field(name, &Part::<T, READABLE>(part))
+                    self.0.serialize_field(name, &Part::<_, MODE>(part))
                 }
 
                 #[cold]
                 fn skip_field(&mut self, name: &'static str) -> Result<(), S::Error> {
-                    if READABLE {
+                    if MODE != PLAIN {
                         return self.0.skip_field(name);
                     }
                     Err(S::Error::custom(format_args!("the field `{name}` is skipped, which this encoding does not support")))
@@ -212,18 +277,18 @@ named! {
     SerializeStructVariant;
 }
 
-impl<S: SerializeMap, const READABLE: bool> SerializeMap for Wrapper<S, READABLE> {
+impl<S: SerializeMap, const MODE: u8> SerializeMap for Wrapper<S, (), MODE> {
     type Ok = S::Ok;
     type Error = S::Error;
 
     #[inline]
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), S::Error> {
-        self.0.serialize_key(&Part::<T, READABLE>(key))
+        self.0.serialize_key(&Part::<_, MODE>(key))
     }
 
     #[inline]
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), S::Error> {
-        self.0.serialize_value(&Part::<T, READABLE>(value))
+        self.0.serialize_value(&Part::<_, MODE>(value))
     }
 
     #[inline]

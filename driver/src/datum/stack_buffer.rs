@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
-use super::serializer_wrapper::strict;
+use super::serializer_wrapper::{PLAIN, Part};
 
 /// The size of the stack buffer: small enough to be copied inline, without calling `memcpy`.
 const STAGE: usize = 64;
@@ -46,8 +46,13 @@ fn serialize<T: Serialize>(
     into: &mut BytesMut,
 ) -> postcard::Result<usize> {
     let mut serializer = postcard::Serializer { output: Staged { stage, at: 0, into } };
-    value.serialize(strict(&mut serializer))?;
+    Part::<_, PLAIN>(value).serialize(&mut serializer)?;
     Ok(serializer.output.at)
+}
+
+/// Returns true for the serializer of this module, whose failures lead to a round trip.
+pub(super) fn is_own<S>() -> bool {
+    std::any::type_name::<S>().contains(module_path!())
 }
 
 struct Staged<'a> {

@@ -1,10 +1,11 @@
-//! Finds the changes of a type after which the default encoding reads one value as another (WIRE-09).
+//! The structure of a type by position, and the changes of it that peers refuse (WIRE-09).
 //!
-//! That encoding has no names: it writes fields one after the other, and a variant as its position.
-//! So both types are flattened into the sequences of parts that are written, and compared by position.
-//! Structs, tuples and newtypes leave no trace in such a sequence.
+//! Two layouts that are both marked as strict are compared by [`strict`]. This file has the rule for
+//! a layout without that mark, which stored logs keep: both types are flattened into the sequences
+//! of parts that are written, and only a moved name or a number with another encoding is refused.
 
 pub(crate) mod history;
+mod strict;
 
 use alloc::{format, string::String, vec::Vec};
 use core::{fmt, ops::Range};
@@ -23,6 +24,7 @@ const TUPLE_MAX: usize = 16;
 ///
 /// Unlike in the schema of a collection, every struct is a [`Shape::Fields`], a name is joined with
 /// its aliases by `|`, and neither the content of a `Cbor` nor a variant with `serde(other)` is listed.
+/// A strict layout also has the paths [`STRICT`](Self::STRICT) and [`NOTE`](Self::NOTE).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout(Schema);
 
@@ -35,6 +37,12 @@ pub struct Misreading {
 }
 
 impl Layout {
+    /// Follows the root in the path that marks a layout as strict.
+    pub const STRICT: &str = "!";
+    /// Follows the path of an enum to list its `serde(other)` variant, and that of a tuple or map to
+    /// list the Rust types of its elements. A tuple without it is an array.
+    pub const NOTE: &str = "#";
+
     /// Wraps a schema that has one root, and follows the conventions of a layout.
     #[must_use]
     pub const fn new(schema: Schema) -> Self {
@@ -47,10 +55,12 @@ impl Layout {
         self.0.shapes.is_empty()
     }
 
-    /// WIRE-09: finds a name that has moved, or a number with another encoding. The result is the same
-    /// in both directions.
+    /// WIRE-09: finds a change after which a value may be read as another one.
     #[must_use]
     pub fn misreading(&self, theirs: &Self) -> Option<Misreading> {
+        if self.0.is_strict() && theirs.0.is_strict() {
+            return strict::compare(&self.0, &theirs.0).err();
+        }
         self.compare(theirs).err()
     }
 
@@ -58,12 +68,14 @@ impl Layout {
     /// This layout can then stand for both.
     #[must_use]
     pub fn covers(&self, earlier: &Self) -> bool {
-        earlier.is_empty() || !self.is_empty() && self.compare(earlier) == Ok(Coverage::Whole)
+        let keeps_rule =
+            !earlier.0.is_strict() || self.0.is_strict() && self.misreading(earlier).is_none();
+        let is_whole = || self.compare(earlier) == Ok(Coverage::Whole);
+        earlier.is_empty() || !self.is_empty() && keeps_rule && is_whole()
     }
 
     fn compare(&self, theirs: &Self) -> Result<Coverage, Misreading> {
-        // The root is a prefix of every other path.
-        let root = |layout: &Self| Vec::from_iter(layout.0.shapes.keys().next().cloned());
+        let root = |layout: &Self| Vec::from_iter(layout.0.root().cloned());
         let mut comparison = Comparison {
             ours: &self.0,
             theirs: &theirs.0,
@@ -72,6 +84,28 @@ impl Layout {
         };
         comparison.sequences(root(self), root(theirs), 0)?;
         Ok(comparison.coverage)
+    }
+}
+
+impl Schema {
+    /// The root is a prefix of every other path.
+    fn root(&self) -> Option<&String> {
+        self.shapes.keys().next()
+    }
+
+    fn is_strict(&self) -> bool {
+        self.root().is_some_and(|it| self.shapes.contains_key(&format!("{it}{}", Layout::STRICT)))
+    }
+
+    fn note(&self, path: &str) -> &[String] {
+        let note = self.shapes.get(&format!("{path}{}", Layout::NOTE));
+        if let Some(Shape::Enum(names)) = note { names } else { &[] }
+    }
+
+    /// Returns the path that describes an element of a tuple or an array.
+    fn element(&self, path: &str, at: usize, len: usize) -> String {
+        let is_array = len > TUPLE_MAX || self.is_strict() && self.note(path).is_empty();
+        format!("{path}.{}", if is_array { 0 } else { at })
     }
 }
 
@@ -163,7 +197,7 @@ impl Comparison<'_> {
                 if (a == "option") != (b == "option") {
                     return Ok(());
                 }
-                self.sequences(ours.content(a), theirs.content(b), depth)
+                self.sequences(content(&ours.path, a), content(&theirs.path, b), depth)
             }
             _ => {
                 self.coverage = Coverage::Partial;
@@ -218,8 +252,7 @@ impl<'a> Flat<'a> {
                     if *steps_left == 0 {
                         return self.parts.push(Part { path, shape: None });
                     }
-                    let element = format!("{path}.{}", if len > TUPLE_MAX { 0 } else { at });
-                    self.add(schema, element, depth + 1, steps_left);
+                    self.add(schema, schema.element(&path, at, len), depth + 1, steps_left);
                 }
             }
             Some(shape @ Shape::Fields { names, .. }) if spend(steps_left, count(names)) => {
@@ -306,17 +339,15 @@ impl Struct<'_> {
     }
 }
 
-impl Part<'_> {
-    /// The paths of what follows the flag of an option or the length of a collection.
-    fn content(&self, kind: &str) -> Vec<String> {
-        let suffixes: &[&str] = match kind {
-            "option" => &["?"],
-            "sequence" => &["[]"],
-            "map" => &["[key]", "[value]"],
-            _ => &[],
-        };
-        suffixes.iter().map(|suffix| format!("{}{suffix}", self.path)).collect()
-    }
+/// The paths of what follows the flag of an option or the length of a collection.
+fn content(path: &str, kind: &str) -> Vec<String> {
+    let suffixes: &[&str] = match kind {
+        "option" => &["?"],
+        "sequence" => &["[]"],
+        "map" => &["[key]", "[value]"],
+        _ => &[],
+    };
+    suffixes.iter().map(|suffix| format!("{path}{suffix}")).collect()
 }
 
 fn has_moved_variant(ours: &[String], theirs: &[String], steps_left: &mut usize) -> bool {

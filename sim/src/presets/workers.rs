@@ -3,6 +3,7 @@
 
 use std::{
     fmt,
+    num::NonZeroU8,
     pin::pin,
     sync::{
         Arc, Mutex,
@@ -258,8 +259,8 @@ async fn produce(host: Host, network: &Network, ledger: Arc<Ledger>) {
     let producer = producer.build().expect("no other producer");
     let mut jobs = 0;
     while !ledger.calm.load(Ordering::SeqCst) {
-        // Workers read the second field as a `bool`.
-        let flag = if ledger.kind(jobs) == Kind::Undecodable { 2 } else { 0 };
+        // Workers read the second field as a `NonZeroU8`.
+        let flag = if ledger.kind(jobs) == Kind::Undecodable { 0 } else { 1 };
         producer.send((jobs, flag)).await.expect("the node is running");
         jobs += 1;
         host.sleep(ledger.every).await;
@@ -276,7 +277,7 @@ async fn produce(host: Host, network: &Network, ledger: Arc<Ledger>) {
 
 /// Processes jobs until shutdown. It abandons the first delivery of some jobs.
 async fn do_jobs(host: Host, network: &Network, ledger: Arc<Ledger>) {
-    let worker = network.streams().consumer::<(u64, bool)>().with_stream_id("jobs");
+    let worker = network.streams().consumer::<(u64, NonZeroU8)>().with_stream_id("jobs");
     let worker = worker.shared("workers");
     let mut worker =
         if ledger.bad_jobs { worker.with_ack_timeout(ACK_TIMEOUT) } else { worker }.build();

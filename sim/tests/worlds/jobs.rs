@@ -102,7 +102,7 @@ impl Node {
 
     /// A worker that can decode only the jobs 0 and 1.
     async fn work_outdated(self) {
-        let consumer = self.network.streams().consumer::<bool>().with_stream_id("jobs");
+        let consumer = self.network.streams().consumer::<Small>().with_stream_id("jobs");
         let mut worker = consumer.shared("workers").build();
         let (mut events, node) = (worker.events(), self.clone());
         self.host.spawn(async move {
@@ -113,8 +113,21 @@ impl Node {
             }
         });
         while let Some(job) = worker.next().await {
-            self.note(|seen| seen.done.push(job.confirm().into()));
+            self.note(|seen| seen.done.push(job.confirm().0));
         }
+    }
+}
+
+/// Has the layout of a `u8`, but only the values 0 and 1.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(try_from = "u8")]
+struct Small(u8);
+
+impl TryFrom<u8> for Small {
+    type Error = &'static str;
+
+    fn try_from(job: u8) -> Result<Self, Self::Error> {
+        if job < 2 { Ok(Self(job)) } else { Err("an unknown job") }
     }
 }
 

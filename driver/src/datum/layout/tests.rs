@@ -4,6 +4,7 @@ mod generated;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use mosaik_proto::wire;
 use serde::{Deserialize, Serialize};
 
 use super::*;
@@ -21,13 +22,26 @@ fn plain<T: Datum>() -> Arc<Layout> {
     layout_of::<T>("item")
 }
 
+/// Returns the layout without the paths that make it strict, as old logs have it.
+fn unmarked(layout: &Layout) -> Layout {
+    let (mut shapes, bytes): (BTreeMap<String, Shape>, usize) =
+        wire::decode(&wire::encode(layout)).unwrap();
+    shapes.retain(|path, _| !path.ends_with(Layout::STRICT) && !path.ends_with(Layout::NOTE));
+    wire::decode(&wire::encode(&(shapes, bytes))).unwrap()
+}
+
+/// Checks the rule for a layout that is not strict.
 #[track_caller]
 fn assert_compatible(a: Arc<Layout>, b: Arc<Layout>) {
+    let b = unmarked(&b);
     assert_eq!((a.misreading(&b), b.misreading(&a)), (None, None));
 }
 
+/// Checks both rules.
 #[track_caller]
 fn assert_refused(ours: Arc<Layout>, theirs: Arc<Layout>, expected: &str) {
+    assert!(theirs.misreading(&ours).is_some() && ours.misreading(&theirs).is_some());
+    let theirs = unmarked(&theirs);
     assert!(theirs.misreading(&ours).is_some());
     let message = ours.misreading(&theirs).expect("a misreading").explain("there");
     assert!(message.contains(expected), "{message}");
@@ -88,7 +102,7 @@ fn wire_09_a_number_with_another_encoding_is_refused() {
 
 #[test]
 #[rustfmt::skip]
-fn wire_09_what_is_read_correctly_is_compatible() {
+fn wire_11_what_is_read_correctly_is_compatible() {
     let order = || of!(enum T { Buy(u32), Sell(u32) });
     assert_compatible(order(), of!(enum T { Bid(u64), Ask { cents: C }, Cancel } struct C(u32);));
     assert_compatible(order(), of!(enum T { #[serde(alias = "Buy")] Bid(u32), Sell(u32) }));
@@ -127,7 +141,7 @@ fn wire_09_what_is_read_correctly_is_compatible() {
 
 #[test]
 #[rustfmt::skip]
-fn other_mismatches_and_unknown_types_are_left_to_decoding() {
+fn wire_11_other_mismatches_and_unknown_types_are_left_to_decoding() {
     assert_compatible(plain::<String>(), plain::<u64>());
     assert_compatible(of!(struct T { x: u32 }), of!(struct T { x: u32, y: u32 }));
     assert_compatible(plain::<Cbor<u64>>(), plain::<i64>());
@@ -138,12 +152,64 @@ fn other_mismatches_and_unknown_types_are_left_to_decoding() {
 #[test]
 #[rustfmt::skip]
 fn a_layout_covers_an_earlier_one_unless_it_lacks_a_variant() {
-    let (short, long) = (of!(enum T { A, B }), of!(enum T { Renamed, B, C }));
+    let (short, long) = (of!(enum T { A, B }), of!(enum T { #[serde(alias = "A")] Renamed, B, C }));
     assert!(long.covers(&short) && short.covers(&short) && short.covers(&Layout::default()));
     // A deployment with an unrelated type must not make a log forget its layout.
     assert!(!plain::<Cbor<u8>>().covers(&short) && !plain::<String>().covers(&plain::<u64>()));
     assert!(plain::<u64>().covers(&plain::<u32>()));
     let (list, longer) = (of!(enum T { A(Vec<Self>) }), of!(enum T { A(Vec<Self>), B }));
     assert!(longer.covers(&list));
+    assert!(short.covers(&unmarked(&short)) && !unmarked(&short).covers(&short));
     assert!(!short.covers(&long) && !Layout::default().covers(&short));
+}
+
+#[test]
+#[rustfmt::skip]
+fn wire_09_a_change_passes_only_if_every_value_is_read_as_itself() {
+    let order = || of!(enum T { Buy(u16, u32), Sell { cents: i16 } });
+    for (ours, theirs) in [
+        (order(), of!(enum T { Buy(u32, u64), Sell { cents: i128 }, Cancel })),
+        (order(), of!(enum T { #[serde(alias = "Buy")] Bid(P, u32), Sell { #[serde(alias = "cents")] net: i16 } } struct P(u16);)),
+        (of!(enum T { Mb }), of!(enum T { Mb, MB })),
+        (of!(enum T { A, #[serde(other)] B }), of!(enum T { A, #[serde(other)] B })),
+        (plain::<[u16; 3]>(), plain::<(u16, u32, u64)>()),
+        (of!(struct T { a: u8, kids: Vec<Self> }), of!(struct T { a: u8, kids: VecDeque<Self> })),
+        (plain::<Cbor<u8>>(), plain::<Cbor<String>>()),
+    ] {
+        assert_eq!((ours.misreading(&theirs), theirs.misreading(&ours)), (None, None));
+    }
+    for (ours, theirs, expected) in [
+        (of!(enum T { Buy(u16, u32), Cancel { cents: i16 } }), order(), "`enum { Buy, Cancel }`"),
+        (of!(enum T { Buy(u16, u32), Sell { net: i16 } }), order(), "`struct { net }`"),
+        (of!(enum T { Buy(u16, u32), Sell { cents: i16, tax: i16 } }), order(), "{ cents, tax }"),
+        (of!(enum T { Buy(u16, Option<u32>), Sell { cents: i16 } }), order(), "`item::Buy.1` is `option`"),
+        (of!(enum T { Buy(u32, u16), Sell { cents: i16 } }), order(), "`(u32, u16)`"),
+        (of!(struct T(P, Q); struct P(u64); struct Q(u64);), of!(struct T(Q, P); struct P(u64); struct Q(u64);), "`(P, Q)`"),
+        (of!(enum T { A, B, #[serde(other)] C }), of!(enum T { A, #[serde(other)] C }), "{ A, B, C }"),
+        (of!(enum T { A, B, C(u8) }), of!(enum T { A, #[serde(other)] B }), "{ A, B, C }"),
+        (plain::<[u8; 3]>(), plain::<(u8, u8, i8)>(), "`u8`"),
+        (plain::<String>(), plain::<u64>(), "`string`"),
+        (plain::<Cbor<u64>>(), plain::<u64>(), "`Cbor`"),
+    ] {
+        assert!(theirs.misreading(&ours).is_some(), "{expected}");
+        let message = ours.misreading(&theirs).expect(expected).explain("there");
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn wire_09_a_type_with_many_arrays_is_compared_to_its_end() {
+    type Ids = ([u8; 16], [u8; 16], [i8; 16]);
+    macro_rules! large {
+        ($($last:tt)*) => { of!(
+            struct T { a: U, b: U, c: U, d: U, e: U, f: U, g: Vec<Option<Vec<Option<L>>>> }
+            struct U { a: Ids, b: Ids, c: Ids, d: Ids, e: Ids, f: Ids }
+            struct L { $($last)* }
+        ) };
+    }
+    let ours = large!(x: u8, y: u8);
+    let swapped = large!(y: u8, x: u8);
+    assert!(ours.misreading(&swapped).is_some());
+    assert_eq!((ours.misreading(&ours), ours.misreading(&unmarked(&ours))), (None, None));
 }

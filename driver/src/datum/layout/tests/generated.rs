@@ -302,8 +302,12 @@ fn wire_09_a_change_is_refused_exactly_if_old_values_are_not_read_as_written() {
         let mut new = old.clone();
         source.change(&mut new);
         let layouts = [layout(&old), layout(&new)];
-        let is_refused = layouts[1].misreading(&layouts[0]).is_some();
-        assert_eq!(layouts[0].misreading(&layouts[1]).is_some(), is_refused, "seed {seed}");
+        let recorded = super::unmarked(&layouts[0]);
+        let is_refused = layouts[1].misreading(&recorded).is_some();
+        assert_eq!(recorded.misreading(&layouts[1]).is_some(), is_refused, "seed {seed}");
+        let is_accepted = layouts[1].misreading(&layouts[0]).is_none();
+        assert_eq!(layouts[0].misreading(&layouts[1]).is_none(), is_accepted, "seed {seed}");
+        assert!(!(is_accepted && is_refused), "seed {seed}: the strict rule refuses less");
 
         let is_always_right = (0..400).all(|_| {
             let mut written = Meaning::new();
