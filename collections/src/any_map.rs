@@ -1,13 +1,21 @@
 //! [`AnyMap`], the handle of a map as a trait object.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use mosaik_driver::{groups::Group, internal::WriteScope};
-use mosaik_proto::collections::{Table, table::v2::Command};
+use mosaik_proto::collections::{Blob, Table, table::v2::Command};
 
 use crate::{
-    Exchange, Key, Value, WriteFuture, change::Source, content::map::Entries, handle::Handle,
-    key::Raw, origin::Origin, store_binding::Binding, store_machine::StoreMachine,
+    Exchange, Key, Value, WriteFuture,
+    change::Source,
+    content::map::{Entries, Snapshot},
+    handle::Handle,
+    key::Raw,
+    key_order::known_order,
+    origin::Origin,
+    store_binding::Binding,
+    store_machine::StoreMachine,
+    store_transaction::{Encoded, encoded},
 };
 
 /// The [`Handle`] of any map.
@@ -18,6 +26,10 @@ pub(crate) trait AnyMap: Source<Entries<Raw, Raw>> {
     fn store(&self) -> Option<(&Group<StoreMachine>, &Arc<Binding>)>;
     fn write(&self, command: Command) -> WriteFuture<()>;
     fn call(&self, command: Command) -> WriteFuture<(), Exchange>;
+    fn encoded(&self, command: Command) -> Encoded;
+    fn stored_key(&self, key: Blob) -> Blob;
+    /// Returns the table, and its entries from a bound on.
+    fn list(&self, from: Bound<Blob>) -> (Table, Snapshot);
 }
 
 impl dyn AnyMap + '_ {
@@ -50,5 +62,28 @@ impl<K: Key, V: Value> AnyMap for Handle<Entries<K, V>> {
 
     fn call(&self, command: Command) -> WriteFuture<(), Exchange> {
         self.call((), Ok(command), |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+    }
+
+    fn encoded(&self, command: Command) -> Encoded {
+        encoded(self, Ok(command))
+    }
+
+    fn stored_key(&self, key: Blob) -> Blob {
+        self.stored_key(key)
+    }
+
+    fn list(&self, from: Bound<Blob>) -> (Table, Snapshot) {
+        let order = known_order::<K>();
+        // The start of a prefix is not a key.
+        let start = order.and_then(|_| match &from {
+            Bound::Included(key) => K::decode_ordered(key).ok().map(Bound::Included),
+            _ => Some(Bound::Unbounded),
+        });
+        self.read(|entries| match start {
+            Some(start) => {
+                (entries.table.clone(), entries.range(&(start, Bound::Unbounded), order))
+            }
+            None => (entries.table.clone(), entries.stored((from, Bound::Unbounded))),
+        })
     }
 }

@@ -41,12 +41,12 @@ impl<K: Hash + Eq, R> ByKey<K, R> {
         self.shard_of(key).map_or(&self.small, |shard| &self.shards[shard]).get(key)
     }
 
-    #[inline]
-    pub(crate) fn contains_key<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        self.get(key).is_some()
+    pub(crate) fn get_key_value(&self, key: &K) -> Option<(&K, &R)> {
+        self.shard_of(key).map_or(&self.small, |shard| &self.shards[shard]).get_key_value(key)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.shards.iter().chain([&self.small]).flat_map(HashMap::keys)
     }
 
     pub(crate) fn insert(&mut self, key: K, value: R) {
@@ -86,16 +86,6 @@ impl<K: Hash + Eq, R> ByKey<K, R> {
     }
 }
 
-impl<K: Hash + Eq, R> FromIterator<(K, R)> for ByKey<K, R> {
-    fn from_iter<I: IntoIterator<Item = (K, R)>>(entries: I) -> Self {
-        let mut index = Self::default();
-        for (key, value) in entries {
-            index.insert(key, value);
-        }
-        index
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,7 +97,8 @@ mod tests {
     #[test]
     fn mem_08_the_memory_of_an_index_follows_its_size() {
         const COUNT: u32 = 70_000;
-        let mut index: ByKey<u32, u32> = (0..COUNT / 3).map(|key| (key, !key)).collect();
+        let mut index = ByKey::default();
+        (0..COUNT / 3).for_each(|key| index.insert(key, !key));
         for step in (COUNT / 3..COUNT).step_by(100) {
             let before = capacity(&index);
             for key in step..COUNT.min(step + 100) {
@@ -118,7 +109,7 @@ mod tests {
         for key in 0..COUNT {
             assert_eq!(index.get(&key), Some(&!key));
             index.remove(&key);
-            assert!(!index.contains_key(&key));
+            assert_eq!(index.get(&key), None);
         }
         assert!(capacity(&index) <= SHARDS as usize * CAPACITY_LEAST);
     }

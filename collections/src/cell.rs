@@ -92,7 +92,7 @@ impl<T: Value> Cell<T, true> {
     /// cell in both arguments. [`Exchange::matched`] reports whether the comparison succeeded.
     ///
     /// Values are equal if this program encodes them identically, whichever version wrote the
-    /// value.
+    /// value, and whatever the order inside their hash containers.
     ///
     /// Resolves once the write is committed and applied on this node. Dropping the future does not
     /// cancel the write.

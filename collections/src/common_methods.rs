@@ -369,55 +369,58 @@ macro_rules! map_reads {
             self.len() == 0
         }
 
-        /// Returns an iterator over a snapshot of the entries, in key order.
+        /// Returns an iterator over a snapshot of the entries, in the [stored order](crate::Key) of
+        /// their keys. That is not the order of `Ord` for `Reverse`, paths, and types that serialize as
+        /// text, such as `DateTime`; use `range(..)` for those.
         pub fn iter(&self) -> impl $iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
-            self.range(..)
+            self.0.range(&.., None).filter_map($crate::key::decode_pair)
         }
 
-        /// Returns an iterator over a snapshot of the keys, in order.
+        /// Returns an iterator over a snapshot of the keys, in the order of [`iter`](Self::iter).
         pub fn keys(&self) -> impl $iterator<Item = K> + use<K, V, IS_WRITER> {
-            self.0.entries().filter_map(|(key, _)| $crate::key::decode_key(&key))
+            self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
         }
 
-        /// Returns an iterator over a snapshot of the values, in key order.
+        /// Returns an iterator over a snapshot of the values, in the order of [`iter`](Self::iter).
         pub fn values(&self) -> impl $iterator<Item = V> + use<K, V, IS_WRITER> {
-            self.0.entries().filter_map(|(_, value)| $crate::key::decode_value(&value))
+            self.0.range(&.., None).filter_map(|(_, value)| $crate::key::decode_value(&value))
         }
 
-        /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in key
-        /// order.
+        /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in the order
+        /// of `Ord`.
         ///
         /// The iterator is lazy, so it suits pagination: start each page after the last key of the
-        /// previous one.
+        /// previous one. Unless the key consists of integers, strings and similar types of `std`, the
+        /// first call sorts all keys, and the replica keeps that index.
         ///
         $($(#[$range_docs])+)?
         pub fn range<R: RangeBounds<K>>(
             &self,
             range: R,
-        ) -> impl $iterator<Item = (K, V)> + use<K, V, R, IS_WRITER> {
-            self.0.range(&range).filter_map(|(key, value)| {
-                Some(($crate::key::decode_key(&key)?, $crate::key::decode_value(&value)?))
-            })
+        ) -> impl $iterator<Item = (K, V)> + use<K, V, R, IS_WRITER>
+        where
+            K: Ord,
+        {
+            self.0.range(&range, $crate::key_order::order_of()).filter_map($crate::key::decode_pair)
         }
 
         /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode
-        /// instead of skipping it.
+        /// instead of skipping it, and one first if the replica is unavailable or not loaded.
         pub fn try_iter(
             &self,
         ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
-            self.try_range(..)
+            self.0.try_iter(&|| self.0.range(&.., None).map(Entry::pair))
         }
 
-        /// Like [`range`](Self::range), but yields an error for each entry that does not decode
-        /// instead of skipping it.
+        /// Like [`range`](Self::range), with the errors of [`try_iter`](Self::try_iter).
         pub fn try_range<R: RangeBounds<K>>(
             &self,
             range: R,
-        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER> {
-            self.0.try_iter(self.0.range(&range).map(|(key, value)| {
-                let entry = $crate::undecodable::Entry::keyed(&key, &value);
-                Ok((entry.key()?, entry.value()?))
-            }))
+        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER>
+        where
+            K: Ord,
+        {
+            self.0.try_iter(&|| self.0.range(&range, $crate::key_order::order_of()).map(Entry::pair))
         }
     };
 }
@@ -432,34 +435,42 @@ macro_rules! set_reads {
             self.len() == 0
         }
 
-        /// Returns an iterator over a snapshot of the elements, in order.
+        /// Returns an iterator over a snapshot of the elements, in their stored order. See
+        /// [`Map::iter`](crate::Map::iter).
         pub fn iter(&self) -> impl $iterator<Item = T> + use<T, IS_WRITER> {
-            self.range(..)
+            self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
         }
 
-        /// Returns a lazy iterator over a snapshot of the elements in `range`, in order. See
-        /// [`Map::range`](crate::Map::range).
+        /// Returns a lazy iterator over a snapshot of the elements in `range`, in the order of `Ord`.
+        /// See [`Map::range`](crate::Map::range).
         pub fn range<R: RangeBounds<T>>(
             &self,
             range: R,
-        ) -> impl $iterator<Item = T> + use<T, R, IS_WRITER> {
-            self.0.range(&range).filter_map(|(key, _)| $crate::key::decode_key(&key))
+        ) -> impl $iterator<Item = T> + use<T, R, IS_WRITER>
+        where
+            T: Ord,
+        {
+            let entries = self.0.range(&range, $crate::key_order::order_of());
+            entries.filter_map(|(key, _)| $crate::key::decode_key(&key))
         }
 
         /// Like [`iter`](Self::iter), but yields an error for each element that does not decode
-        /// instead of skipping it.
+        /// instead of skipping it, and one first if the replica is unavailable or not loaded.
         pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-            self.try_range(..)
+            self.0.try_iter(&|| self.0.range(&.., None).map(Entry::element))
         }
 
-        /// Like [`range`](Self::range), but yields an error for each element that does not decode
-        /// instead of skipping it.
+        /// Like [`range`](Self::range), with the errors of [`try_iter`](Self::try_iter).
         pub fn try_range<R: RangeBounds<T>>(
             &self,
             range: R,
-        ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER> {
-            let entries = self.0.range(&range);
-            self.0.try_iter(entries.map(|(key, value)| Entry::keyed(&key, &value).key()))
+        ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER>
+        where
+            T: Ord,
+        {
+            self.0.try_iter(&|| {
+                self.0.range(&range, $crate::key_order::order_of()).map(Entry::element)
+            })
         }
     };
 }
@@ -512,7 +523,7 @@ macro_rules! vec_reads {
         /// Like [`iter`](Self::iter), but yields an error for each value that does not decode
         /// instead of skipping it.
         pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-            self.0.try_iter(self.0.entries().map(|(_, value)| Entry::of(&value).value()))
+            self.0.try_iter(&|| self.0.entries().map(|(_, value)| Entry::of(&value).value()))
         }
     };
 }

@@ -30,7 +30,11 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{KeySelection, Undecodable, key::Difference, types::Types};
+use crate::{
+    KeySelection, Undecodable,
+    key::{Difference, EncodeError},
+    types::Types,
+};
 
 /// The replicated state of one kind of collection, with its key and value types.
 pub(crate) trait Content: Send + Sync + Sized + 'static {
@@ -163,6 +167,16 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
 
     /// Decodes one entry.
     fn decode(at: &Self::At, raw: &Self::Raw) -> Result<(Self::Key, Self::Value), Undecodable>;
+
+    /// Returns true if commands must be [prepared](Self::prepare).
+    fn prepares() -> bool {
+        false
+    }
+
+    /// Gives the keys of a command their stored spellings, and checks its priorities.
+    fn prepare(&self, _: &mut Self::Command) -> Result<(), EncodeError> {
+        Ok(())
+    }
 
     /// Returns true if the command is conditional on a stored value, as a compare-and-swap is.
     fn compares(_: &Self::Command) -> bool {

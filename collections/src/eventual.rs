@@ -103,6 +103,7 @@ mod counter;
 mod feed;
 mod handle;
 mod item_id;
+mod keys;
 mod map;
 mod set;
 mod vec;

@@ -11,7 +11,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Lease, Session, Table,
+        Blob, Lease, Session,
         queue::Queue,
         table::v2::{Command, Condition, Step},
     },
@@ -23,10 +23,11 @@ use crate::{
     When,
     content::{
         Content, Kind,
-        map::{ALL, Entries, between, bounds},
+        map::{Entries, Snapshot},
     },
     delete::{DeleteError, delete_bound},
     key::{EncodeError, encode_key, encode_value},
+    key_order::Order,
     origin::Origin,
     replica::Replica,
     store_binding::Binding,
@@ -72,11 +73,7 @@ pub(crate) async fn sync_before_write(admin: &Admin, when: &When) -> Result<(), 
 }
 
 /// See [`Handle::available`].
-pub(crate) fn available(
-    when: &When,
-    admin: &Admin,
-    version: &dyn Fn() -> Version,
-) -> Result<(), ReadError> {
+fn available(when: &When, admin: &Admin, version: &dyn Fn() -> Version) -> Result<(), ReadError> {
     let blocked = when.blocked().or_else(|| match &admin.status().blocked {
         Some(why @ (Blocked::Fenced(_) | Blocked::TooManyGroups)) => Some(why.clone()),
         // A store that fails after it was loaded leaves the content readable.
@@ -84,6 +81,17 @@ pub(crate) fn available(
         _ => None,
     });
     blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
+}
+
+/// See [`Handle::readable`].
+pub(crate) fn readable(
+    when: &When,
+    admin: &Admin,
+    version: &dyn Fn() -> Version,
+) -> Result<(), ReadError> {
+    let is_loaded = admin.when().is_loaded();
+    available(when, admin, version)?;
+    if is_loaded { Ok(()) } else { Err(ReadError::Unavailable(Blocked::Loading)) }
 }
 
 impl<C: Content> Handle<C> {
@@ -251,12 +259,20 @@ impl<C: Content> Handle<C> {
         available(&self.when, &self.admin(), &|| self.version())
     }
 
+    /// COL-54: like [`available`](Self::available), but also fails until the replica is loaded.
+    fn readable(&self) -> Result<(), ReadError> {
+        readable(&self.when, &self.admin(), &|| self.version())
+    }
+
     /// Decodes the entry that `find` returns, outside the lock.
     pub(crate) fn try_read<E, T>(
         &self,
         find: impl FnOnce(&C) -> Option<E>,
         decode: impl FnOnce(&E) -> Result<T, Undecodable>,
     ) -> Result<Option<T>, ReadError> {
+        if !self.group_when().is_loaded() {
+            self.readable()?;
+        }
         match self.read(find) {
             Some(entry) => Ok(Some(decode(&entry)?)),
             None => self.available().map(|()| None),
@@ -268,12 +284,12 @@ impl<C: Content> Handle<C> {
         self.read(C::entries)
     }
 
-    /// Yields `entries`, after an error if this replica is not [available](Self::available).
+    /// Yields `entries`, after an error if this replica is not [readable](Self::readable).
     pub(crate) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
         &self,
-        entries: I,
+        entries: &dyn Fn() -> I,
     ) -> impl Iterator<Item = Result<T, ReadError>> + use<C, T, I> {
-        self.available().err().map(Err).into_iter().chain(entries.map(|entry| Ok(entry?)))
+        self.readable().err().map(Err).into_iter().chain(entries().map(|entry| Ok(entry?)))
     }
 
     /// The read barrier, which also fails if the collection was deleted or has incompatible types.
@@ -322,7 +338,21 @@ impl<C: Content> Handle<C> {
         with_input(self.send(command), input, |version, _| Ok(version))
     }
 
+    /// Passes a command through [`Content::prepare`], if its types need that.
+    #[inline]
+    pub(crate) fn prepared(
+        &self,
+        command: Result<C::Command, EncodeError>,
+    ) -> Result<C::Command, EncodeError> {
+        if !C::prepares() {
+            return command;
+        }
+        let mut command = command?;
+        self.read(|content| content.prepare(&mut command)).map(|()| command)
+    }
+
     fn send(&self, command: Result<C::Command, EncodeError>) -> impl Pending<Version> + use<C> {
+        let command = self.prepared(command);
         match &self.location {
             Location::Standalone(group) => {
                 let options = options::<C>(&command);
@@ -407,8 +437,9 @@ impl<C: Content> Handle<C> {
     fn send_call(
         &self,
         scope: &WriteScope,
-        mut command: Result<C::Command, EncodeError>,
+        command: Result<C::Command, EncodeError>,
     ) -> impl Pending<(Version, C::Answer)> + use<C> {
+        let mut command = self.prepared(command);
         if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
             for difference in self.read(|content| content.differences(command)) {
                 difference.resolve();
@@ -430,18 +461,17 @@ impl<C: Content> Handle<C> {
 }
 
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
-    /// Returns the encoded entries of a range. A bound that cannot be encoded matches nothing.
-    pub(crate) fn range<R: RangeBounds<K>>(
-        &self,
-        range: &R,
-    ) -> impl Iterator<Item = (Blob, Blob)> + use<K, V, R> {
-        match bounds(range) {
-            Ok(bounds) => between(self.read(|entries| entries.table.clone()), bounds),
-            Err(error) => {
-                tracing::error!(%error, "cannot encode a range bound; returning an empty range");
-                between(Table::default(), ALL)
-            }
+    /// Returns the encoded entries of a range in this order, or else in the stored one.
+    pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
+        self.read(|entries| entries.range(range, order))
+    }
+
+    /// Returns the spelling with which the entry of an encoded key is stored.
+    pub(crate) fn stored_key(&self, mut key: Blob) -> Blob {
+        if Entries::<K, V>::prepares() {
+            self.read(|entries| entries.by_key.respell(&mut key));
         }
+        key
     }
 
     /// Returns a step that inserts an ephemeral entry owned by this node's session.

@@ -4,6 +4,7 @@ use std::{
     any::{TypeId, type_name},
     convert::Infallible,
     hash::Hash,
+    ops::{Bound, RangeBounds},
 };
 
 use bytes::Bytes;
@@ -19,13 +20,18 @@ impl<T: Datum + Clone + Sync> Value for T {}
 
 /// A [`Value`] that can be used as a key.
 ///
-/// Keys sort as a derived `Ord` would sort them: numbers by value, strings by their bytes, and
-/// structs field by field. A key that contains a map is rejected.
+/// Keys that are `==` name one entry. They are *stored* in the order of their serde form: numbers by
+/// value, strings by their bytes, and structs field by field. That differs from `Ord` for `Reverse`,
+/// paths, and timestamps, decimals and versions that serialize as text. `iter` has the stored order,
+/// and `range` that of `Ord`. A key that contains a map or a `HashSet` is rejected.
 pub trait Key: Value + Hash + Eq {}
 
 impl<T: Value + Hash + Eq> Key for T {}
 
 /// A [`Key`] that implements `Ord`, as the priorities of a queue must.
+///
+/// A queue sorts by the stored order, so it refuses a priority whose `Ord` is seen to differ from
+/// that, such as `Reverse` or `DateTime`. Integers, `String`, `SystemTime` and tuples of them work.
 pub trait OrderedKey: Key + Ord {}
 
 impl<T: Key + Ord> OrderedKey for T {}
@@ -35,24 +41,54 @@ pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Encodes a key that is written. Fails unless it decodes to an equal key.
 pub fn encode_key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
-    let bytes = search_key(key)?;
-    if always_decodes::<K>() {
-        return Ok(bytes);
-    }
-    match K::decode_ordered(&bytes) {
-        Ok(decoded) if decoded == *key => Ok(bytes),
-        Ok(_) => Err("the key decodes to a different key, so it could not be looked up".into()),
-        Err(error) => {
+    match encode_and_check(key)? {
+        (bytes, None) => Ok(bytes),
+        (_, Some(error)) => {
             Err(format!("the key cannot be decoded after encoding: {error}{}", K::ADVICE).into())
         }
     }
 }
 
-/// Encodes a key to remove or a bound of a range, which is never read back.
-pub(crate) fn search_key<K: Datum>(key: &K) -> Result<Blob, EncodeError> {
-    key.encode_ordered().map(Into::into).map_err(|error| match key.encode() {
-        Ok(_) => "a key cannot contain a map, because maps have no ordered encoding".into(),
-        Err(_) => error.into(),
+/// Encodes a key to remove or a bound of a range, which need not decode, but must not be another key.
+pub(crate) fn search_key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
+    Ok(encode_and_check(key)?.0)
+}
+
+/// Returns the encoding, and the error of decoding it.
+#[inline]
+fn encode_and_check<K: Key>(key: &K) -> Result<(Blob, Option<K::DecodeError>), EncodeError> {
+    let bytes: Blob = match key.encode_ordered() {
+        Ok(bytes) => bytes.into(),
+        Err(_) if key.encode().is_ok() => {
+            return Err("a key cannot contain a map, because maps have no ordered encoding".into());
+        }
+        Err(error) => return Err(error.into()),
+    };
+    match (!always_decodes::<K>()).then(|| K::decode_ordered(&bytes)) {
+        Some(Ok(decoded)) if decoded != *key => {
+            Err("the key decodes to a different key, so it could not be looked up".into())
+        }
+        decoded => Ok((bytes, decoded.and_then(Result::err))),
+    }
+}
+
+/// Encodes the bounds of a key range.
+pub(crate) fn bounds<K: Key>(
+    range: &impl RangeBounds<K>,
+) -> Result<(Bound<Blob>, Bound<Blob>), EncodeError> {
+    let bound = |bound: Bound<&K>| match bound {
+        Bound::Included(of) => search_key(of).map(Bound::Included),
+        Bound::Excluded(of) => search_key(of).map(Bound::Excluded),
+        Bound::Unbounded => Ok(Bound::Unbounded),
+    };
+    Ok((bound(range.start_bound())?, bound(range.end_bound())?))
+}
+
+/// Like [`bounds`], but a bound that cannot be encoded matches nothing.
+pub(crate) fn bounds_or_none<K: Key>(range: &impl RangeBounds<K>) -> (Bound<Blob>, Bound<Blob>) {
+    bounds(range).unwrap_or_else(|error| {
+        tracing::error!(%error, "cannot encode a range bound; returning an empty range");
+        (Bound::Unbounded, Bound::Excluded(Blob::new()))
     })
 }
 
@@ -63,16 +99,18 @@ pub(crate) fn decode_key<K: Datum>(bytes: &[u8]) -> Option<K> {
 
 /// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
 pub fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
-    let bytes = value.encode().map_err(|error| with_advice::<V>(error.into()))?;
-    if always_decodes::<V>() {
-        return Ok(bytes.into());
-    }
-    let Err(error) = V::decode(&bytes) else { return Ok(bytes.into()) };
+    let why = match value.encode() {
+        Ok(bytes) if always_decodes::<V>() => return Ok(bytes.into()),
+        Ok(bytes) => match V::decode(&bytes) {
+            Ok(_) => return Ok(bytes.into()),
+            Err(error) => format!("the value cannot be decoded after encoding: {error}"),
+        },
+        Err(error) if V::ADVICE.is_empty() => return Err(error.into()),
+        Err(error) => format!("the value cannot be encoded so that it is read back: {error}"),
+    };
     match value.encode_readable().filter(|bytes| V::decode(bytes).is_ok()) {
         Some(bytes) => Ok(bytes.into()),
-        None => {
-            Err(format!("the value cannot be decoded after encoding: {error}{}", V::ADVICE).into())
-        }
+        None => Err(format!("{why}{}", V::ADVICE).into()),
     }
 }
 
@@ -82,9 +120,28 @@ pub(crate) fn encode_command(
     Ok(outlined::encode(&command?)?)
 }
 
-/// Adds the likely cause to an error of the default encoding, whose own messages name none.
-fn with_advice<V: Datum>(error: EncodeError) -> EncodeError {
-    if V::ADVICE.is_empty() { error } else { format!("{error}{}", V::ADVICE).into() }
+/// Returns true if `Eq` and `Ord` of a type are known to be those of its ordered encoding.
+#[inline]
+pub(crate) fn is_plain<K: 'static>() -> bool {
+    let is_primitive = || !type_name::<K>().as_bytes().contains(&b':');
+    always_decodes::<K>() || is_primitive() || has_only_plain_parts(type_name::<K>())
+}
+
+/// A type that this does not recognize is only slower.
+fn has_only_plain_parts(name: &str) -> bool {
+    const PLAIN: [&str; 9] = [
+        "alloc::",
+        "bytes::",
+        "core::net::ip_addr::",
+        "core::option::",
+        "core::time::",
+        "mosaik_collections::",
+        "mosaik_proto::ids::",
+        "std::time::",
+        "uuid::Uuid",
+    ];
+    let mut paths = name.split(['<', '>', '(', ')', '[', ',', ' ']).filter(|it| it.contains(':'));
+    paths.all(|path| PLAIN.iter().any(|plain| path.starts_with(plain)))
 }
 
 /// True for common types that need no check, which for strings and bytes would copy them.
@@ -105,31 +162,49 @@ pub(crate) fn decode_value<V: Datum>(bytes: &[u8]) -> Option<V> {
     known(V::decode(bytes))
 }
 
+/// Decodes an entry. Logs the error and returns `None` on failure.
+pub(crate) fn decode_pair<K: Datum, V: Datum>((key, value): (Blob, Blob)) -> Option<(K, V)> {
+    Some((decode_key(&key)?, decode_value(&value)?))
+}
+
 fn known<T, E: std::fmt::Display>(decoded: Result<T, E>) -> Option<T> {
     decoded.inspect_err(|error| log_skipped(&format_args!("{}: {error}", type_name::<T>()))).ok()
 }
 
 /// An expected value whose bytes differ from the stored ones. Members compare bytes, and another
-/// version of the type may have encoded the same value differently.
+/// version of the type, or a hash container, may have encoded the same value differently.
 pub(crate) struct Difference<'a> {
     expected: &'a mut Blob,
     stored: Blob,
-    reencode: fn(&[u8]) -> Option<Bytes>,
+    is_same: fn(&[u8], &[u8]) -> Option<bool>,
 }
 
 impl<'a> Difference<'a> {
     pub(crate) fn of<V: Datum>(expected: &'a mut Blob, stored: Option<&Blob>) -> Option<Self> {
         let stored = stored.filter(|stored| *stored != expected)?.clone();
-        Some(Self { expected, stored, reencode: |bytes| V::decode_or_none(bytes)?.encode().ok() })
+        Some(Self { expected, stored, is_same: is_same::<V> })
     }
 
     /// Replaces the expected value with the stored bytes if both are the same value. This runs the
     /// application's code, so the replica must not be locked.
     pub(crate) fn resolve(self) {
-        if (self.reencode)(&self.stored).is_some_and(|bytes| bytes[..] == self.expected[..]) {
+        if (self.is_same)(&self.stored, self.expected) == Some(true) {
             *self.expected = self.stored;
         }
     }
+}
+
+/// COL-52: compares two encoded values, whatever the order inside their hash containers.
+fn is_same<V: Datum>(a: &[u8], b: &[u8]) -> Option<bool> {
+    let values = [V::decode_or_none(a)?, V::decode_or_none(b)?];
+    let encode = |value: &V| value.encode().ok().or_else(|| value.encode_readable());
+    let bytes = [encode(&values[0])?, encode(&values[1])?];
+    // The canonical form is large, and is needed only if the bytes may be a permutation.
+    let sums = bytes.each_ref().map(|it| it.iter().copied().map(u64::from).sum::<u64>());
+    Some(
+        bytes[0] == bytes[1]
+            || sums[0] == sums[1] && values[0].canonical()? == values[1].canonical()?,
+    )
 }
 
 /// An encoded key or value of a collection that this node has not opened with its types.

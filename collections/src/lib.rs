@@ -42,6 +42,8 @@ mod handle;
 #[doc(hidden)]
 pub mod internal;
 mod key;
+mod key_index;
+mod key_order;
 mod lock;
 mod log;
 mod map;
@@ -50,6 +52,7 @@ mod open;
 mod origin;
 mod outcome;
 mod part_id;
+mod priority_order;
 mod priority_queue;
 mod pruning;
 mod queue;

@@ -56,7 +56,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Returns the number of entries in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(|entries| entries.table.len())
+        self.0.read(Entries::len)
     }
 
     map_reads! {
@@ -82,7 +82,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.0.read(|entries| entries.by_key.contains_key(key))
+        self.0.read(|entries| entries.by_key.get(key).is_some())
     }
 
     /// Returns the value of `key` from the local replica, which may be stale. Call
@@ -127,7 +127,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.
     #[doc(hidden)]
     pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
-        let key = search_key(key).ok()?;
+        let key = self.0.stored_key(search_key(key).ok()?);
         let now = self.admin().now();
         self.0.read(|entries| {
             entries.table.get(&key)?;
@@ -358,10 +358,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// succeeded.
     ///
     /// Values are equal if this program encodes them identically, whichever version wrote the
-    /// entry.
-    ///
-    /// Two equal values that contain a `HashMap` may therefore not match. Compare
-    /// [versions](Self::compare_exchange_version) instead.
+    /// entry, and whatever the order inside their hash containers. A coarser `PartialEq` is not used.
     ///
     /// A match makes the entry permanent, as [`insert`](Self::insert) does: it loses its TTL, and is
     /// no longer ephemeral. A mismatch changes nothing. To keep either, [`transact`](Self::transact)

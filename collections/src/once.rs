@@ -1,7 +1,10 @@
 //! The replicated write-once cell.
 
-use futures_util::future::select;
-use mosaik_driver::Network;
+use futures_util::{
+    FutureExt as _,
+    future::{Either, select},
+};
+use mosaik_driver::{Network, groups::Blocked};
 use mosaik_proto::{
     collections::register::Command,
     ids::{GroupId, StoreId},
@@ -78,9 +81,12 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         group.budget().proceed().await;
         loop {
             let (changed, before) = (self.when().changed(), self.admin().status());
-            if let Some(value) = self.try_get()? {
-                return Ok(value);
-            }
+            let changed = match self.try_get() {
+                Ok(Some(value)) => return Ok(value),
+                Ok(None) => Either::Left(changed.map(drop)),
+                Err(ReadError::Unavailable(Blocked::Loading)) => Either::Right(group.loaded()),
+                Err(error) => return Err(error),
+            };
             let blocked = group.blocked_is(move |now| now != before.blocked.as_ref());
             select(changed, blocked).await;
         }

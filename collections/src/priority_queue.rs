@@ -15,12 +15,9 @@ use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, Exchange, Key, OrderedKey, ReadError,
     Taken, Value, Version, When,
     common_methods::collection,
-    content::{
-        map::bounds,
-        priority_queue::{QueueContent, decoded},
-    },
+    content::priority_queue::{QueueContent, decoded},
     handle::Handle,
-    key::{EncodeError, decode_key, decode_value, encode_key, encode_value, search_key},
+    key::{EncodeError, bounds, decode_key, decode_value, encode_key, encode_value, search_key},
     undecodable::{self, skip},
     write::WriteFuture,
 };
@@ -31,6 +28,9 @@ use crate::{
 /// Entries are ordered by priority, then by key. A queue that exceeds its capacity `CAP` evicts the
 /// entries with the lowest priority. Lookups by key take constant time, and other operations O(log
 /// n).
+///
+/// Both are compared in their [stored order](Key). A write fails with [`Error::Encoding`] if the `Ord` of
+/// its priority is [seen to differ](OrderedKey) from that. Pops, `remove` and `clear` always work.
 ///
 /// # Examples
 /// ```
@@ -96,7 +96,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.0.read(|content| content.by_key.contains_key(key))
+        self.0.read(|content| content.by_key.get(key).is_some())
     }
 
     /// Returns the value of `key` from the local replica.
@@ -218,7 +218,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         &self,
     ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
     {
-        self.0.try_iter(self.snapshot(false).map(|ranked| decoded(&ranked)))
+        self.0.try_iter(&|| self.snapshot(false).map(|ranked| decoded(&ranked)))
     }
 
     /// Like [`iter_desc`](Self::iter_desc), but yields an error for each entry that does not decode instead of
@@ -227,7 +227,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         &self,
     ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
     {
-        self.0.try_iter(self.snapshot(true).map(|ranked| decoded(&ranked)))
+        self.0.try_iter(&|| self.snapshot(true).map(|ranked| decoded(&ranked)))
     }
 
     fn snapshot(

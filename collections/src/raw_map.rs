@@ -9,18 +9,9 @@ use mosaik_proto::collections::{
 
 use crate::{
     Admin, Encoded, Exchange, Feed, Key, KeySelection, Map, ReadError, StoreTransaction, Ticks,
-    Undecodable, Value, Version, VersionError, When, WriteFuture,
-    any_map::AnyMap,
-    batch::Batch,
-    change::Decode,
-    content::map::{Entries, between},
-    feed::feed,
-    handle::available,
-    key::{Raw, encode_command},
-    store_transaction::address_in,
-    undecodable::Entry,
-    versioned::enable_versions,
-    write::finished,
+    Undecodable, Value, Version, VersionError, When, WriteFuture, any_map::AnyMap, batch::Batch,
+    change::Decode, content::map::Entries, feed::feed, handle::readable, key::Raw,
+    store_transaction::address_in, undecodable::Entry, versioned::enable_versions, write::finished,
 };
 
 /// A handle of a map or a set whose keys and values stay encoded.
@@ -59,7 +50,13 @@ impl RawMap {
 
     /// Returns the bytes with which a value is stored.
     pub fn get(&self, key: &Blob) -> Option<Blob> {
-        self.0.read_table(|table| table.get(key).cloned())
+        let key = self.stored_key(key.clone());
+        self.0.read_table(|table| table.get(&key).cloned())
+    }
+
+    /// Returns the spelling with which the entry of a key is stored.
+    pub fn stored_key(&self, key: Blob) -> Blob {
+        self.0.stored_key(key)
     }
 
     /// Returns true if the local replica tracks the versions of entries.
@@ -72,13 +69,14 @@ impl RawMap {
         &self,
         from: Option<Bound<Blob>>,
     ) -> impl Iterator<Item = Result<(Blob, Blob, Option<Lease>), ReadError>> + use<> {
-        let table = self.0.read_table(Table::clone);
-        let entries = from.map(|from| between(table.clone(), (from, Bound::Unbounded)));
-        let entries = entries.into_iter().flatten().map(move |(key, value)| {
-            let lease = table.leased(&key).map(|leased| leased.lease);
-            Ok((key, value, lease))
-        });
-        let error = available(self.when(), &self.admin(), &|| self.version()).err();
+        let error = readable(self.when(), &self.admin(), &|| self.version()).err();
+        let entries =
+            from.map(|from| self.0.list(from)).into_iter().flat_map(|(table, entries)| {
+                entries.map(move |(key, value)| {
+                    let lease = table.leased(&key).map(|leased| leased.lease);
+                    Ok((key, value, lease))
+                })
+            });
         error.map(Err).into_iter().chain(entries)
     }
 
@@ -90,6 +88,10 @@ impl RawMap {
         since: Version,
         ticks: Ticks,
     ) -> Feed<K, V> {
+        let selection = match selection {
+            KeySelection::Key(key) => KeySelection::Key(self.stored_key(key)),
+            prefix => prefix,
+        };
         let map = self.0.with_scope(self.0.scope().share());
         feed::<Entries<Raw, Raw>, K, V>(map, decode, selection, since, ticks)
     }
@@ -136,11 +138,7 @@ impl RawMap {
     }
 
     fn encoded(&self, steps: Vec<Step>) -> Encoded {
-        address_in(
-            self.0.store(),
-            self.0.scope(),
-            encode_command(Ok(Command::of(Vec::new(), steps))),
-        )
+        self.0.encoded(Command::of(Vec::new(), steps))
     }
 }
 

@@ -50,7 +50,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     /// Returns the number of elements in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(|entries| entries.table.len())
+        self.0.read(Entries::len)
     }
 
     set_reads!(Iterator);
@@ -61,17 +61,15 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         T: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        self.0.read(|entries| entries.by_key.contains_key(element))
+        self.0.read(|entries| entries.by_key.get(element).is_some())
     }
 
     /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
     #[must_use]
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
-        let (mine, others) = (
-            self.0.read(|entries| entries.table.clone()),
-            other.0.read(|entries| entries.table.clone()),
-        );
-        mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
+        let mut mine = self.0.entries().map(|(key, _)| other.0.stored_key(key));
+        let others = other.0.read(|entries| entries.table.clone());
+        mine.all(|key| others.get(&key).is_some())
     }
 }
 

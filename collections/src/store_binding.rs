@@ -14,7 +14,7 @@ use futures_util::future::select_all;
 use mosaik_driver::{
     Datum,
     groups::{Group, GroupFuture, Index},
-    internal::{Versioned, outlined},
+    internal::{Versioned, name_conflict, outlined},
 };
 use mosaik_proto::{Short, collections::Blob, ids::StoreId, inspect::Collection};
 
@@ -110,7 +110,7 @@ impl Binding {
     /// Describes how these types differ from the store's, if they are incompatible.
     pub(crate) fn mismatch(&self) -> Option<String> {
         self.review();
-        if !self.can_change || self.bound_in.load(Relaxed) == self.handles.resets.load(Relaxed) {
+        if self.bound_in.load(Relaxed) == self.handles.resets.load(Relaxed) {
             return None;
         }
         self.group.read(|machine| self.resolve(machine)).err()
@@ -227,9 +227,8 @@ impl Binding {
         Ok((part, Some(self.declaration.encode(part, &candidates).map_err(Refusal::Encoding)?)))
     }
 
-    /// Checks the collection once, when the store is online. Logs incompatible types, or data
-    /// stored under the same name with other types. Declares the types of undeclared
-    /// data, which protects it from later incompatible changes.
+    /// Checks the collection once, when the store is online. Logs incompatible types. Declares
+    /// the types of undeclared data, which protects it from later incompatible changes.
     pub(crate) fn review(&self) {
         if self.reviewed.load(Relaxed)
             || !self.group.is_online()
@@ -238,12 +237,10 @@ impl Binding {
             return;
         }
         let (store, collection, since) = (self.group.admin(), &self.label, self.last_deletion());
-        let (part, has_data, same_name) = self.group.read(|machine| {
+        let (part, has_data) = self.group.read(|machine| {
             let part = self.resolve(machine);
             let has_data = part.as_ref().is_ok_and(|part| machine.has_data(part));
-            let mut same_name = machine.catalog(|catalog| self.declaration.same_name(catalog));
-            same_name.retain(|(part, _)| machine.has_data(part));
-            (part, has_data, same_name)
+            (part, has_data)
         });
         match part {
             Err(why) => tracing::error!(%store, collection, "{why}"),
@@ -272,16 +269,6 @@ impl Binding {
                          once with the former types so that they are recorded"
                     );
                 }
-                for (_, stored) in same_name {
-                    tracing::warn!(
-                        %store,
-                        collection,
-                        opened = self.declaration.type_name(),
-                        stored,
-                        "opening an empty collection, although the store has data with the same name and a different \
-                         type; if the type was renamed, use `CollectionConfig::with_renamed_type`"
-                    );
-                }
             }
         }
     }
@@ -296,7 +283,11 @@ impl Binding {
                 if !machine.has_data(guess) {
                     *guess = machine.first_with_data(self.candidates()).unwrap_or(*guess);
                 }
-                return Ok(*guess);
+                return if machine.has_data(guess) {
+                    Ok(*guess)
+                } else {
+                    self.create(machine, *guess)
+                };
             }
         };
         if self.has_caught_up() && *self.bound.get_or_init(|| part) == part {
@@ -307,6 +298,19 @@ impl Binding {
             }
         }
         Ok(part)
+    }
+
+    /// COL-53: returns the id of a new collection, unless its name has data of other types.
+    fn create(&self, machine: &StoreMachine, part: Part) -> Result<Part, String> {
+        let others = machine.catalog(|catalog| self.declaration.same_name(catalog));
+        let opened = self.types.name();
+        // Until it is loaded, the replica may show a collection that was deleted since.
+        let mut others = others
+            .iter()
+            .filter(|(part, _)| machine.has_data(part) && self.group.when().is_loaded());
+        others
+            .find_map(|(_, stored)| name_conflict(opened, stored, &"the store"))
+            .map_or(Ok(part), Err)
     }
 
     /// COL-16: true once the store has been online. Until then the replica may show a generation of the

@@ -71,7 +71,7 @@ impl<K: Key, V: Value> Keyed for Map<K, V, true> {
     type Value = V;
 
     fn condition(&self, condition: &Condition<K, V>) -> Encoded<table::Condition> {
-        let mut condition = condition.encoded();
+        let mut condition = condition.encoded(&self.0);
         if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
             let difference = self.0.read(|entries: &Entries<K, V>| entries.difference(condition));
             if let Some(difference) = difference {
@@ -87,7 +87,7 @@ impl<T: Key> Keyed for Set<T, true> {
     type Value = ();
 
     fn condition(&self, condition: &Condition<T, ()>) -> Encoded<table::Condition> {
-        address_to(&self.0, condition.encoded())
+        address_to(&self.0, condition.encoded(&self.0))
     }
 }
 
@@ -115,7 +115,7 @@ pub(crate) fn encoded<C: Content>(
     handle: &Handle<C>,
     command: Result<C::Command, EncodeError>,
 ) -> Encoded {
-    address_to(handle, encode_command(command))
+    address_to(handle, encode_command(handle.prepared(command)))
 }
 
 impl<K: Key, V: Value> Transactional for Map<K, V, true> {

@@ -15,7 +15,7 @@ use crate::{
 /// A condition of a [`Transaction`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition<K, V> {
-    /// The key has this value. Values are compared by their encoding.
+    /// The key has this value. Values are compared as by [`Map::compare_exchange`](crate::Map::compare_exchange).
     Is(K, V),
     /// The key exists.
     Present(K),
@@ -42,13 +42,16 @@ pub enum Step<K, V> {
 }
 
 impl<K: Key, V: Value> Condition<K, V> {
-    pub(crate) fn encoded(&self) -> Result<table::Condition, EncodeError> {
+    pub(crate) fn encoded(
+        &self,
+        map: &Handle<Entries<K, V>>,
+    ) -> Result<table::Condition, EncodeError> {
+        let (Self::Is(key, _) | Self::Present(key) | Self::Absent(key)) = self;
+        let key = map.stored_key(encode_key(key)?);
         Ok(match self {
-            Self::Is(key, expected) => {
-                table::Condition::Is(encode_key(key)?, Some(encode_value(expected)?))
-            }
-            Self::Present(key) => table::Condition::Present(encode_key(key)?),
-            Self::Absent(key) => table::Condition::Is(encode_key(key)?, None),
+            Self::Is(_, expected) => table::Condition::Is(key, Some(encode_value(expected)?)),
+            Self::Present(_) => table::Condition::Present(key),
+            Self::Absent(_) => table::Condition::Is(key, None),
         })
     }
 }
@@ -141,7 +144,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
                 .0
                 .when
                 .iter()
-                .map(Condition::encoded)
+                .map(|condition| condition.encoded(&self.0.map))
                 .chain(versions)
                 .collect::<Result<_, _>>()?,
             then: self.0.then.iter().map(step).collect::<Result<_, _>>()?,

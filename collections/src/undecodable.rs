@@ -4,6 +4,7 @@ use std::{any::type_name, fmt};
 
 use bytes::Bytes;
 use mosaik_driver::{Datum, groups::Blocked};
+use mosaik_proto::collections::Blob;
 
 /// The error of a `try_` read. The collection is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,8 +13,8 @@ pub enum ReadError {
     /// The entry exists, but does not decode as this program's type.
     #[error(transparent)]
     Undecodable(#[from] Undecodable),
-    /// This node has no usable replica, for example because the collection was deleted, or its types are
-    /// incompatible with the data.
+    /// This node has no usable replica: it is not [loaded](crate::When::loaded) yet ([`Blocked::Loading`]),
+    /// the collection was deleted, or its types are incompatible with the data.
     #[error("the collection is unavailable on this node: {0}")]
     Unavailable(Blocked),
 }
@@ -98,6 +99,17 @@ impl<'a> Entry<'a> {
 
     pub(crate) const fn keyed(key: &'a [u8], value: &'a [u8]) -> Self {
         Self { priority: None, key: Some(key), value }
+    }
+
+    pub(crate) fn pair<K: Datum, V: Datum>(
+        (key, value): (Blob, Blob),
+    ) -> Result<(K, V), Undecodable> {
+        let entry = Entry::keyed(&key, &value);
+        Ok((entry.key()?, entry.value()?))
+    }
+
+    pub(crate) fn element<K: Datum>((key, value): (Blob, Blob)) -> Result<K, Undecodable> {
+        Entry::keyed(&key, &value).key()
     }
 
     pub(crate) fn value<V: Datum>(self) -> Result<V, Undecodable> {

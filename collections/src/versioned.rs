@@ -49,7 +49,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// [`VersionError::NotEnabled`] until a writer has called [`enable_versions`](Map::enable_versions)
     /// and this replica has caught up with that.
     pub fn get_versioned(&self, key: &K) -> Result<Option<Versioned<V>>, VersionError> {
-        let key = encode_key(key).map_err(VersionError::Key)?;
+        let key = self.0.stored_key(encode_key(key).map_err(VersionError::Key)?);
         let found = self.0.read(|Entries { table, .. }| {
             table.has_versions().then(|| table.get(&key).cloned().zip(table.version(&key)))
         });
@@ -145,9 +145,10 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         if !self.has_versions() {
             return Err(VersionError::NotEnabled.into());
         }
+        let key = self.stored_key(encode_key(key)?);
         Ok(match expected {
-            Some(version) => Condition::Version(encode_key(key)?, version.0),
-            None => Condition::Is(encode_key(key)?, None),
+            Some(version) => Condition::Version(key, version.0),
+            None => Condition::Is(key, None),
         })
     }
 

@@ -152,12 +152,15 @@ impl When {
         })
     }
 
-    /// Resolves once the local replica has applied all writes up to `version`, immediately if it
-    /// already has.
+    /// Resolves once the local replica is [loaded](Self::loaded) and has applied all writes up to
+    /// `version`, immediately if it already has.
     pub fn reaches(&self, version: impl Into<Version>) -> GroupFuture<()> {
         let reached = self.0.committed().reaches(version.into().0);
+        let group = self.0.clone();
         self.if_compatible(Box::pin(async move {
-            reached.await;
+            if !reached.await.is_zero() && !group.is_loaded() {
+                group.loaded().await;
+            }
         }))
     }
 }

@@ -5,7 +5,8 @@ pub use crate::conformance::transport_without_node::{StandaloneChannel, Standalo
 #[cfg(feature = "prometheus")]
 pub use crate::telemetry::prometheus::serve as serve_metrics;
 pub use crate::{
-    data_dir::schema::Versioned,
+    data_dir::schema::{Versioned, name_conflict},
+    datum::Canonical,
     functions::streaming_client::{CallerStreaming, Offer},
     groups::{
         client::{

@@ -26,7 +26,8 @@ impl PanicScope {
         CURRENT.get()
     }
 
-    pub(crate) fn catch<R>(self, work: impl FnOnce() -> R) -> std::thread::Result<R> {
+    /// Runs `work` in this scope, and returns its panic as an error.
+    pub fn catch<R>(self, work: impl FnOnce() -> R) -> std::thread::Result<R> {
         let outer = CURRENT.replace(Some(self));
         let result = catch_unwind(AssertUnwindSafe(work));
         CURRENT.set(outer);

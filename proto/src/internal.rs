@@ -2,6 +2,7 @@
 
 pub use crate::{
     collections::{
+        btree::Tree,
         housekeeping::Housekeeping,
         queue::{
             deadlines::{Deadlines, logged_ms},

@@ -34,6 +34,7 @@ mod readiness;
 mod recovery;
 mod replication;
 mod rollouts;
+mod rust_types;
 mod space;
 mod start_order;
 mod store_costs;

@@ -59,14 +59,14 @@ fn a_migrated_map_gains_a_field_in_a_rolling_deployment() {
     for host in hosts {
         nodes.stop(host);
     }
-    let maps = hosts.map(|host| Map::<String, Cbor<Item>>::new(&nodes.start(host), "stock"));
+    let maps = hosts.map(|host| Map::<String, Cbor<Item>>::new(&nodes.start(host), "stock-v2"));
 
     let mut upgraded = Vec::new();
     for (host, previous) in hosts.into_iter().zip(&maps) {
         nodes.wait(previous.admin().redundant());
         nodes.stop(host);
         let network = nodes.start(host);
-        let map = Map::<String, Cbor<v2::Item>>::new(&network, "stock");
+        let map = Map::<String, Cbor<v2::Item>>::new(&network, "stock-v2");
         nodes.wait_until(|| network.readiness().is_ok());
         let item = map.get("7").expect("migrated");
         assert_eq!((item.cents, item.count, &item.origin), (60, 7, &None));
@@ -91,7 +91,7 @@ fn interrupt_and_repeat(interrupt: fn(&mut Cluster, HostId)) {
     let runs = (0..).zip(&networks).map(|(position, network)| migrate(network, position == 0));
     let mut runs = Box::pin(try_join_all(runs));
     nodes.assert_pending(Duration::from_millis(1), &mut runs);
-    let copied = Map::<String, Cbor<Item>>::new(&networks[0], "stock");
+    let copied = Map::<String, Cbor<Item>>::new(&networks[0], "stock-v2");
     while copied.len() < 5 {
         nodes.assert_pending(Duration::from_millis(5), &mut runs);
     }

@@ -39,7 +39,7 @@ async fn a_transaction_changes_several_collections() -> anyhow::Result<()> {
     soon(other.when().reaches(refused)).await;
     let orders = other.vec::<String>("orders");
     assert!(orders.iter().eq(["apple 2", "nothing"]) && other.group_id() == shop.group_id());
-    assert!(other.vec::<u64>("orders").is_empty(), "another type is another collection");
+    assert!(other.vec::<u64>("orders").try_front().is_err(), "the name has data of another type");
     let mut changes = orders.changes();
     let version = soon(orders.pop_back()).await?.version;
     let popped = Change::Removed { key: 1, value: "nothing".into(), version };

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Result;
 use mosaik::{
-    collections::{Cell, Condition, Error, Map, Once, PriorityQueue, Set, Step, Store},
+    collections::{Cell, Condition, Error, Map, Once, PriorityQueue, ReadError, Set, Step, Store},
     declare::collection,
     tickets::Zone,
     *,
@@ -24,7 +24,7 @@ on_both_runtimes!(
     grp_82_an_incompatible_member_does_not_serve,
     grp_82_incompatible_clusters_keep_their_data,
     grp_84_types_change_in_a_store,
-    a_renamed_type_is_another_collection_unless_pinned,
+    col_53_a_renamed_type_is_refused_unless_pinned,
     compare_exchange_works_after_a_cbor_type_has_grown,
     a_migration_copies_to_a_new_collection,
 );
@@ -34,9 +34,7 @@ const DIFFERENCE: &str =
 
 /// Waits until a map is unavailable, and checks that it names the difference.
 async fn is_refused<const W: bool>(map: &Map<u32, v2::Account, W>) {
-    eventually(|| map.try_get(&1).is_err()).await;
-    let why = map.try_get(&1).expect_err("unavailable").to_string();
-    assert!(why.contains(DIFFERENCE), "{why}");
+    eventually(|| map.try_get(&1).is_err_and(|why| why.to_string().contains(DIFFERENCE))).await;
     assert!(map.is_empty() && map.try_iter().next().is_some_and(|first| first.is_err()));
     assert!(!is_ready(map.when().online()) && is_ready(map.when().offline()));
     assert!(soon(map.sync()).await.is_err());
@@ -241,7 +239,7 @@ async fn grp_84_types_change_in_a_store(site: Deployment) -> Result<()> {
 
 collection!(Pinned = Store, "shop", renamed_type: renamed::Tier = "Plan");
 
-async fn a_renamed_type_is_another_collection_unless_pinned(site: Deployment) -> Result<()> {
+async fn col_53_a_renamed_type_is_refused_unless_pinned(site: Deployment) -> Result<()> {
     let name = &*site.name();
     let node = site.durable(&[]).await;
     let (plans, store) = (Map::new(&node, name), <Store>::new(&node, "shop"));
@@ -254,10 +252,13 @@ async fn a_renamed_type_is_another_collection_unless_pinned(site: Deployment) ->
     let node = site.durable(&[]).await;
     let (tiers, store) = (Map::<u32, renamed::Tier>::new(&node, name), <Store>::new(&node, "shop"));
     let stored = store.map::<u32, Cbor<renamed::Tier>>(name);
-    soon(tiers.when().online()).await;
-    soon(stored.when().online()).await;
-    assert!(tiers.is_empty() && site.warned("Map<u32, Plan>"));
-    assert!(stored.is_empty() && site.warned("Map<u32, Cbor<Plan>>"));
+    let names = |why: ReadError, stored| {
+        why.to_string().contains(stored) && why.to_string().contains("with_renamed_type")
+    };
+    eventually(|| tiers.try_get(&1).is_err_and(|why| names(why, "Map<u32, Plan>"))).await;
+    eventually(|| stored.try_get(&1).is_err_and(|why| names(why, "Map<u32, Cbor<Plan>>"))).await;
+    assert!(soon(tiers.insert(1, renamed::Tier::Free)).await.is_err());
+    assert!(soon(stored.insert(1, Cbor(renamed::Tier::Free))).await.is_err());
     soon(node.shutdown()).await;
 
     let node = site.durable(&[]).await;

@@ -182,7 +182,9 @@ async fn check_schema() -> Result {
     let map = Map::<u8, changed::Account>::new(&node, "accounts");
     let refusal = loop {
         match map.try_get(&1) {
-            Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Ok(_) | Err(collections::ReadError::Unavailable(Blocked::Loading)) => {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
             Err(error) => break error.to_string(),
         }
     };

@@ -3,7 +3,7 @@
 use std::{
     any::type_name,
     marker::PhantomData,
-    mem::swap,
+    mem::{swap, take},
     ops::{Bound, RangeBounds},
     time::Duration,
 };
@@ -25,8 +25,9 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, RawEntries, SessionNumber, leases::Leases};
 use crate::{
     Key, KeySelection, Value,
-    by_key::ByKey,
-    key::{Difference, EncodeError, decode_key, search_key},
+    key::{Difference, EncodeError, bounds_or_none, is_plain},
+    key_index::KeyIndex,
+    key_order::Order,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -34,7 +35,7 @@ use crate::{
 /// The entries of a map, as an ordered table and a hash index. A set has `()` values.
 pub(crate) struct Entries<K, V> {
     pub(crate) table: Table,
-    pub(crate) by_key: ByKey<K, Blob>,
+    pub(crate) by_key: KeyIndex<K, Blob>,
     leases: Outlined<Leases>,
     value: PhantomData<fn() -> V>,
 }
@@ -51,7 +52,45 @@ impl<K, V> Entries<K, V> {
     }
 }
 
-impl<K, V: Value> Entries<K, V> {
+/// A snapshot of encoded entries.
+pub(crate) type Snapshot = Box<dyn Iterator<Item = (Blob, Blob)> + Send + Sync>;
+
+impl<K: Key, V: Value> Entries<K, V> {
+    /// Returns the number of distinct keys.
+    pub(crate) fn len(&self) -> usize {
+        self.table.len() - self.by_key.hidden_len()
+    }
+
+    /// Returns the entries of a range in this order, or else in the stored one.
+    pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
+        let Some(keys) = self.by_key.sorted(range, order) else {
+            return self.stored(bounds_or_none(range));
+        };
+        let table = self.table.clone();
+        let entries =
+            keys.filter_map(move |key| table.get(&key).cloned().map(|value| (key, value)));
+        Box::new(entries.filter(self.by_key.is_shown()))
+    }
+
+    /// Returns the entries between two bounds in the stored order.
+    pub(crate) fn stored(&self, bounds: (Bound<Blob>, Bound<Blob>)) -> Snapshot {
+        Box::new(between(self.table.clone(), bounds).filter(self.by_key.is_shown()))
+    }
+
+    fn respell_steps(&self, steps: &mut Vec<Step>) -> Result<(), EncodeError> {
+        for mut step in take(steps) {
+            match &mut step {
+                Step::Set(key, _) | Step::Lend(key, ..) => self.by_key.respell_new(key)?,
+                Step::Update(key, _) | Step::Renew(key) => _ = self.by_key.respell(key),
+                Step::Remove(key) => {
+                    steps.extend(self.by_key.respell(key).into_iter().map(Step::Remove))
+                }
+            }
+            steps.push(step);
+        }
+        Ok(())
+    }
+
     /// Returns the value that a condition expects, if it differs from the stored bytes.
     pub(crate) fn difference<'a>(&self, condition: &'a mut Condition) -> Option<Difference<'a>> {
         let Condition::Is(key, Some(expected)) = condition else { return None };
@@ -85,7 +124,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     fn empty(session: SessionNumber) -> Self {
         Self {
             table: Table::default(),
-            by_key: ByKey::default(),
+            by_key: KeyIndex::new([]),
             leases: Outlined::new(Leases::new(session)),
             value: PhantomData,
         }
@@ -104,12 +143,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         // cannot decode a key. Only the index for local lookups needs the key's type. Values are
         // decoded when they are read.
         let exchanged = self.table.apply_v2(command, at, |change| {
-            if let Some(key) = decode_key(&change.at) {
-                match &change.after {
-                    Some(value) => by_key.insert(key, value.clone()),
-                    None => by_key.remove(&key),
-                }
-            }
+            by_key.set(&change.at, change.after.clone());
             on_change(change);
         });
         conditional.then_some(exchanged)
@@ -134,10 +168,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn with_state(&self, table: Table) -> Self {
-        let by_key = table
-            .iter()
-            .filter_map(|(key, value)| Some((decode_key(key)?, value.clone())))
-            .collect();
+        let by_key = KeyIndex::new(table.iter().map(|(key, value)| (key, value.clone())));
         let leases = Outlined::new(self.leases.restored());
         Self { by_key, table, leases, value: PhantomData }
     }
@@ -189,16 +220,43 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn entries(&self) -> impl Iterator<Item = (Blob, Blob)> + Send + use<K, V> {
-        between(self.table.clone(), ALL)
+        self.stored(ALL)
     }
 
     fn selected(&self, selection: &KeySelection) -> RawEntries<Self> {
-        selected(&self.table, selection)
+        Box::new(selected(&self.table, selection).filter(self.by_key.is_shown()))
     }
 
     fn decode(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
         let entry = Entry::keyed(key, value);
         Ok((entry.key()?, entry.value()?))
+    }
+
+    fn prepares() -> bool {
+        !is_plain::<K>()
+    }
+
+    fn prepare(&self, command: &mut Command) -> Result<(), EncodeError> {
+        match command {
+            Command::Insert(pairs) => {
+                pairs.iter_mut().try_for_each(|(key, _)| self.by_key.respell_new(key))?;
+            }
+            Command::Remove(keys) => self.by_key.respell_all(keys),
+            Command::Transact { when, then, or_else } => {
+                for condition in when {
+                    if let Condition::Is(key, _)
+                    | Condition::Present(key)
+                    | Condition::Version(key, _) = condition
+                    {
+                        self.by_key.respell(key);
+                    }
+                }
+                self.respell_steps(then)?;
+                self.respell_steps(or_else)?;
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     fn compares(command: &Command) -> bool {
@@ -253,27 +311,15 @@ fn holders(table: &Table) -> Vec<PeerId> {
 }
 
 /// The range that contains every key.
-pub(crate) const ALL: (Bound<Blob>, Bound<Blob>) = (Bound::Unbounded, Bound::Unbounded);
+const ALL: (Bound<Blob>, Bound<Blob>) = (Bound::Unbounded, Bound::Unbounded);
 
 /// Returns a step that inserts an entry with a TTL.
 pub(crate) fn ttl_step(key: Blob, value: Blob, ttl: Duration) -> Step {
     Step::Lend(key, value, Lease::of(ttl))
 }
 
-/// Encodes the bounds of a key range.
-pub(crate) fn bounds<K: Key>(
-    range: &impl RangeBounds<K>,
-) -> Result<(Bound<Blob>, Bound<Blob>), EncodeError> {
-    let bound = |bound: Bound<&K>| match bound {
-        Bound::Included(of) => search_key(of).map(Bound::Included),
-        Bound::Excluded(of) => search_key(of).map(Bound::Excluded),
-        Bound::Unbounded => Ok(Bound::Unbounded),
-    };
-    Ok((bound(range.start_bound())?, bound(range.end_bound())?))
-}
-
 /// Iterates over the entries of `table` between two bounds, copying one page at a time.
-pub(crate) fn between(
+fn between(
     table: Table,
     (from, to): (Bound<Blob>, Bound<Blob>),
 ) -> impl Iterator<Item = (Blob, Blob)> {

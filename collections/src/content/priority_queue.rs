@@ -1,6 +1,11 @@
 //! The replicated state of a priority queue.
 
-use std::{any::type_name, marker::PhantomData};
+use std::{
+    any::type_name,
+    marker::PhantomData,
+    ops::Bound,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
+};
 
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
@@ -14,21 +19,43 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
-    by_key::ByKey,
-    key::{Difference, decode_key},
+    key::{Difference, EncodeError, is_plain},
+    key_index::KeyIndex,
+    priority_order,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
 
+/// The number of writes to a replica whose priority is [probed](priority_order::probe).
+const PROBES: u32 = 32;
+
 /// The entries of a priority queue, ordered by priority and indexed by key.
-#[derive(Debug)]
 pub(crate) struct QueueContent<P, K, V, const CAP: u64> {
     pub(crate) ranking: Ranking,
-    pub(crate) by_key: ByKey<K, (Blob, Blob)>,
+    pub(crate) by_key: KeyIndex<K, (Blob, Blob)>,
+    /// The number of priorities that have passed the probe.
+    probes: AtomicU32,
     types: PhantomData<fn() -> (P, V)>,
 }
 
-impl<P, K, V, const CAP: u64> QueueContent<P, K, V, CAP> {
+impl<P: OrderedKey, K: Key, V, const CAP: u64> QueueContent<P, K, V, CAP> {
+    fn new(ranking: Ranking) -> Self {
+        let entries = ranking.iter().filter_map(|(_, key)| Some((key, ranking.get(key)?.clone())));
+        let by_key = KeyIndex::new(entries);
+        Self { ranking, by_key, probes: AtomicU32::new(0), types: PhantomData }
+    }
+
+    /// Compares the priorities of a write with each other and with their stored neighbours.
+    fn check(&self, priorities: Vec<&Blob>) -> Result<(), EncodeError> {
+        let Some(first) = priorities.first().filter(|_| !is_plain::<P>()) else { return Ok(()) };
+        if self.probes.load(Relaxed) < PROBES {
+            priority_order::probe::<P>(first)?;
+            self.probes.fetch_add(1, Relaxed);
+        }
+        let neighbours = priorities.iter().flat_map(|it| self.ranking.neighbours(it));
+        priority_order::check::<P>(neighbours.chain(priorities.iter().copied()).collect())
+    }
+
     /// The entry with the highest or the lowest priority.
     pub(crate) fn end(&self, highest: bool) -> Option<Ranked> {
         let mut all = self.ranking.iter();
@@ -64,7 +91,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
     }
 
     fn empty(_: SessionNumber) -> Self {
-        Self { ranking: Ranking::new(CAP), by_key: ByKey::default(), types: PhantomData }
+        Self::new(Ranking::new(CAP))
     }
 
     fn apply(
@@ -75,12 +102,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
     ) -> Option<Came> {
         let by_key = &mut self.by_key;
         let outcome = self.ranking.apply(command, |change| {
-            if let Some(key) = decode_key(&change.at) {
-                match &change.after {
-                    Some(after) => by_key.insert(key, after.clone()),
-                    None => by_key.remove(&key),
-                }
-            }
+            by_key.set(&change.at, change.after.clone());
             on_change(change);
         });
         (outcome != Came::Out).then_some(outcome)
@@ -91,11 +113,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
     }
 
     fn with_state(&self, ranking: Ranking) -> Self {
-        let by_key = ranking
-            .iter()
-            .filter_map(|(_, key)| Some((decode_key(key)?, ranking.get(key)?.clone())))
-            .collect();
-        Self { ranking: ranking.with_capacity(CAP), by_key, types: PhantomData }
+        Self::new(ranking.with_capacity(CAP))
     }
 
     fn freeze(&self) -> Encoder {
@@ -149,6 +167,34 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
     fn decode(key: &Blob, (priority, value): &(Blob, Blob)) -> Result<(K, (P, V)), Undecodable> {
         let entry = Entry { priority: Some(priority), key: Some(key), value };
         Ok((entry.key()?, (entry.priority()?, entry.value()?)))
+    }
+
+    fn prepares() -> bool {
+        !is_plain::<K>() || !is_plain::<P>()
+    }
+
+    fn prepare(&self, command: &mut Command) -> Result<(), EncodeError> {
+        match command {
+            Command::Insert(all) => {
+                self.check(all.iter().map(|it| &it.priority).collect())?;
+                all.iter_mut().try_for_each(|it| self.by_key.respell_new(&mut it.key))?;
+            }
+            Command::Prioritize(key, priority) => {
+                self.check(vec![priority])?;
+                self.by_key.respell(key);
+            }
+            Command::Update(key, _) | Command::Exchange { key, .. } => _ = self.by_key.respell(key),
+            Command::Remove(keys) => self.by_key.respell_all(keys),
+            Command::RemoveRange(from, to) => {
+                let bounds = [&*from, to].into_iter().filter_map(|bound| match bound {
+                    Bound::Included(it) | Bound::Excluded(it) => Some(it),
+                    Bound::Unbounded => None,
+                });
+                self.check(bounds.collect())?;
+            }
+            Command::PopMin | Command::PopMax => {}
+        }
+        Ok(())
     }
 
     fn compares(command: &Command) -> bool {

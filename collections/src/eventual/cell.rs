@@ -73,7 +73,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(self.0.get(&Blob::new()).map(|value| Entry::of(&value).value()))
+        self.0.try_read(|| self.0.get(&Blob::new()).map(|value| Entry::of(&value).value()))
     }
 
     /// Returns all concurrent values, starting with the one that [`get`](Self::get) returns. There

@@ -23,8 +23,8 @@ use crate::{CollectionConfig, CollectionFromDef, Feed, feed::FeedValues, types::
 
 /// An `i64` counter that every member can add to at any time (a PN-counter).
 ///
-/// Each addition is counted exactly once on every member. The value wraps at the bounds of `i64`.
-/// It cannot be reset or kept within a range, because that needs agreement.
+/// Each addition is counted exactly once on every member. One that would overflow the local value
+/// fails; concurrent ones that overflow only together wrap. The value cannot be reset or kept within a range, because that needs agreement.
 ///
 /// # Examples
 /// ```
@@ -82,7 +82,8 @@ impl Counter<true> {
     ///
     /// # Errors
     /// After [`Error::Unknown`](crate::Error::Unknown) the addition may count, so a retry may count
-    /// twice. [`Error`](crate::Error) if the write fails otherwise, for example because the
+    /// twice. [`Error::Full`](crate::Error::Full) if the local value would overflow.
+    /// [`Error`](crate::Error) if the write fails otherwise, for example because the
     /// collection is full or the disk has failed; [`WriteFuture`] lists the causes. The error
     /// contains `delta`.
     pub fn add(&self, delta: i64) -> WriteFuture<i64> {

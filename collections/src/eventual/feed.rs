@@ -12,7 +12,7 @@ use crate::{
     feed::{Events, limited, reset},
 };
 
-impl Handle {
+impl<Q: crate::Key> Handle<Q> {
     /// Starts a feed, with `resets` at the present content.
     pub(super) fn feed<K: Send + 'static, V: Send + 'static>(
         &self,

@@ -7,8 +7,8 @@ use std::{
 
 use mosaik_driver::{
     Network,
-    groups::GroupKey,
-    internal::eventual::{Failure, Options, Replica},
+    groups::{Blocked, GroupKey},
+    internal::eventual::{Failure, Options, Replica, View},
 };
 use mosaik_proto::{
     collections::Blob,
@@ -16,11 +16,12 @@ use mosaik_proto::{
     ids::StoreId,
 };
 
-use super::when::When;
+use super::{keys::Follower, when::When};
 use crate::{
     CollectionConfig, Error, Key, ReadError, Undecodable, Value,
-    content::map::bounds,
-    key::{EncodeError, decode_value},
+    key::{EncodeError, bounds_or_none, decode_value, is_plain, search_key},
+    key_index::KeyIndex,
+    key_order::Order,
     types::Types,
 };
 
@@ -54,12 +55,17 @@ pub type WriteFuture<T> = crate::WriteFuture<T, Dot>;
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
 #[derive(Clone)]
-pub(super) struct Handle {
+pub(super) struct Handle<K = ()> {
     pub(super) replica: Replica,
     pub(super) when: When,
+    /// `None` for a [plain](is_plain) key type.
+    keys: Option<Arc<Follower<K>>>,
 }
 
-impl Handle {
+/// A snapshot of encoded entries.
+type Snapshot = Box<dyn DoubleEndedIterator<Item = (Blob, Blob)> + Send + Sync>;
+
+impl<K: Key> Handle<K> {
     pub(super) fn open(
         network: &Network,
         id: StoreId,
@@ -71,7 +77,8 @@ impl Handle {
         let (key, types) = (GroupKey::from_secret(id), Arc::new(types.renamed(&renames)));
         let options = Options { key, types, name, checks, validators, zone, max_bytes, is_writer };
         let replica = network.eventual().open(options);
-        Self { when: When(replica.observer()), replica }
+        let keys = (!is_plain::<K>()).then(|| Arc::new(Follower::new()));
+        Self { when: When(replica.observer()), replica, keys }
     }
 
     /// Calls `f` with the content of the local replica.
@@ -95,40 +102,83 @@ impl Handle {
         entries(self.read(Content::clone))
     }
 
-    /// Returns the encoded entries of a range. A bound that cannot be encoded matches nothing.
-    pub(super) fn range<K: Key>(&self, range: &impl RangeBounds<K>) -> IntoIter {
-        match bounds(range) {
-            Ok((from, to)) => self.read(Content::clone).into_range(from.as_ref(), to.as_ref()),
-            Err(error) => {
-                tracing::error!(%error, "cannot encode a range bound; returning an empty range");
-                entries(Content::default())
-            }
-        }
+    /// Returns the number of distinct keys.
+    pub(super) fn len(&self) -> usize {
+        let hidden = self.index(KeyIndex::hidden_len).unwrap_or(0);
+        self.read(Content::len).saturating_sub(hidden)
     }
 
-    /// Fails if the content is missing because this replica cannot serve it.
+    /// Returns the encoded entries of a range in this order, or else in the stored one.
+    pub(super) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
+        let (sorted, is_shown) = self.index(|it| (it.sorted(range, order), it.is_shown())).unzip();
+        let is_shown = move |entry: &_| is_shown.as_ref().is_none_or(|is_shown| is_shown(entry));
+        let content = self.read(Content::clone);
+        let Some(keys) = sorted.flatten() else {
+            let (from, to) = bounds_or_none(range);
+            return Box::new(content.into_range(from.as_ref(), to.as_ref()).filter(is_shown));
+        };
+        let entries =
+            keys.filter_map(move |key| content.get(&key).cloned().map(|value| (key, value)));
+        Box::new(entries.filter(is_shown))
+    }
+
+    /// Encodes a key that is looked up. One that cannot be encoded is in no collection.
+    pub(super) fn lookup_key<Q: ToOwned<Owned: Into<K>> + ?Sized>(&self, key: &Q) -> Option<Blob> {
+        let key: K = key.to_owned().into();
+        Some(self.stored_key(search_key(&key).ok()?))
+    }
+
+    /// Returns the spelling with which the entry of an encoded key is stored.
+    pub(super) fn stored_key(&self, mut key: Blob) -> Blob {
+        self.index(|index| index.respell(&mut key));
+        key
+    }
+
+    fn index<R>(&self, read: impl FnOnce(&KeyIndex<K, ()>) -> R) -> Option<R> {
+        Some(self.keys.as_ref()?.read(&self.replica, read))
+    }
+
+    /// Gives the keys of a write their stored spellings.
+    fn prepared(&self, mut write: Write) -> Result<Write, EncodeError> {
+        let prepare = |index: &KeyIndex<K, ()>| {
+            if let Write::Remove(key) = &write {
+                write = Write::RemoveMany(vec![key.clone()]);
+            }
+            match &mut write {
+                Write::Insert(key, _) => index.respell_new(key)?,
+                Write::Extend(all) => {
+                    all.iter_mut().try_for_each(|(key, _)| index.respell_new(key))?
+                }
+                Write::RemoveMany(keys) => index.respell_all(keys),
+                _ => {}
+            }
+            Ok(())
+        };
+        self.index(prepare).unwrap_or(Ok(())).map(|()| write)
+    }
+
+    /// Fails if the content is missing because this replica cannot serve it, or is not loaded.
     fn available(&self) -> Result<(), ReadError> {
-        let blocked = self.replica.read(|view| view.unavailable.clone());
+        let loading = |view: &View| (!view.status.loaded).then_some(Blocked::Loading);
+        let blocked = self.replica.read(|view| view.unavailable.clone().or_else(|| loading(view)));
         blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
     }
 
     /// Returns a decoded entry, or checks that the replica is available if there is none.
     pub(super) fn try_read<T>(
         &self,
-        found: Option<Result<T, Undecodable>>,
+        find: impl FnOnce() -> Option<Result<T, Undecodable>>,
     ) -> Result<Option<T>, ReadError> {
-        match found {
-            Some(decoded) => Ok(Some(decoded?)),
-            None => self.available().map(|()| None),
-        }
+        let available = self.available();
+        find().map_or_else(|| available.map(|()| None), |decoded| Ok(Some(decoded?)))
     }
 
     /// Yields `entries`, after an error if this replica is not available.
     pub(super) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
         &self,
-        entries: I,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, I> {
-        self.available().err().map(Err).into_iter().chain(entries.map(|entry| Ok(entry?)))
+        entries: &dyn Fn() -> I,
+    ) -> impl Iterator<Item = Result<T, ReadError>> + use<K, T, I> {
+        self.available().err().map(Err).into_iter().chain(entries().map(|entry| Ok(entry?)))
     }
 
     /// Queues a write immediately. If it fails, the error contains `input`.
@@ -137,7 +187,7 @@ impl Handle {
         input: T,
         write: Result<Write, EncodeError>,
     ) -> WriteFuture<T> {
-        match write {
+        match write.and_then(|write| self.prepared(write)) {
             Ok(write) => {
                 let pending = self.replica.write(write);
                 Box::pin(async move { pending.await.map_err(|failure| error(failure, input)) })
@@ -158,12 +208,6 @@ impl Handle {
 /// Iterates over all encoded entries.
 pub(super) fn entries(content: Content) -> IntoIter {
     content.into_range(Bound::Unbounded, Bound::Unbounded)
-}
-
-/// Encodes a key that is looked up. One that cannot be encoded is in no collection.
-pub(super) fn lookup_key<K: Key, Q: ToOwned<Owned: Into<K>> + ?Sized>(key: &Q) -> Option<Blob> {
-    let key: K = key.to_owned().into();
-    key.encode_ordered().ok().map(Blob::from)
 }
 
 fn error<T>(failure: Failure, input: T) -> Error<T> {

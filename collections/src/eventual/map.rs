@@ -1,18 +1,23 @@
 //! The eventual map.
 
-use std::{any::type_name, borrow::Borrow, marker::PhantomData, ops::RangeBounds};
+use std::{
+    any::type_name,
+    borrow::Borrow,
+    marker::PhantomData,
+    ops::{Bound, RangeBounds},
+};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::Blob,
-    eventual::{Content, Write},
+    eventual::Write,
     ids::{GroupId, StoreId},
 };
 
 use super::{
     change::Changes,
     common_methods::eventual,
-    handle::{Handle, WriteFuture, lookup_key},
+    handle::{Handle, WriteFuture},
     when::When,
 };
 use crate::{
@@ -20,6 +25,7 @@ use crate::{
     common_methods::{impl_into_iterator, map_reads},
     feed::FeedKeys,
     key::{decode_value, encode_key, encode_value, search_key},
+    key_order::known_order,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -49,7 +55,7 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
-pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true>(Handle, PhantomData<fn(K) -> V>);
+pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true>(Handle<K>, PhantomData<fn(K) -> V>);
 
 /// A [`Map`] with read and write access.
 pub type MapWriter<K, V> = Map<K, V, true>;
@@ -67,10 +73,21 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Returns the number of keys in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(Content::len)
+        self.0.len()
     }
 
     map_reads!(DoubleEndedIterator);
+
+    /// Like `try_range(from..)`, for JSON access, which cannot require `Ord`.
+    #[doc(hidden)]
+    pub fn try_list(
+        &self,
+        from: Bound<K>,
+    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
+        self.0.try_iter(&|| {
+            self.0.range(&(from.as_ref(), Bound::Unbounded), known_order()).map(Entry::pair)
+        })
+    }
 
     /// Returns `true` if the local replica contains `key`.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
@@ -78,7 +95,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         K: Borrow<Q>,
         Q: ToOwned<Owned: Into<K>> + ?Sized,
     {
-        lookup_key::<K, Q>(key).and_then(|key| self.0.get(&key)).is_some()
+        self.0.lookup_key(key).and_then(|key| self.0.get(&key)).is_some()
     }
 
     /// Returns the value of `key` from the local replica. Of concurrent values, it is the one with
@@ -100,7 +117,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         K: Borrow<Q>,
         Q: ToOwned<Owned: Into<K>> + ?Sized,
     {
-        decode_value(&self.0.get(&lookup_key::<K, Q>(key)?)?)
+        decode_value(&self.0.get(&self.0.lookup_key(key)?)?)
     }
 
     /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
@@ -113,7 +130,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         Q: ToOwned<Owned: Into<K>> + ?Sized,
     {
         let read = |key: Blob| Some(Entry::keyed(&key, &self.0.get(&key)?).value());
-        self.0.try_read(lookup_key::<K, Q>(key).and_then(read))
+        self.0.try_read(|| self.0.lookup_key(key).and_then(read))
     }
 
     /// Returns all concurrent values of `key`, starting with the one that [`get`](Self::get)
@@ -140,7 +157,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         K: Borrow<Q>,
         Q: ToOwned<Owned: Into<K>> + ?Sized,
     {
-        lookup_key::<K, Q>(key).map(|key| self.0.conflicts(&key)).unwrap_or_default()
+        self.0.lookup_key(key).map(|key| self.0.conflicts(&key)).unwrap_or_default()
     }
 
     /// Watches the changes that the local replica applies after this call. A conflict that arises

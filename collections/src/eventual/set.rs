@@ -1,19 +1,25 @@
 //! The eventual set.
 
-use std::{any::type_name, borrow::Borrow, future::ready, marker::PhantomData, ops::RangeBounds};
+use std::{
+    any::type_name,
+    borrow::Borrow,
+    future::ready,
+    marker::PhantomData,
+    ops::{Bound, RangeBounds},
+};
 
 use futures_util::StreamExt;
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::Blob,
-    eventual::{Content, Write},
+    eventual::Write,
     ids::{GroupId, StoreId},
 };
 
 use super::{
     change::Changes,
     common_methods::eventual,
-    handle::{Handle, WriteFuture, lookup_key},
+    handle::{Handle, WriteFuture},
     when::When,
 };
 use crate::{
@@ -22,6 +28,7 @@ use crate::{
     common_methods::{impl_into_iterator, set_reads},
     feed::FeedKeys,
     key::{encode_key, search_key},
+    key_order::known_order,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -46,7 +53,7 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
-pub struct Set<T: Key, const IS_WRITER: bool = true>(Handle, PhantomData<fn() -> T>);
+pub struct Set<T: Key, const IS_WRITER: bool = true>(Handle<T>, PhantomData<fn() -> T>);
 
 /// A [`Set`] with read and write access.
 pub type SetWriter<T> = Set<T, true>;
@@ -64,10 +71,21 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     /// Returns the number of elements in the local replica.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.read(Content::len)
+        self.0.len()
     }
 
     set_reads!(DoubleEndedIterator);
+
+    /// Like `try_range(from..)`, for JSON access, which cannot require `Ord`.
+    #[doc(hidden)]
+    pub fn try_list(
+        &self,
+        from: Bound<T>,
+    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
+        self.0.try_iter(&|| {
+            self.0.range(&(from.as_ref(), Bound::Unbounded), known_order()).map(Entry::element)
+        })
+    }
 
     /// Returns `true` if the local replica contains `element`.
     pub fn contains<Q>(&self, element: &Q) -> bool
@@ -75,14 +93,13 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         T: Borrow<Q>,
         Q: ToOwned<Owned: Into<T>> + ?Sized,
     {
-        lookup_key::<T, Q>(element).and_then(|key| self.0.get(&key)).is_some()
+        self.0.lookup_key(element).and_then(|key| self.0.get(&key)).is_some()
     }
 
     /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
     #[must_use]
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
-        let (mine, others) = (self.0.read(Content::clone), other.0.read(Content::clone));
-        mine.len() <= others.len() && mine.iter().all(|(key, _)| others.get(key).is_some())
+        self.0.entries().all(|(key, _)| other.0.get(&other.0.stored_key(key)).is_some())
     }
 
     /// Watches the changes that the local replica applies after this call. There is no

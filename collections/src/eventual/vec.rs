@@ -143,7 +143,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_get(&self, index: u64) -> Result<Option<T>, ReadError> {
-        self.0.try_read(self.encoded(index).map(|value| Entry::of(&value).value()))
+        self.0.try_read(|| self.encoded(index).map(|value| Entry::of(&value).value()))
     }
 
     /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
@@ -151,7 +151,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     /// # Errors
     /// [`ReadError`] if the value does not decode or the collection is unavailable.
     pub fn try_back(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(self.0.entries().next_back().map(|(_, value)| Entry::of(&value).value()))
+        self.0.try_read(|| self.0.entries().next_back().map(|(_, value)| Entry::of(&value).value()))
     }
 
     /// Watches the changes that the local replica applies after this call. Each index is valid

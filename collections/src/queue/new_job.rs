@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mosaik_driver::internal::Canonical;
 use mosaik_proto::{
     collections::{
         Blob,
@@ -58,7 +59,7 @@ impl<T> NewJob<T> {
 
     /// Delivers the jobs with this key one at a time, in the order of their pushes. A job that is
     /// delayed or retried blocks the later ones; a dead letter does not. Keys are equal if their
-    /// encodings are.
+    /// encodings are, whatever the order inside their hash containers.
     ///
     /// A job that was removed, replaced or taken from a lost worker may still be running when the
     /// next one starts.
@@ -66,7 +67,7 @@ impl<T> NewJob<T> {
     /// # Panics
     /// If the key fails to serialize.
     pub fn ordered_by(mut self, key: impl Serialize) -> Self {
-        self.order_key = Some(wire::encode(&key).into());
+        self.order_key = Some(job_key(&key));
         self
     }
 
@@ -83,7 +84,7 @@ impl<T> NewJob<T> {
     /// # Panics
     /// If the key fails to serialize.
     pub fn once(mut self, key: impl Serialize) -> Self {
-        self.once_key = Some(wire::encode(&key).into());
+        self.once_key = Some(job_key(&key));
         self
     }
 
@@ -106,6 +107,12 @@ impl<T: Value> NewJob<T> {
         job.once = self.once_key.clone().map(|key| (key, millis(dedup_window)));
         Ok(job)
     }
+}
+
+/// COL-52: only a key that has no stable encoding gets its canonical form.
+fn job_key(key: &impl Serialize) -> Blob {
+    let canonical = Canonical::of(key).filter(|form| form.is_unordered);
+    canonical.map_or_else(|| wire::encode(key).into(), |form| form.bytes.into())
 }
 
 impl<T> From<T> for NewJob<T> {

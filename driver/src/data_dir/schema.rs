@@ -112,6 +112,26 @@ impl Record {
     }
 }
 
+/// COL-53: explains why a collection is not created beside one of the same name that has data.
+/// Collections of different kinds may share a name, but a set counts as a map.
+pub fn name_conflict(opened: &str, stored: &str, place: &dyn fmt::Display) -> Option<String> {
+    let kind = |name: &str| name.split('<').next().map(|kind| kind.replace("Set", "Map"));
+    (kind(opened) == kind(stored)).then(|| {
+        format!(
+            "`{opened}` is not created, because its name has data of `{stored}` in {place}. The data is \
+             unchanged. If a type was renamed, use `CollectionConfig::with_renamed_type`; otherwise \
+             migrate to a new name as docs/guides/changing-types.md describes, or delete the old collection"
+        )
+    })
+}
+
+/// Fails if a new collection of `types` would hide `store`, which has the same key and holds data.
+pub(crate) fn check_name(types: &dyn Versioned, store: &Path) -> io::Result<()> {
+    let conflict =
+        Record::read(store).and_then(|it| name_conflict(types.name(), &it.name, &store.display()));
+    conflict.map_or(Ok(()), |why| Err(misplaced(why)))
+}
+
 /// STORE-96: returns true unless the store is known to hold no command but housekeeping.
 pub(crate) fn has_content(store: &Path) -> bool {
     let Some(housekeeping) = Record::read(store).and_then(|it| Housekeeping::of_type(&it.name))

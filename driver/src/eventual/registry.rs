@@ -162,6 +162,7 @@ impl Registry {
                 about: About::new(shared.network, name.as_deref(), Some(kind)),
                 labels: Arc::clone(&self.groups.labels),
                 types: Arc::clone(&types),
+                exists_elsewhere: shared.catalog.snapshot().peers().any(|peer| peer.is_in(&id)),
             };
             Box::new(store_dir.into_store()) as Box<dyn LogStore>
         });

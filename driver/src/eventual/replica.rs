@@ -170,17 +170,22 @@ impl Watch {
 
     /// Waits for changes. Returns `None` once the node has shut down. Cancel safe.
     pub async fn next(&mut self) -> Option<Update> {
-        let Self { replica, bookmark, backlog } = self;
-        let member = replica.member();
-        let seen = bookmark.seen;
+        let member = self.replica.member();
+        let seen = self.bookmark.seen;
         member.read(|view| {
             if let Some((_, journal)) = view.journal.as_ref().filter(|_| view.version == seen) {
-                journal.claim(backlog, seen, Progress::Waiting);
+                journal.claim(&self.backlog, seen, Progress::Waiting);
             }
         });
         member.until(|view| (view.version != seen || view.closed).then_some(())).await;
-        member.read(|view| {
-            let (_, journal) = view.journal.as_ref().filter(|_| view.version != seen)?;
+        self.try_next()
+    }
+
+    /// Returns the next changes, if there are any.
+    pub fn try_next(&mut self) -> Option<Update> {
+        let Self { replica, bookmark, backlog } = self;
+        replica.member().read(|view| {
+            let (_, journal) = view.journal.as_ref().filter(|_| view.version != bookmark.seen)?;
             let changes = journal.read(backlog, bookmark, view.version, &|_| true);
             Some(match changes {
                 Some(changes) => Update::Changes(changes.into_iter().map(|(_, it)| it).collect()),

@@ -14,7 +14,7 @@ use mosaik_storage::internal::{Owner, permissions};
 use crate::{
     data_dir::{
         copies::Copies,
-        schema::{Record, Versioned, has_commands},
+        schema::{Record, Versioned, check_name, has_commands},
         store_label::{About, Label, Labels},
     },
     storage::Wal,
@@ -28,6 +28,8 @@ pub(super) struct StoreDir {
     pub(super) about: About,
     pub(super) labels: Arc<Labels>,
     pub(super) types: Arc<dyn Versioned>,
+    /// True if a peer has the collection, so that opening it does not create it.
+    pub(super) exists_elsewhere: bool,
 }
 
 impl StoreDir {
@@ -38,23 +40,16 @@ impl StoreDir {
 }
 
 impl Owner for StoreDir {
-    /// Warns if a new collection has the name of a stored one with other type names.
+    /// COL-53: fails if a new collection has the name of a stored one with other type names.
     fn settle(&self) -> io::Result<()> {
         crate::data_dir::check_in_place(&self.data_dir)?;
-        if fs::is_present(self.data_dir.join(self.label.name())) {
+        if self.exists_elsewhere || fs::is_present(self.data_dir.join(self.label.name())) {
             return Ok(());
         }
         for entry in fs::read_dir(&self.data_dir)?.flatten() {
             let (label, path) = (self.labels.of(&self.data_dir, &entry.file_name()), entry.path());
             if label.is_some_and(|label| label.has_key_of(&self.label)) && has_commands(&path) {
-                tracing::warn!(
-                    collection = self.about.name(),
-                    opened = self.types.name(),
-                    stored = Record::read(&path).map(|record| record.name),
-                    ?path,
-                    "opening an empty collection beside stored data of the same name and another type; \
-                     if the type was renamed, use `CollectionConfig::with_renamed_type`"
-                );
+                check_name(&*self.types, &path)?;
             }
         }
         Ok(())

@@ -455,9 +455,10 @@ impl From<WriteError> for Failure {
         match error {
             WriteError::TooLarge { size, .. } => Self::TooLarge(size),
             WriteError::OutOfRange { .. } => Self::OutOfRange,
-            WriteError::Full { .. } | WriteError::NoPosition | WriteError::TooManyReplicas => {
-                Self::Full(error.to_string())
-            }
+            WriteError::Full { .. }
+            | WriteError::Overflow
+            | WriteError::NoPosition
+            | WriteError::TooManyReplicas => Self::Full(error.to_string()),
             WriteError::NotFound => Self::NotFound,
             WriteError::Closed => Self::Closed,
             WriteError::Incompatible(why) => Self::Unavailable(why),

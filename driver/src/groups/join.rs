@@ -31,7 +31,10 @@ use super::{
     state_machine::{LeadershipPreference, StateMachine},
 };
 use crate::{
-    data_dir::store_label::{About, Label, StoreKind},
+    data_dir::{
+        schema::Versioned,
+        store_label::{About, Label, StoreKind},
+    },
     datum::layout_of,
     shared::guards::{Check, Checks},
     storage::{LogStore, Wal},
@@ -170,6 +173,24 @@ impl JoinOptions {
         About::new(registry.shared.network, self.name.as_deref(), kind)
     }
 
+    /// Returns the function that finds the group's store in a data directory.
+    fn locator(
+        &self,
+        registry: &Registry,
+        id: GroupId,
+        former: LegacyId,
+        types: Option<Arc<dyn Versioned>>,
+    ) -> impl FnOnce(PathBuf) -> StoreDir + use<> {
+        // COL-53: a new host joins both collections of a pair, one after the other. A peer that refuses
+        // the name lists the group too, so that counts only while the other collection is open here.
+        let has_sibling = || registry.members().iter().any(|it| it.settings.key == self.key);
+        let is_listed = || registry.shared.catalog.snapshot().peers().any(|peer| peer.is_in(&id));
+        let exists = types.is_some() && is_listed() && has_sibling();
+        let labels = Arc::clone(&registry.labels);
+        let about = self.about(registry);
+        move |path| StoreDir::new(path, former, labels).typed(types, exists).described(about)
+    }
+
     fn start(
         self,
         registry: &Registry,
@@ -182,7 +203,6 @@ impl JoinOptions {
         let sync = machine.state_sync();
         let checks = Checks::new(self.checks.clone());
         let former = self.former(machine, &*sync);
-        let about = self.about(registry);
         let types = machine.versioned();
         let changing = types.clone().filter(|types| types.can_change());
         let housekeeping = types.as_ref().and_then(|types| Housekeeping::of_type(types.name()));
@@ -190,9 +210,8 @@ impl JoinOptions {
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
         let layouts = new.layouts.clone().map(|own| CommandLayouts::new(own, self.replaces_layout));
-        let (store, store_dir) = self.store.open(registry, label, layouts.as_ref(), |path| {
-            StoreDir::new(path, former, Arc::clone(&registry.labels)).typed(types).described(about)
-        });
+        let locate = self.locator(registry, id, former, types);
+        let (store, store_dir) = self.store.open(registry, label, layouts.as_ref(), locate);
         let initial = InitialState::of(machine, &*sync);
         let timing = preferred_timing(self.timing.clone(), preference);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());

@@ -104,6 +104,16 @@ impl When {
         self.until(|view| (view.load == Load::Done && !view.closed).then_some(()))
     }
 
+    /// Returns true once this member has been [`loaded`](Self::loaded), also after it has left.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_loaded(&self) -> bool {
+        // The view follows the applied index, of which a caller may know already.
+        let applied = self.published.applied.read(|at| at.index());
+        let is_applied = |load| matches!(load, Load::Applying(target) if target <= applied);
+        self.published.view.read(|view| view.load == Load::Done || is_applied(view.load))
+    }
+
     /// Resolves when this member is not [`online`](Self::online), including after it has left.
     pub fn offline(&self) -> GroupFuture<()> {
         self.until(|view| (!view.is_online()).then_some(()))

@@ -43,7 +43,7 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
         EntryRead::Get => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
         EntryRead::List => {
             let (from, selection) = selection::of_list::<K>(&request.arguments)?;
-            let entries = map.try_range(range(from));
+            let entries = map.try_list(from.map_or(Bound::Unbounded, Bound::Included));
             let entries = entries
                 .take_while(move |entry| has_entry(&selection, entry.as_ref().map(|(key, _)| key)));
             let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
@@ -74,7 +74,7 @@ fn map_write<K: Key + Json, V: Value + Json>(
         EventualMapWrite::DelPrefix => {
             let replica = Replica::Eventual(map.when().clone());
             let read = map.clone();
-            let keys = move |first: K| read.try_range(first..).map(key_of);
+            let keys = move |first: K| read.try_list(Bound::Included(first)).map(key_of);
             let remove = move |keys| map.remove_many(keys);
             remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
         }
@@ -92,7 +92,7 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
         }
         EntryRead::List => {
             let (from, selection) = selection::of_list::<K>(&request.arguments)?;
-            let keys = set.try_range(range(from));
+            let keys = set.try_list(from.map_or(Bound::Unbounded, Bound::Included));
             let keys = keys.take_while(move |key| has_entry(&selection, key.as_ref()));
             let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
             Ok(Response::all(lines.take(request.arguments.limit()?)))
@@ -120,7 +120,7 @@ fn set_write<K: Key + Json>(
         EventualMapWrite::DelPrefix => {
             let replica = Replica::Eventual(set.when().clone());
             let read = set.clone();
-            let keys = move |first: K| read.try_range(first..);
+            let keys = move |first: K| read.try_list(Bound::Included(first));
             let remove = move |keys| set.remove_many(keys);
             remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
         }
@@ -201,10 +201,6 @@ fn counter_write(
 ) -> Result<Write> {
     let delta = request.arguments.optional("value")?.unwrap_or(1);
     write(move || counter.add(delta), done(None))
-}
-
-fn range<K>(from: Option<K>) -> (Bound<K>, Bound<K>) {
-    (from.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded)
 }
 
 /// Returns the key of an entry, even if its value does not decode.

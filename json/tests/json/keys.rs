@@ -190,3 +190,43 @@ fn a_key_or_value_without_an_encoding_is_refused_and_changes_nothing() {
         script(&tool.client(), STEPS).await;
     });
 }
+
+#[test]
+fn json_68_timestamps_are_listed_in_their_order() {
+    type Time = chrono::DateTime<chrono::Utc>;
+    const STEPS: &str = r#"
+        map list {"from":"2027-01-01T00:00:01Z"} => {"key":"2027-01-01T00:00:01Z"} {"key":"2027-01-01T00:00:01.250Z"}
+        map list {"from":"2027-01-01T00:00:01.100Z"} => {"key":"2027-01-01T00:00:01.250Z"}
+        map list {"limit":1} => {"key":"2027-01-01T00:00:00Z"}
+    "#;
+    simulate(|[service, tool]| async move {
+        let times = ["00Z", "00.750Z", "01Z", "01.250Z"];
+        let times =
+            times.map(|it| format!("2027-01-01T00:00:{it}").parse::<Time>().expect("valid"));
+        let set = <Store>::new(&service.network, "s").set("times");
+        let loose = eventual::Set::new(&service.network, "times");
+        set.extend(times).await.expect("committed");
+        loose.extend(times).await.expect("stored");
+        service.serve(service.api().with("map", set).with("loose", loose));
+        script(&tool.client(), STEPS).await;
+        script(&tool.client(), &STEPS.replace("map ", "loose ")).await;
+    });
+}
+
+#[test]
+fn json_68_equal_keys_name_one_entry() {
+    const STEPS: &str = r#"
+        map put {"key":"a/","value":1} => {"version":_}
+        map put {"key":"a","value":2,"if":1} => {"version":_}
+        map get {"key":"a//"} => {"value":2,"version":_}
+        map txn {"if":[{"key":"a","value":2}],"then":[{"op":"put","key":"a","value":3}]} => {"version":_}
+        map list => {"key":"a/","value":3}
+        map del {"key":"a"} => {"version":_}
+        map list =>
+    "#;
+    simulate(|[service, tool]| async move {
+        let map = <Store>::new(&service.network, "s").map::<std::path::PathBuf, u8>("m");
+        service.serve(service.api().with("map", map));
+        script(&tool.client(), STEPS).await;
+    });
+}

@@ -14,7 +14,7 @@ const WIDTH: usize = if cfg!(test) { 8 } else { 32 };
 
 /// A sorted map with constant-time clones.
 #[derive(Clone)]
-pub(crate) struct Tree<K, V> {
+pub struct Tree<K, V> {
     root: Arc<Node<K, V>>,
     len: usize,
 }
@@ -38,17 +38,17 @@ struct Child<K, V> {
 
 impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     /// Returns the number of keys.
-    pub(crate) const fn len(&self) -> usize {
+    pub const fn len(&self) -> usize {
         self.len
     }
 
     /// Returns true if the tree is empty.
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the value of a key.
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -90,7 +90,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Sets the value of a key, and returns the previous value.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, split) = Arc::make_mut(&mut self.root).insert(key, value);
         self.len += usize::from(before.is_none());
         if let Some(right) = split {
@@ -102,7 +102,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Removes a key, and returns its value.
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -132,12 +132,12 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Returns the key at an index of the key order, with its value.
-    pub(crate) fn nth(&self, index: usize) -> Option<(&K, &V)> {
+    pub fn nth(&self, index: usize) -> Option<(&K, &V)> {
         self.between(index.min(self.len), self.len).next()
     }
 
     /// Returns the number of keys less than `key`, and its value.
-    pub(crate) fn locate(&self, key: &K) -> (usize, Option<&V>) {
+    pub fn locate(&self, key: &K) -> (usize, Option<&V>) {
         let (before, entries) = self.leaf_of(key);
         match search(entries, |(at, _)| at.cmp(key)) {
             Ok(at) => (before + at, Some(&entries[at].1)),

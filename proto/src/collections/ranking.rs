@@ -224,6 +224,15 @@ impl Ranking {
         self.ranks.iter().map(|(rank, ())| rank)
     }
 
+    /// Returns the nearest priorities below and above this one.
+    pub fn neighbours(&self, priority: &Blob) -> impl Iterator<Item = &Blob> {
+        let (below, _) = self.ranks.locate(&(priority.clone(), Blob::new()));
+        let successor = [priority, &[0][..]].concat().into();
+        let (above, _) = self.ranks.locate(&(successor, Blob::new()));
+        let indexes = below.checked_sub(1).into_iter().chain([above]);
+        indexes.filter_map(|index| Some(&self.ranks.nth(index)?.0.0))
+    }
+
     /// Returns all elements in ascending or descending order of priority, in pages of up to 256.
     pub fn into_pages(self, descending: bool) -> impl Iterator<Item = Vec<Ranked>> {
         const PAGE: usize = 256;

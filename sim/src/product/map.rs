@@ -5,8 +5,8 @@ mod values;
 
 use std::time::Duration;
 
-use mosaik_collections::{Map, Store};
-use mosaik_driver::Cbor;
+use mosaik_collections::{Map, ReadError, Store};
+use mosaik_driver::{Cbor, groups::Blocked};
 use mosaik_proto::rng::Rng;
 
 use self::values::{Text, v1, v2};
@@ -171,7 +171,7 @@ async fn check_readiness<V: Text>(node: Node, map: Items<V>) {
 
 /// Returns false for the handle of a deleted map.
 fn is_usable<V: Text>(map: &Items<V>) -> bool {
-    map.try_get(&0).is_ok()
+    matches!(map.try_get(&0), Ok(_) | Err(ReadError::Unavailable(Blocked::Loading)))
 }
 
 /// Returns the keys whose values this version can decode, which must be all.

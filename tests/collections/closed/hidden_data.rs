@@ -11,9 +11,12 @@ type Evolving = Map<u32, Cbor<u32>>;
 
 const ADVICE: &[&str] = &["hides data", "docs/guides/changing-types.md"];
 
-/// Stores a map, and restarts all hosts with another type for it.
+/// Stores a map beside an empty one of the same name, and restarts all hosts with only the latter.
 fn changed(seed: u64) -> (Site, [Evolving; 3]) {
     let mut site = Site::new(seed);
+    // COL-53 refuses to create it once the name has data.
+    let empty = [0, 1, 2].map(|host| Evolving::new(&site.node(host), "stock"));
+    empty.iter().for_each(|map| site.cluster.wait(map.when().online()));
     let _old = site.filled("stock");
     for host in 0..3 {
         site.restart(host);
@@ -55,9 +58,11 @@ fn the_check_covers_the_collections_of_a_store() {
     let mut site = Site::new(4);
     let stores = [0, 1, 2].map(|host| <Store>::new(&site.node(host), "shop"));
     let old = stores[0].map::<u32, u32>("stock");
-    site.cluster.wait(old.when().online());
-    site.cluster.wait(old.insert(1, 100)).expect("committed");
     let new = stores[1].map::<u32, Cbor<u32>>("stock");
+    site.cluster.wait(new.when().online());
+    site.cluster.wait(new.clear()).expect("created");
+    site.cluster.wait(old.sync()).expect("a quorum");
+    site.cluster.wait(old.insert(1, 100)).expect("committed");
     site.expect(1, Command::WaitRedundant, 1, &["\"stock\" is empty", ADVICE[1]]);
     site.expect(0, Command::WaitRedundant, 0, &[]);
     site.cluster.wait(new.insert(1, Cbor(100))).expect("committed");
@@ -68,10 +73,10 @@ fn the_check_covers_the_collections_of_a_store() {
 fn the_check_covers_eventual_collections() {
     let mut site = Site::new(5);
     let _current = site.filled("december");
+    let new = eventual::Map::<u32, Cbor<u32>>::new(&site.node(0), "stock");
+    site.cluster.wait(new.when().online());
     let old = eventual::Map::<u32, u32>::new(&site.node(0), "stock");
     site.cluster.wait(old.insert(1, 100)).expect("stored");
     site.close(old);
-    let new = eventual::Map::<u32, Cbor<u32>>::new(&site.node(0), "stock");
-    site.cluster.wait(new.when().online());
     site.expect(0, Command::WaitRedundant, 1, ADVICE);
 }

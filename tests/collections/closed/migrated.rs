@@ -22,7 +22,7 @@ fn restart_all(site: &mut Site) {
 fn crash_and_serve(site: &mut Site, host: usize) -> Stock {
     site.cluster.crash(HostId(host));
     let node = site.cluster.start(HostId(host));
-    let stock = Stock::new(&node, "stock");
+    let stock = Stock::new(&node, "stock-v2");
     site.cluster.wait_until(|| node.readiness().is_ok() && stock.is_online());
     assert_eq!(stock.get("tea").map(|item| item.count), Some(7));
     stock
@@ -49,7 +49,7 @@ fn a_host_can_restart_after_each_step_of_a_migration() {
     }
 
     restart_all(&mut site);
-    let mut stocks = [0, 1, 2].map(|host| Stock::new(&site.node(host), "stock"));
+    let mut stocks = [0, 1, 2].map(|host| Stock::new(&site.node(host), "stock-v2"));
     for (host, stock) in stocks.iter_mut().enumerate() {
         *stock = crash_and_serve(&mut site, host);
         site.expect(host, Command::Forget("stock"), 0, &[".forgotten-"]);

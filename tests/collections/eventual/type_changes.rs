@@ -9,7 +9,7 @@ use mosaik::{
 use mosaik_testkit::{TempDir, eventually, soon};
 
 use super::{connect, durable};
-use crate::common::{is_ready, log, nodes};
+use crate::common::{is_ready, nodes};
 
 macro_rules! version {
     ($module:ident: $name:ident { $($variant:ident)* }) => {
@@ -27,7 +27,7 @@ version!(renamed: Tariff { Free Paid });
 /// Checks that a version with incompatible types serves nothing.
 async fn assert_refused(node: &Network) {
     let map = Map::<u8, reordered::Plan>::new(node, "plans");
-    eventually(|| matches!(map.try_get(&1), Err(ReadError::Unavailable(_)))).await;
+    eventually(|| map.try_get(&1).is_err_and(|why| why.to_string().contains("incompatible"))).await;
     let write = soon(map.insert(1, reordered::Plan::Paid)).await;
     assert!(
         matches!(&write, Err(Error::Unavailable(_, why)) if why.contains("incompatible")),
@@ -68,8 +68,9 @@ async fn stored_data_opens_only_with_compatible_types() -> anyhow::Result<()> {
     assert_eq!(new.get(&1), Some(appended::Plan::Paid));
     drop(new);
 
-    soon(Map::<u8, renamed::Tariff>::new(&node, "plans").when().loaded()).await;
-    assert_eq!(log::lines("opened=\"Map<u8, Tariff>\""), 1);
+    let unpinned = Map::<u8, renamed::Tariff>::new(&node, "plans");
+    let refused = soon(unpinned.insert(1, renamed::Tariff::Free)).await.expect_err("COL-53");
+    assert!(refused.to_string().contains("with_renamed_type"), "{refused}");
     let config = CollectionConfig::default().with_renamed_type::<renamed::Tariff>("Plan");
     let pinned = Map::<u8, renamed::Tariff>::new_with_config(&node, "plans", config);
     soon(pinned.when().loaded()).await;

@@ -12,7 +12,7 @@ pub(crate) type Maps = (Map<String, Item>, Map<String, Cbor<Item>>);
 
 pub(crate) async fn migrate(network: &Network, copies: bool) -> anyhow::Result<Maps> {
     let old = Map::<String, Item>::new(network, "stock");
-    let new = Map::<String, Cbor<Item>>::new(network, "stock");
+    let new = Map::<String, Cbor<Item>>::new(network, "stock-v2");
     println!("the old map is the group {}", old.group_id());
     old.when().online().await;
     new.when().online().await;

@@ -8,7 +8,7 @@ use super::{
     Client,
     read_queue::{ReadOutcome, Refused},
 };
-use crate::groups::member::view::View;
+use crate::groups::member::view::{Load, View};
 
 /// A member could not confirm that its state is current. Local reads may be stale.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,6 +66,8 @@ pub(crate) async fn sync(client: &Client) -> Result<Index, SyncError> {
     }
     match poll_fn(|cx| waiter.poll(cx)).await {
         ReadOutcome::Ready if view.read(View::fenced).is_none() => {
+            // A barrier can pass before the status says that the member is online.
+            view.change_if(|view| std::mem::replace(&mut view.load, Load::Done) != Load::Done);
             Ok(client.published.applied.read(|at| at.index()))
         }
         ReadOutcome::Ended => Err(closed()),

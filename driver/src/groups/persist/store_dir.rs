@@ -29,7 +29,7 @@ use mosaik_storage::internal::{Owner, permissions};
 use super::legacy_id::LegacyId;
 use crate::data_dir::{
     self,
-    schema::{Record, Versioned, has_commands},
+    schema::{Record, Versioned, check_name, has_content},
     store_label::{About, Label, Labels, misplaced, store_id},
     store_lock::lock,
     unfinished::Unfinished,
@@ -45,6 +45,8 @@ pub(crate) struct StoreDir {
     former: LegacyId,
     labels: Arc<Labels>,
     types: Option<Arc<dyn Versioned>>,
+    /// True if a peer has the collection, so that opening it does not create it.
+    exists_elsewhere: bool,
 }
 
 /// Existing stores that may hold the data of a group whose own directory does not exist.
@@ -65,12 +67,13 @@ impl StoreDir {
             former,
             labels,
             types: None,
+            exists_elsewhere: false,
         }
     }
 
     /// Sets the types of a collection.
-    pub(crate) fn typed(self, types: Option<Arc<dyn Versioned>>) -> Self {
-        Self { types, ..self }
+    pub(crate) fn typed(self, types: Option<Arc<dyn Versioned>>, exists_elsewhere: bool) -> Self {
+        Self { types, exists_elsewhere, ..self }
     }
 
     /// Sets the description to record in the store. Its name must not be a secret.
@@ -151,7 +154,7 @@ impl StoreDir {
         for (label, path) in std::mem::take(stores) {
             match Record::read(&path) {
                 Some(record) if record.family == types.family() => versions.push(path),
-                Some(record) => others.push((record.name, path)),
+                Some(_) => others.push(path),
                 None if types.predecessors().contains(&label.machine()) => versions.push(path),
                 None => stores.push((label, path)),
             }
@@ -166,15 +169,9 @@ impl StoreDir {
                 )));
             }
         }
-        for (stored, path) in others.iter().filter(|(_, path)| has_commands(path)) {
-            tracing::warn!(
-                collection = self.about.name(),
-                opened = types.name(),
-                stored,
-                ?path,
-                "opening an empty collection beside stored data of the same name and another type; \
-                 if the type was renamed, use `CollectionConfig::with_renamed_type`"
-            );
+        if !self.exists_elsewhere {
+            others.retain(|path| has_content(path));
+            others.iter().try_for_each(|path| check_name(&**types, path))?;
         }
         Ok(false)
     }

@@ -34,7 +34,7 @@ pub enum Write {
     RemoveMany(Vec<Blob>),
     /// Removes all keys.
     Clear,
-    /// Adds to a counter, wrapping around.
+    /// Adds to a counter, unless the sum that this replica has seen would overflow.
     Add(i64),
     /// Inserts elements into a list before an index. `u64::MAX` stands for the end.
     InsertAt(u64, Vec<Blob>),
@@ -85,6 +85,9 @@ pub enum WriteError {
         /// The length of the list.
         len: u64,
     },
+    /// The sum of a counter would leave the range of `i64`.
+    #[error("the counter would overflow `i64`; add a smaller amount")]
+    Overflow,
     /// The key or list element of a [`Write::Replace`] does not exist.
     #[error("the entry to replace does not exist")]
     NotFound,
@@ -185,6 +188,7 @@ impl State {
             Write::RemoveMany(keys) => self.remove(next, &keys, recorder),
             Write::Clear => self.clear(next, recorder),
             Write::Add(amount) => {
+                self.content.sum().checked_add(amount).ok_or(WriteError::Overflow)?;
                 let key = Blob::from(&author.replica.to_bytes()[..]);
                 let total = number(self.content.get(&key)).wrapping_add(amount);
                 self.insert(author, next, &[(key, total.to_le_bytes()[..].into())], recorder)?

@@ -1,0 +1,190 @@
+//! Finds entries by the `Eq` and `Ord` of their keys, although members store them by bytes (ADR 0074).
+//!
+//! Equal keys can have several *spellings*, such as `a/` and `a`. Writers use the stored one. If
+//! concurrent writes have stored several, reads show the one with the lowest bytes.
+
+use std::{
+    borrow::Borrow,
+    collections::HashMap,
+    hash::Hash,
+    ops::RangeBounds,
+    sync::{Mutex, OnceLock},
+};
+
+use mosaik_driver::internal::lock;
+use mosaik_proto::{
+    collections::Blob,
+    internal::{Tree, sorted::SortedSet},
+};
+
+use crate::{
+    Key,
+    by_key::ByKey,
+    key::{EncodeError, bounds, decode_key, is_plain},
+    key_order::{Keys, Order, Sorted, known_order},
+};
+
+/// Bounds the spellings that failed writes leave behind. It exceeds a full pipeline of writes.
+const UNAPPLIED_MAX: usize = 65_536;
+
+/// The entries of a collection by decoded key, each with an `R`.
+pub(crate) struct KeyIndex<K, R> {
+    by_key: ByKey<K, R>,
+    /// `None` for a [plain](is_plain) key type.
+    extra: Option<Box<Extra<K, R>>>,
+}
+
+struct Extra<K, R> {
+    /// The sorted spellings of the keys that have several, or one that encoding the key does not give.
+    spellings: HashMap<K, Vec<(Blob, R)>>,
+    /// The spellings that reads do not show.
+    hidden: Tree<Blob, ()>,
+    undecodable: SortedSet<Blob>,
+    /// Built for the first range, and kept up to date from then on.
+    sorted: OnceLock<Box<dyn Sorted<K>>>,
+    /// The new keys that this node has sent, so that its pipelined writes agree on a spelling.
+    unapplied: Mutex<HashMap<K, Blob>>,
+}
+
+impl<K: Key, R: Clone> KeyIndex<K, R> {
+    pub(crate) fn new<'a>(entries: impl IntoIterator<Item = (&'a Blob, R)>) -> Self {
+        let extra = || Extra {
+            spellings: HashMap::new(),
+            hidden: Tree::default(),
+            undecodable: SortedSet::new(),
+            sorted: known_order().map_or_else(OnceLock::new, |order| order().into()),
+            unapplied: Mutex::default(),
+        };
+        let extra = (!is_plain::<K>()).then(|| Box::new(extra()));
+        let mut index = Self { by_key: ByKey::default(), extra };
+        entries.into_iter().for_each(|(bytes, value)| index.set(bytes, Some(value)));
+        index
+    }
+
+    /// Records that an entry was written or removed.
+    #[inline]
+    pub(crate) fn set(&mut self, bytes: &Blob, value: Option<R>) {
+        match (decode_key(bytes), &mut self.extra, value) {
+            (Some(key), None, Some(value)) => self.by_key.insert(key, value),
+            (Some(key), None, None) => self.by_key.remove(&key),
+            (Some(key), Some(_), value) => self.set_spelling(key, bytes, value),
+            (None, Some(extra), Some(_)) => _ = extra.undecodable.insert(bytes.clone()),
+            (None, Some(extra), None) => _ = extra.undecodable.remove(bytes),
+            (None, None, _) => {}
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<&R>
+    where
+        K: Borrow<Q>,
+    {
+        self.by_key.get(key)
+    }
+
+    /// Returns the number of stored entries that reads do not show.
+    pub(crate) fn hidden_len(&self) -> usize {
+        self.extra.as_ref().map_or(0, |extra| extra.hidden.len())
+    }
+
+    /// Returns a filter for the entries that reads show.
+    pub(crate) fn is_shown(&self) -> impl Fn(&(Blob, Blob)) -> bool + use<K, R> {
+        let hidden = self.extra.as_ref().map(|extra| extra.hidden.clone());
+        move |(key, _)| hidden.as_ref().is_none_or(|hidden| hidden.get(key).is_none())
+    }
+
+    /// Returns the keys of a range in this order, or `None` if the stored order serves.
+    pub(crate) fn sorted(
+        &self,
+        range: &impl RangeBounds<K>,
+        order: Option<Order<K>>,
+    ) -> Option<Keys> {
+        let (extra, order) = self.extra.as_ref().zip(order)?;
+        let sorted = extra.sorted.get_or_init(|| {
+            let mut sorted = order();
+            for key in self.by_key.keys() {
+                self.spellings(key).iter().for_each(|(bytes, _)| sorted.set(key, bytes, true));
+            }
+            sorted
+        });
+        // Keys that do not decode have only a stored order. They come last, for `try_range` to report.
+        let stored = bounds(range).ok();
+        let undecodable = extra
+            .undecodable
+            .iter()
+            .filter(|bytes| stored.as_ref().is_none_or(|it| it.contains(*bytes)));
+        let undecodable = Vec::from_iter(undecodable.cloned());
+        Some(Box::new(sorted.range(range.start_bound(), range.end_bound()).chain(undecodable)))
+    }
+
+    /// COL-51: replaces an encoded key by the spelling of its entry, and returns any further ones.
+    pub(crate) fn respell(&self, bytes: &mut Blob) -> Vec<Blob> {
+        let Some((extra, key)) = self.decoded(bytes) else { return Vec::new() };
+        let stored = self.spellings(&key).into_iter().map(|(bytes, _)| bytes);
+        let mut known = stored.chain(lock(&extra.unapplied).get(&key).cloned());
+        *bytes = known.next().unwrap_or_else(|| bytes.clone());
+        known.collect()
+    }
+
+    /// Like [`respell`](Self::respell), for a write that may create the entry.
+    pub(crate) fn respell_new(&self, bytes: &mut Blob) -> Result<(), EncodeError> {
+        let is_new = |(_, key): &(_, K)| self.get(key).is_none();
+        let Some((extra, key)) = self.decoded(bytes).filter(is_new) else {
+            self.respell(bytes);
+            return Ok(());
+        };
+        if key.canonical().is_some_and(|form| form.is_unordered) {
+            return Err(
+                "a key cannot contain a hash container; use a `BTreeSet` or a sorted `Vec`".into(),
+            );
+        }
+        let mut unapplied = lock(&extra.unapplied);
+        if unapplied.len() >= UNAPPLIED_MAX {
+            unapplied.clear();
+        }
+        *bytes = unapplied.entry(key).or_insert_with(|| bytes.clone()).clone();
+        Ok(())
+    }
+
+    /// Makes a removal name all spellings of its keys.
+    pub(crate) fn respell_all(&self, keys: &mut Vec<Blob>) {
+        let further = Vec::from_iter(keys.iter_mut().flat_map(|key| self.respell(key)));
+        keys.extend(further);
+    }
+
+    fn set_spelling(&mut self, key: K, bytes: &Blob, value: Option<R>) {
+        let mut all = self.spellings(&key);
+        let Some(extra) = &mut self.extra else { return };
+        if let Some(sorted) = extra.sorted.get_mut() {
+            sorted.set(&key, bytes, value.is_some());
+        }
+        lock(&extra.unapplied).remove(&key);
+        all.iter().skip(1).for_each(|(it, _)| _ = extra.hidden.remove(it));
+        all.retain(|(it, _)| it != bytes);
+        let position = all.partition_point(|(it, _)| it < bytes);
+        all.splice(position..position, value.map(|value| (bytes.clone(), value)));
+        all.iter().skip(1).for_each(|(it, _)| _ = extra.hidden.insert(it.clone(), ()));
+        // An insert would keep the former key, which may have another encoding.
+        self.by_key.remove(&key);
+        extra.spellings.remove(&key);
+        let Some((shown, value)) = all.first().cloned() else { return };
+        if all.len() > 1 || !key.encode_ordered().is_ok_and(|bytes| bytes[..] == shown[..]) {
+            extra.spellings.insert(key.clone(), all);
+        }
+        self.by_key.insert(key, value);
+    }
+
+    /// Returns the stored spellings of a key, the shown one first.
+    fn spellings(&self, key: &K) -> Vec<(Blob, R)> {
+        let only = || {
+            let (key, value) = self.by_key.get_key_value(key)?;
+            Some(vec![(key.encode_ordered().ok()?.into(), value.clone())])
+        };
+        let listed = self.extra.as_ref().and_then(|extra| extra.spellings.get(key));
+        listed.cloned().or_else(only).unwrap_or_default()
+    }
+
+    fn decoded(&self, bytes: &Blob) -> Option<(&Extra<K, R>, K)> {
+        Some((self.extra.as_ref()?, K::decode_ordered(bytes).ok()?))
+    }
+}
