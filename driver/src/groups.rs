@@ -65,8 +65,9 @@ pub(crate) mod wait_conditions;
 
 pub use mosaik_proto::{
     groups::{
-        Blocked, ConsensusConfig, ConsensusConfigBuilder, Cursor, GroupKey, Index, IndexRange,
-        InvalidTiming, Member, MissingSeeds, Notice, OperatorError, Rejection, Status, StoreFault,
+        Awaited, Blocked, ConsensusConfig, ConsensusConfigBuilder, Cursor, GroupKey, Index,
+        IndexRange, InvalidTiming, Member, MissingSeeds, Notice, OperatorError, Rejection, Status,
+        StoreFault,
     },
     ids::GroupId,
     raft::{Founders, Lag, Lineage, LogIndex, Role, Seat, SeatId, Term},
@@ -102,7 +103,7 @@ pub(crate) use self::{
     client::{
         caller::WriteLoad,
         wake_batch::WakeBatch,
-        write_scope::{Denied, Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
+        write_scope::{Mark, QueueState, UnsentWrite, WriteOrigin, WriteScope},
     },
     sessions::drain::Stopping,
 };

@@ -174,7 +174,7 @@ pub(crate) struct Shared {
     pub(crate) control: Arc<Watched<control_demand::ControlDemand>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
-    /// The options that all members on this node have: the preset and the failure domain.
+    /// The options that all members on this node have, such as the failure domain.
     pub(crate) member_options: MemberOptions,
     /// The timing of groups and the backoff of consumers that do not set their own.
     pub(crate) timing: mosaik_proto::groups::ConsensusConfig,
@@ -551,10 +551,15 @@ impl Shared {
     pub(crate) fn report_search(&self, event: SearchEvent) {
         self.post(|input| match event {
             SearchEvent::Seed(seed) => drop(input.seeds.insert(seed.name.clone(), seed)),
-            SearchEvent::Candidates(source, _) => {
+            SearchEvent::Candidates(..) | SearchEvent::Processes(_) => {
                 // In its place, because the end of the source's scan may follow it.
-                let is_outdated =
-                    |it: &&mut _| matches!(it, SearchEvent::Candidates(of, _) if *of == source);
+                let is_outdated = |it: &&mut _| match (&**it, &event) {
+                    (SearchEvent::Candidates(old, _), SearchEvent::Candidates(new, _)) => {
+                        old == new
+                    }
+                    (SearchEvent::Processes(_), SearchEvent::Processes(_)) => true,
+                    _ => false,
+                };
                 match input.search.iter_mut().find(is_outdated) {
                     Some(outdated) => *outdated = event,
                     None => input.search.push(event),

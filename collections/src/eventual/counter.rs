@@ -24,7 +24,8 @@ use crate::{CollectionConfig, CollectionFromDef, Feed, feed::FeedValues, types::
 /// An `i64` counter that every member can add to at any time (a PN-counter).
 ///
 /// Each addition is counted exactly once on every member. One that would overflow the local value
-/// fails; concurrent ones that overflow only together wrap. The value cannot be reset or kept within a range, because that needs agreement.
+/// fails; concurrent ones that overflow only together wrap. The value cannot be reset or kept
+/// within a range, because that needs agreement.
 ///
 /// # Examples
 /// ```

@@ -7,9 +7,7 @@ use mosaik_proto::{
 };
 
 use super::{JobInfo, NewJob, Queue, call};
-#[cfg(doc)]
-use crate::Error;
-use crate::{Value, write::WriteFuture};
+use crate::{Error, Value, write::WriteFuture};
 
 impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
     /// Lists up to `limit` jobs of the local replica by ascending id, at most 10,000: all, or those in
@@ -53,8 +51,7 @@ impl<T: Value> Queue<T, true> {
     /// assigned already still run, pushes are accepted, and delays keep running.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without [`enable_sessions`](Self::enable_sessions), or another [`Error`]
-    /// if the write fails.
+    /// [`Error`] if the write fails.
     pub fn pause(&self) -> WriteFuture<()> {
         self.set_paused(true)
     }
@@ -75,8 +72,7 @@ impl<T: Value> Queue<T, true> {
     /// stopped, even with the same order key. Repeating the call after [`Error::Unknown`] can run the job twice.
     ///
     /// # Errors
-    /// As [`push`](Self::push), and [`Error::Unavailable`] without
-    /// [`enable_sessions`](Self::enable_sessions). The earlier job then stays.
+    /// As [`push`](Self::push). The earlier job then stays.
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
         let queue = Self(self.0.clone(), self.1);
@@ -101,7 +97,8 @@ impl<T: Value> Queue<T, true> {
     /// dropped, some jobs may stay.
     ///
     /// # Errors
-    /// [`Error`] if a write fails. Some jobs may have been removed; it is safe to retry.
+    /// [`Error`] if a write fails, and [`Error::Unknown`] if some jobs may have been removed. It is
+    /// safe to retry.
     #[must_use = "the jobs are removed when the future is awaited"]
     pub fn purge(&self, state: impl Into<Option<JobState>>) -> WriteFuture<(), u64> {
         let queue = self.0.clone();
@@ -114,7 +111,10 @@ impl<T: Value> Queue<T, true> {
             let mut removed = 0;
             for page in ids.chunks(limits::QUEUE_PAGE) {
                 let command = Ok(Command::Remove(page.to_vec()));
-                removed += call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await?;
+                let result = call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await;
+                // The page's own error could say that nothing has changed.
+                removed +=
+                    result.map_err(|why| if removed > 0 { Error::Unknown(()) } else { why })?;
             }
             Ok(removed)
         })

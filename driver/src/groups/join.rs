@@ -26,6 +26,7 @@ use super::{
     },
     config,
     member::{LocalMember, Start, handle_counts::Access},
+    noop::NoOp,
     persist::{command_layouts::CommandLayouts, legacy_id::LegacyId, store_dir::StoreDir},
     registry::{Registry, refuse},
     state_machine::{LeadershipPreference, StateMachine},
@@ -50,6 +51,7 @@ pub(super) struct JoinOptions {
     pub(super) founders: Option<Founders>,
     pub(super) name: Option<Arc<str>>,
     pub(super) non_voting: bool,
+    pub(super) is_cache: bool,
     pub(super) retires_on_leave: bool,
     pub(super) replaces_layout: bool,
     pub(super) checks: Vec<Check>,
@@ -70,6 +72,7 @@ impl JoinOptions {
             founders: None,
             name: None,
             non_voting: false,
+            is_cache: false,
             retires_on_leave: false,
             replaces_layout: false,
             checks: Vec::new(),
@@ -213,7 +216,6 @@ impl JoinOptions {
         let locate = self.locator(registry, id, former, types);
         let (store, store_dir) = self.store.open(registry, label, layouts.as_ref(), locate);
         let initial = InitialState::of(machine, &*sync);
-        let timing = preferred_timing(self.timing.clone(), preference);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
         let config = GroupConfig {
             can_vote: preference != LeadershipPreference::Observer && !self.non_voting,
@@ -223,7 +225,8 @@ impl JoinOptions {
             log_tail: self.log_bytes.1,
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
-            timing,
+            accepts_loss: self.is_cache || new.holds_only_leases(housekeeping),
+            timing: preferred_timing(self.timing.clone(), preference),
             max_voters: self.max_voters,
             founders: founders.clone(),
             require: checks.predicate(shared),
@@ -246,6 +249,7 @@ impl JoinOptions {
             founders,
             name: self.name,
             retires_on_leave: self.retires_on_leave,
+            issues_tokens: new.is_collection || self.retires_on_leave,
             durable: store.is_some(),
             store_dir,
             clock: shared.clock.clone(),
@@ -279,14 +283,15 @@ pub(super) struct NewMachine {
     typed_lock: Arc<dyn Any + Send + Sync>,
     topic: fn(GroupId, &dyn Any) -> Topic,
     layouts: Option<LayoutHistory>,
+    is_collection: bool,
 }
 
 impl NewMachine {
     pub(super) fn new<M: StateMachine>(machine: M) -> Self {
         let lock = Arc::new(MachineLock::new(machine));
+        let is_collection = M::collection_type().is_some();
         // Collections compare their schemas instead, and `()` has nothing to misread.
-        let has_layout =
-            M::collection_type().is_none() && TypeId::of::<M::Command>() != TypeId::of::<()>();
+        let has_layout = !is_collection && TypeId::of::<M::Command>() != TypeId::of::<()>();
         let layouts = if const { !M::HAS_BUILTIN_COMMANDS } && has_layout {
             LayoutHistory::new(&layout_of::<M::Command>("command"))
         } else {
@@ -297,7 +302,13 @@ impl NewMachine {
             lock,
             topic: Registry::topic::<M>,
             layouts,
+            is_collection,
         }
+    }
+
+    /// Returns true for a lock, and for a group without state, such as a singleton.
+    fn holds_only_leases(&self, housekeeping: Option<Housekeeping>) -> bool {
+        housekeeping == Some(Housekeeping::Lock) || self.typed_lock.is::<MachineLock<NoOp>>()
     }
 }
 

@@ -395,12 +395,7 @@ impl LocalMember {
 
     /// Returns true if the wipe that follows this notice discards data whose files should be kept.
     fn loses_store(&self, notice: &Notice) -> bool {
-        let is_recovery = matches!(notice, Notice::Recovered { .. });
-        let follows_recovery =
-            self.published.has_just_recovered.swap(is_recovery, Ordering::SeqCst);
         match notice {
-            // The only other copy may be in the memory of the member that has recovered.
-            Notice::Superseded { .. } => follows_recovery,
             Notice::StoreLost(fault) => matches!(fault, StoreFault::Damaged(_)),
             Notice::WritesDiscarded { .. } => true,
             Notice::RolledBack(peer) => {
@@ -462,10 +457,6 @@ impl LocalMember {
         let handles = &mut *lock(&self.handles);
         handles.usage.reopen();
         *handles.count(access) += 1;
-    }
-
-    pub(super) fn has_autopilot(&self) -> bool {
-        lock(&self.handles).has_autopilot()
     }
 
     pub(crate) fn has_handles(&self) -> bool {

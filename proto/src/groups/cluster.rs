@@ -58,7 +58,7 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    raft::{Founders, Lineage, RaftCore, Role, Seat},
+    raft::{Lineage, RaftCore, Role, Seat},
     rng::Rng,
     time::{Instant, earliest},
 };
@@ -237,14 +237,8 @@ impl ClusterState {
     }
 
     /// Records which voting members are currently connected.
-    pub(super) fn note_members(
-        &mut self,
-        config: &GroupConfig,
-        autopilot: bool,
-        bonds: &Bonds,
-        cx: &Cx<'_>,
-    ) {
-        self.known_members.note(config, autopilot, bonds, cx);
+    pub(super) fn note_members(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
+        self.known_members.note(config, bonds, cx);
         let mut voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
         voters.retain(|voter| self.boots.is_durable(voter));
         self.roster.note(bonds, &voters, cx.now());
@@ -300,15 +294,6 @@ impl ClusterState {
     }
 
     // --- deciding --------------------------------------------------------------------------
-
-    /// GRP-12: re-evaluates whether this member's lineage is established, and so can never be
-    /// discarded automatically.
-    pub(super) fn update_established(&mut self, config: &GroupConfig) {
-        let counts = config.durable || config.founders != Founders::Anybody;
-        if let Some(replica) = self.replica_mut() {
-            replica.update_established(counts);
-        }
-    }
 
     /// Returns the leader and id of a conflicting established lineage.
     pub(super) const fn conflict(&self) -> Option<(PeerId, Lineage)> {

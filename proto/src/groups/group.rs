@@ -232,6 +232,7 @@ impl Group {
             Fact::SkipPast { request, index, .. } => member.skip_past(request, index, cx),
             Fact::SetAside { store, .. } => member.on_set_aside(store),
             Fact::Abandoned { command, .. } => member.commands.abandon(command),
+            Fact::Dropped { commands, .. } => member.commands.on_dropped(commands),
             Fact::Layouts { layouts, .. } => member.bonds.add_layouts(layouts),
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),
@@ -443,12 +444,7 @@ impl Group {
         let member = &mut self.member;
         if member.changes.take(Changes::BONDS) {
             member.changes |= Changes::CLUSTER_AND_STATUS;
-            member.cluster.note_members(
-                &member.config,
-                member.options.autopilot,
-                &member.bonds,
-                cx,
-            );
+            member.cluster.note_members(&member.config, &member.bonds, cx);
             self.deletion.note_outdated_voters(member, cx);
             Eligibility::link_members(member, cx);
         }

@@ -62,11 +62,6 @@ pub struct Status {
     pub tolerates: usize,
 }
 
-/// GRP-16, for messages that advise `recover` without knowing whether the lost voters had a disk.
-pub const AUTOMATIC_RECOVERY: &str = "If the lost voters had no data directory and are known to have \
-    ended, the group resumes by itself after `dead_voter_timeout` (60 s by default); `why` on a \
-    surviving voter then shows the time left";
-
 /// The reason why a group is unavailable on this member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -99,8 +94,7 @@ pub enum Blocked {
     #[error(
         "no quorum: {linked} of the required {needed} voters reachable; reconnect the others, or restart \
          those that have a data directory. If they are permanently lost, run \
-         `mosaik recover` (or call `recover`) on the member with the most up-to-date log. {}",
-        AUTOMATIC_RECOVERY
+         `mosaik recover` (or call `recover`) on the member with the most up-to-date log"
     )]
     NoQuorum {
         /// The number of reachable members, including this one.
@@ -161,11 +155,13 @@ pub enum Blocked {
          side's writes"
     )]
     Stopped(Lineage),
-    /// Too many voters lost their storage to elect a leader. An operator must call `recover`.
+    /// Too many voters lost their storage, or ended without any, to elect a leader. An operator must
+    /// call `recover`, unless the group is a diskless lock, singleton or lossy cache.
     #[error(
-        "a majority of the voters lost their storage; run `mosaik recover` (or call `recover`) on \
-         the member with the most up-to-date log. {}",
-        AUTOMATIC_RECOVERY
+        "no quorum: a majority of the voters lost their storage, or ended without any: {}. To continue \
+         without the writes that only they had, run `mosaik recover` (or call `recover`) on the member \
+         with the most up-to-date log. Only a diskless lock, singleton or lossy cache resumes by itself",
+        list(lost)
     )]
     NeedsRecovery {
         /// The voters to pass to `recover` as lost: none of their listed replica ids is connected.
@@ -216,14 +212,17 @@ pub enum Blocked {
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
         "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or \
-         check their addresses and that {} traffic reaches them",
+         check their addresses and that {} traffic reaches them. A new network needs every seed, and a \
+         founded one a majority that remembers it. If a seed is permanently gone, remove it from the \
+         list, or run `mosaik recover --group NAME` (or call `recover`) to start without its data",
         .0.reached, .0.needed, .0.missing.join(", "), transports(&.0.missing)
     )]
     AwaitingSeeds(MissingSeeds),
-    /// The group does not bootstrap while peers that advertised it have not responded: they may have its data.
+    /// The group does not bootstrap while peers that advertised it, or processes of this host, have not
+    /// responded: they may have its data.
     #[error(
-        "waiting for known members before bootstrapping: {}; if they are running, `mosaik why NAME` \
-         shows why they have not joined. Only if they are permanently gone, run `mosaik recover --group \
+        "waiting for known members before bootstrapping: {}; resume or end those that are suspended \
+         processes of this host, and for others `mosaik why NAME` shows why they have not joined. Only if they are permanently gone, run `mosaik recover --group \
          NAME` (or call `recover`) to start without their data",
         list(.0)
     )]
@@ -242,14 +241,20 @@ pub enum Blocked {
         missing: Vec<PeerId>,
     },
     /// The group accepts no first write while peers that may have it on their disks have not opened it.
-    #[error("{}", awaiting_stores(peers, *timeout))]
+    #[error("{}", awaiting_stores(peers, departed, *timeout))]
     #[non_exhaustive]
     AwaitingStores {
-        /// The peers that advertise a store. Empty if it is only known from nodes that are down or cut off.
+        /// The peers that advertise a store, and have not joined.
         peers: Vec<PeerId>,
-        /// How long each of them is awaited: `dead_voter_timeout`.
-        timeout: core::time::Duration,
+        /// The short ids of those that had one, and are down or cut off.
+        departed: Vec<String>,
+        /// `None` if a store is known to be this group's. Otherwise the wait ends after `dead_voter_timeout`.
+        timeout: Option<core::time::Duration>,
     },
+    /// This node may meet other hosts, and has neither seeds nor a fixed port. It joins a group that
+    /// exists, but starts one only with founders.
+    #[error("{}", super::Rejection::UnstatedFounders)]
+    UnstatedFounders,
     /// A seed or member that this member needs is running, but one of the two nodes refuses the
     /// other, for example because of its secret or ticket. The member resumes once that is fixed.
     #[error("cannot connect to peer {peer}: {}", refusal.advise())]
@@ -295,7 +300,7 @@ pub enum Blocked {
          entries. It then catches up by itself"
     )]
     MemoryFull,
-    /// With autopilot, the group does not bootstrap while the node's DHT has never answered.
+    /// The group does not bootstrap while the node's DHT has never answered.
     #[error(
         "waiting up to {timeout:?} for the DHT to list a peer or confirm that there is none; if that \
          takes over 30 s, check that UDP traffic reaches its bootstrap nodes, or the group then \
@@ -313,20 +318,28 @@ fn list(peers: &[PeerId]) -> String {
 }
 
 /// Formats the message of [`Blocked::AwaitingStores`].
-fn awaiting_stores(peers: &[PeerId], timeout: core::time::Duration) -> String {
-    if peers.is_empty() {
-        return format!(
-            "waiting up to {timeout:?} for nodes that may have this group's data on disk, and are down \
-             or cut off; start them, or the group then starts empty, and becomes read-only if that data \
-             returns. If it is lost, `mosaik recover --group NAME` (or `recover`) ends the wait"
-        );
+fn awaiting_stores(
+    peers: &[PeerId],
+    departed: &[String],
+    timeout: Option<core::time::Duration>,
+) -> String {
+    let present = peers.iter().map(|peer| format!("{peer}"));
+    let absent = departed.iter().map(|peer| format!("{peer} (down or cut off)"));
+    let holders = present.chain(absent).collect::<Vec<_>>().join(", ");
+    match timeout {
+        None => format!(
+            "waiting for nodes that have this group's data on disk: {holders}; start or reconnect \
+             them, and open it there. Only if that data is lost, run `mosaik recover --group NAME` (or \
+             call `recover`) on one member to start empty. If it is unwanted, run `mosaik forget` on \
+             its node"
+        ),
+        Some(timeout) => format!(
+            "waiting up to {timeout:?} for nodes that may have this group's data on disk: {holders}; \
+             open it there, or the group then starts empty, and becomes read-only if that data \
+             returns. A node that only lacks its ticket for the zone can be awaited for longer. \
+             `mosaik recover --group NAME` (or `recover`) ends the wait"
+        ),
     }
-    format!(
-        "waiting up to {timeout:?} for nodes that may have this group's data on disk to open it: {}; \
-         open it there, or the group then starts empty, and becomes read-only if that data returns. \
-         A node that only lacks its ticket for the zone can be awaited for longer",
-        list(peers)
-    )
 }
 
 /// Names the transports over which these seeds are dialled.
@@ -399,8 +412,5 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     } else {
         "to continue with the data on this member"
     });
-    if is_bystander {
-        let _ = write!(text, ". {AUTOMATIC_RECOVERY}");
-    }
     text
 }

@@ -4,7 +4,7 @@
 //! a deletion needs its tombstone stored, for example. `docs/internals/hosting-groups.md` says which
 //! feature needs which. Unlike `Input` and `Output`, these enums can gain variants.
 
-use alloc::{string::String, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::{
     collections::Session,
     discovery::{
         Abilities, SearchObstacles,
-        known_data::{KnownStore, StoreTag},
+        known_data::{KnownStore, StoreRole, StoreTag},
     },
     ids::{GroupId, PeerId, RequestId, UniqueId},
     raft::{Lineage, LogIndex, Position, Run},
@@ -37,8 +37,12 @@ pub enum Fact {
     AwaitingSeeds(Option<MissingSeeds>),
     /// A peer has begun or ceased to refuse this node, which may change a status (GRP-99).
     Refusals,
-    /// What may hide a cluster from the search. With autopilot, it delays a bootstrap (GRP-162).
+    /// What may hide a cluster from the search. It delays a bootstrap (GRP-162).
     Obstacles(SearchObstacles),
+    /// The processes of this host that run, and do not answer. A bootstrap awaits them (GRP-182).
+    SilentProcesses(BTreeSet<PeerId>),
+    /// The seeds have shown that the network was founded (DISC-82).
+    Founded,
     /// Sets the options of this member. Takes effect any time after [`Input::Join`](super::Input::Join).
     Options {
         /// The id of the group.
@@ -321,6 +325,14 @@ pub enum Fact {
         /// The driver's sequence number of the command.
         command: u64,
     },
+    /// The caller of local commands has stopped waiting, so they wait for no leader and are not sent
+    /// again (GRP-199). This may precede their [`Input::Execute`](super::Input::Execute).
+    Dropped {
+        /// The id of the group.
+        group: GroupId,
+        /// The driver's sequence numbers of the commands.
+        commands: Vec<u64>,
+    },
     /// The id of this run of the node. The driver responds to [`Report::CheckProcess`]. Report this
     /// before joining any group (GRP-140).
     Process(ProcessId),
@@ -333,7 +345,7 @@ pub enum Fact {
     },
     /// The driver responds to [`Report::RepeatSearch`], so automatic recoveries wait for that (GRP-172).
     RepeatsSearch,
-    /// The number of [`Report::ConfirmSeeds`] that a majority of the seeds has answered. Once this is
+    /// The number of [`Report::ConfirmSeeds`] that enough seeds have answered. Once this is
     /// reported, each bootstrap waits for a further one (GRP-174).
     SeedsConfirmed(u64),
     /// The time that the node's shutdown has left. A handover that makes progress may use it instead
@@ -628,24 +640,26 @@ pub enum Report {
     /// A member of this node has commands for the first time. Only a driver that advertises this in the
     /// node's record gets it (GRP-164).
     HasCommands,
-    /// Whether peers should remember the store of a durable member with autopilot. Only a driver that
-    /// lists such stores in the node's record gets this and the next two reports (GRP-166).
+    /// Whether peers should remember the store of a durable member. Only a driver that
+    /// lists such stores in the node's record gets this and the next three reports (GRP-166).
     KeptStore {
         /// The id of the group.
         group: GroupId,
-        /// True if the store has commands that the group relies on.
-        keeps_data: bool,
+        /// What the store is to its group.
+        role: StoreRole,
         /// The tag to list if the group is in a zone.
         zone: StoreTag,
     },
     /// The stores of departed peers that the node's record should list from now on (GRP-168).
     DepartedStores(Vec<KnownStore>),
+    /// The node's record should say from now on that the network was founded (DISC-82).
+    Founded,
     /// The stores of peers that the driver should save, in place of the earlier ones (GRP-169).
     KnownStores(Vec<KnownStore>),
     /// Asks the driver to read its address sources again, and then to report [`Fact::Looking`] with
     /// `false`. Needs [`Fact::RepeatsSearch`].
     RepeatSearch,
-    /// Asks for a sync with a majority of the seeds, and then for [`Fact::SeedsConfirmed`]. A node
+    /// Asks for a sync with the seeds, and then for [`Fact::SeedsConfirmed`]. A node
     /// handles this itself.
     ConfirmSeeds,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
@@ -675,8 +689,8 @@ pub struct CommitPoint {
     pub position: Position,
 }
 
-/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). All are off by default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Options of a member beyond its [`GroupConfig`](super::GroupConfig). Only `autopilot` is on by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberOptions {
     /// The member may write even while it cannot vote (GRP-62).
@@ -691,10 +705,14 @@ pub struct MemberOptions {
     /// A voter that is short of [room](Fact::Room) may keep entries from storage (GRP-135). The driver
     /// handles [`Report::Postponing`], and a write that resets the log to a snapshot that it has taken.
     pub postpones_entries: bool,
-    /// The member chooses voters by RAFT-41, and accepts no first write while seeds are missing.
+    /// Votes move automatically: to an odd set, and from leaving members to new ones (RAFT-43, RAFT-44).
     pub autopilot: bool,
+    /// The indexes of a new cluster begin at the time in microseconds, and not at 1 (GRP-146).
+    pub begins_with_gap: bool,
     /// The member does not bootstrap until this node or a peer has stored commands (GRP-165).
     pub existing_network: bool,
+    /// The member does not bootstrap unless its group has founders (GRP-180).
+    pub requires_founders: bool,
     /// The set of hosts that may fail together with this one. Voters are spread over such sets
     /// (RAFT-40).
     pub failure_domain: Option<UniqueId>,
@@ -707,6 +725,26 @@ pub struct MemberOptions {
     /// (MEM-19).
     #[doc(hidden)]
     pub entry_counter: Option<EntryCounter>,
+}
+
+impl Default for MemberOptions {
+    fn default() -> Self {
+        Self {
+            writes_without_vote: false,
+            retires_on_leave: false,
+            confirms_barriers: false,
+            reports_health: false,
+            postpones_entries: false,
+            autopilot: true,
+            begins_with_gap: false,
+            requires_founders: false,
+            existing_network: false,
+            failure_domain: None,
+            avoids_leadership: false,
+            housekeeping: None,
+            entry_counter: None,
+        }
+    }
 }
 
 /// Storage that was quarantined: it is unusable, but its files were kept.

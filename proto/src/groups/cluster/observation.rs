@@ -20,12 +20,14 @@ use crate::{
 impl ClusterState {
     /// Records what has to be remembered of the present announcements.
     pub(in crate::groups) fn observe(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
-        self.update_established(config);
         self.forced &= self.is_loading() || self.is_blank();
         self.guard.has_seen_commands |= bonds.peers().any(|(_, it)| it.commands > 0);
+        // A reader's copy may be all that is left of a group in memory.
+        let shows_cluster =
+            |it: &Announcement| it.established && it.lineage.is_some() && (it.can_vote || it.holds);
         if self.holds() {
             self.guard = BootstrapGuard::new();
-        } else if bonds.peers().any(|(_, it)| it.established && it.lineage.is_some()) {
+        } else if bonds.peers().any(|(_, it)| shows_cluster(it)) {
             self.guard.meet();
         }
         let Some((raft, leader)) = self.raft().zip(self.leader()) else { return };
@@ -38,7 +40,6 @@ impl ClusterState {
         let has_durable_voter = voters.iter().any(|voter| self.roster.had_disk(&voter.peer));
         if let Some((replica, leader)) = self.replica_mut().zip(bonds.get(&leader)) {
             replica.has_durable_voter = has_durable_voter || leader.is_durable();
-            replica.had_provisional_leader = !leader.established;
         }
     }
 
@@ -59,6 +60,7 @@ impl ClusterState {
             network: self.guard.has_seen_commands || !cx.shared.existing.is_found(cx.now()),
             seeds: cx.shared.seeds.is_some(),
             search: cx.shared.search == Search::Running,
+            unstated_founders: config.founders == Founders::Anybody,
             stores: bonds.awaits_store(),
             zone: bonds.may_be_hidden(),
             members: bonds.awaited().len() > 0,
@@ -118,11 +120,8 @@ impl ClusterState {
         ReplicaState {
             last_write: if raft.leader().is_none() { replica.extent().last_write } else { own.end },
             quorum: Quorum::of(membership, fate),
-            is_provisional: if own.holds || own.leads {
-                !own.established
-            } else {
-                replica.had_provisional_leader
-            },
+            accepts_loss: config.accepts_loss,
+            is_expendable: false,
             abandoned_by,
             is_sole_voter: replica.is_sole_voter(),
             has_stepped_down: raft.leadership_blocked(),
@@ -164,7 +163,7 @@ fn state_of(peer: PeerId, announced: &Announcement) -> MemberState {
         follows: announced.follows.is_some(),
         established: announced.established,
         is_stopped: announced.details.is_stopped,
-        is_cache: announced.details.is_cache,
+        is_reader_copy: announced.details.is_reader_copy,
         commands: announced.commands,
         end: announced.end,
         parent: announced.parent,

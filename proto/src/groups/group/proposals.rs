@@ -36,7 +36,7 @@ impl Group {
         if let Some(last) = self
             .member
             .cluster
-            .replaced_history(&self.member.bonds, self.member.options.autopilot, cx)
+            .replaced_history(&self.member.bonds, self.member.options.begins_with_gap, cx)
             .filter(|_| kind == Kind::Commands)
             && !self.member.append_gap(last.0, cx)
         {
@@ -103,7 +103,7 @@ impl Group {
             return false;
         }
         if self.delays_first_command(cx) {
-            self.member.bonds.expire_awaited(&self.member.config, cx);
+            self.member.bonds.update_awaited(&self.member.config, true, cx);
             return submitted;
         }
         while let Some(proposal) = self.member.commands.next_proposal(leader, cx.now()) {

@@ -177,9 +177,8 @@ impl Backlog {
     }
 
     fn add_node(&mut self, role: Role, limit: u64) -> HostId {
-        self.cluster.add_node(role, move |builder| {
-            builder.with_autopilot().with_founders(2).with_memory_limit(limit)
-        })
+        self.cluster
+            .add_node(role, move |builder| builder.with_founders(2).with_memory_limit(limit))
     }
 
     fn open(&mut self, host: HostId) -> Flow<Queue<Job>> {
@@ -213,8 +212,7 @@ impl Backlog {
         for (number, result) in numbers.zip(self.wait("a push", pushes)?) {
             match result {
                 Ok(_) => _ = self.waiting.insert(number),
-                // The second error follows from a refusal of an earlier push.
-                Err(Error::Refused(_, Rejection::MemoryFull | Rejection::EarlierWriteFailed)) => {}
+                Err(Error::Refused(_, Rejection::MemoryFull)) => {}
                 Err(error) => return Err(self.stalled(&error.to_string())),
             }
         }

@@ -3,7 +3,6 @@
 use mosaik::{
     collections::{Error, NewJob, Queue, Store},
     driver::Network,
-    groups::Rejection,
 };
 use mosaik_sim::{Cluster, Role};
 
@@ -12,7 +11,7 @@ use crate::common::simulated_nodes::{Nodes as _, modelled};
 
 fn server() -> (Cluster, Network) {
     let mut cluster = modelled(1);
-    let host = cluster.add_node(Role::Server, |builder| builder.with_autopilot());
+    let host = cluster.add_node(Role::Server, |builder| builder);
     let network = cluster.start(host);
     (cluster, network)
 }
@@ -37,7 +36,7 @@ fn que_32_a_write_that_is_dropped_before_the_gate_fails_the_next_one() {
     cluster.wait(queue.when().online());
     drop(queue.replace(NewJob::new(1)));
     let next = cluster.wait(queue.push(2));
-    assert!(matches!(next, Err(Error::Refused(_, Rejection::EarlierWriteFailed))), "{next:?}");
+    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
     cluster.wait(queue.replace(NewJob::new(1))).expect("committed");
 }
 
