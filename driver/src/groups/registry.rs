@@ -97,14 +97,8 @@ impl Registry {
         self,
         stores: Option<Arc<dyn crate::storage::store_factory::Stores>>,
     ) -> Self {
-        if let Some(stores) = &stores {
-            if let Some(disk) = stores.tombstones() {
-                self.deletions.use_disk(disk, &self.shared);
-            }
-            self.change_stored(|stored| {
-                *stored = StoredGroups::of(stores.stored());
-                true
-            });
+        if let Some(disk) = stores.as_ref().and_then(|stores| stores.tombstones()) {
+            self.deletions.use_disk(disk, &self.shared);
         }
         Self { stores, ..self }
     }

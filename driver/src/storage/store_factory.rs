@@ -12,11 +12,6 @@ pub trait Stores: fmt::Debug + Send + Sync {
     /// Opens the log store of a group. It must be the same store after every restart.
     fn store(&self, group: &GroupId) -> Box<dyn LogStore>;
 
-    /// Returns the groups whose stores have commands when the node starts (GRP-90).
-    fn stored(&self) -> Vec<GroupId> {
-        Vec::new()
-    }
-
     /// Opens the directory for the tombstones of deleted groups. Without one they are kept in memory.
     fn tombstones(&self) -> Option<Box<dyn Disk>> {
         None

@@ -100,13 +100,6 @@ impl StoredGroups {
         background.run_and_wait(scan).await
     }
 
-    /// Lists simulated stores.
-    #[cfg(any(test, feature = "conformance"))]
-    pub(crate) fn of(groups: Vec<GroupId>) -> Self {
-        let store = |id| Store::new(StoredGroup::Id(id), State::Unopened(None));
-        Self { stores: groups.into_iter().map(|id| (id, store(id))).collect(), ..Self::default() }
-    }
-
     /// Lists the stores in this node's record.
     pub(crate) fn advertise(&self, entry: &mut Draft<'_>) {
         entry.set_stored_groups(self.advertised());
@@ -360,8 +353,11 @@ mod tests {
 
     #[test]
     fn grp_90_the_list_is_bounded() {
-        let advertised =
-            |count| StoredGroups::of((0..count).map(GroupId::from_usize).collect()).advertised();
+        let store = |id| (id, Store::new(StoredGroup::Id(id), State::Unopened(None)));
+        let advertised = |count| {
+            let stores = (0..count).map(GroupId::from_usize).map(store).collect();
+            StoredGroups { stores, ..StoredGroups::default() }.advertised()
+        };
         assert!(!advertised(limits::STORED_GROUPS).contains(&StoredGroup::Unlisted));
         let full = advertised(limits::GROUPS);
         assert!(full.len() == limits::STORED_GROUPS + 1 && full.contains(&StoredGroup::Unlisted));
