@@ -89,7 +89,6 @@ impl Groups {
                 let head = ["GROUP", "LEADER", "VOTERS", "COMMITTED", "LAST", "LINEAGE", "STATE"];
                 print_table(&head, groups.iter().map(row).map(Vec::from));
                 groups.iter().for_each(print_problems);
-                print_index_note(groups);
             }
         }
         if let Ok(groups) = &result {
@@ -215,19 +214,6 @@ fn print_problems(group: &GroupState) {
         errln!("{}: {}", title(group), format::clean(why));
     }
     print_first_write_note(group);
-}
-
-/// Explains indexes that are far above the number of commands.
-fn print_index_note(groups: &[GroupState]) {
-    let has_skipped = |group: &GroupState| {
-        group.committed >= format::SKIPPED_INDEX && group.condition != Condition::Eventual
-    };
-    if groups.iter().any(has_skipped) {
-        errln!(
-            "note: a very large index is normal: a new group starts at the time in microseconds, \
-             and a restore, a recovery or a yield advances the index to it"
-        );
-    }
 }
 
 /// Explains why a new group has a single voter although it has more members.

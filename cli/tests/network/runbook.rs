@@ -162,7 +162,6 @@ async fn split_brain(cluster: &mut Cluster, section: &str) {
     let kept = export("orders.kept.jsonl");
     assert!(!kept.is_empty() && !kept.contains(lost));
     check_kept(cluster, "c", "before-yield").await;
-    cluster.host.expect_output("groups a", 0, &["has advanced the index"]).await;
     cluster.serve("c", Some(joined));
 }
 
