@@ -30,6 +30,7 @@ guide!(eventual_collections, "guides/eventual-collections.md");
 guide!(groups, "guides/groups.md");
 guide!(failover, "guides/failover.md");
 guide!(testing, "guides/testing.md", "json");
+guide!(keys_and_values, "guides/keys-and-values.md");
 guide!(changing_types, "guides/changing-types.md");
 guide!(json_access, "guides/json-access.md", "json");
 guide!(scripts, "guides/scripts.md", "json");
