@@ -227,8 +227,9 @@ impl History {
             tried: SortedSet::new(),
             found: (0, String::new()),
         };
-        search.run(Model::new(kind), &mut used)?;
-        Ok(Checked { versions: last, acknowledged, unheard, seen: self.seen.len() })
+        let start = search.start();
+        search.run(start, Model::new(kind), &mut used)?;
+        Ok(Checked { versions: last - start, acknowledged, unheard, seen: self.seen.len() })
     }
 }
 
@@ -248,8 +249,17 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn run(mut self, model: Model, used: &mut [bool]) -> Result<(), Failure> {
-        if self.follow(0, model, used) {
+    /// Returns the version before the first write. That is 0, or the whole millisecond, in
+    /// microseconds, to which a new group advances its log.
+    fn start(&self) -> u64 {
+        const CLOCK_MIN: u64 = 1 << 40;
+        let versions = self.placed.keys().chain(self.seen.keys()).copied();
+        let first = versions.filter(|version| *version > 0).min().unwrap_or(self.last);
+        if first < CLOCK_MIN { 0 } else { first - first % 1_000 }
+    }
+
+    fn run(mut self, start: u64, model: Model, used: &mut [bool]) -> Result<(), Failure> {
+        if self.follow(start, model, used) {
             Ok(())
         } else if self.tried.len() >= CHOICES {
             Err(Failure::Liveness(format!(
