@@ -169,5 +169,8 @@ fn a_seed_that_is_down_is_no_reason_to_start_alone() {
     let node = nodes.start_node(move |it| it.with_bootstrap(seed.addr()));
     let map = Map::<u32, u32>::new(&node.network, "config");
     nodes.pass(Duration::from_secs(20));
-    assert_names(blocked(&map).expect("offline"), "waiting for seeds");
+    let why = blocked(&map).expect("offline").to_string();
+    let (first, last_resort) = why.split_once("permanently gone").expect("a way out");
+    assert_names(first, "waiting for seeds");
+    assert!(first.contains("start them") && last_resort.contains("mosaik recover"), "{why}");
 }

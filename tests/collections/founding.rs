@@ -7,9 +7,12 @@ use mosaik::{
     driver::book::Books,
     groups::{Awaited, Blocked, Rejection},
 };
-use mosaik_sim::{Cluster, HostId, Role};
+use mosaik_sim::{
+    Cluster, HostId, Role,
+    level2::{Paths, World},
+};
 
-use crate::common::simulated_nodes::{Nodes as _, modelled};
+use crate::common::simulated_nodes::Nodes as _;
 
 /// Longer than every timeout of a group.
 const LONG: Duration = Duration::from_secs(150);
@@ -27,7 +30,11 @@ struct Seeds {
 impl Seeds {
     /// Adds the hosts, and starts none. With `knows_list`, each has all of them as its seeds.
     fn new(count: usize, knows_list: bool) -> Self {
-        let mut seeds = Self { cluster: modelled(1), hosts: vec![], addresses: Rc::default() };
+        // Only QUIC can ask who listens at an address.
+        let mut world = World::new(1);
+        world.speak_quic(Paths::default());
+        let cluster = Cluster::with_world(world);
+        let mut seeds = Self { cluster, hosts: vec![], addresses: Rc::default() };
         for _ in 0..count {
             let host = if knows_list {
                 seeds.add(Role::Server)

@@ -144,16 +144,25 @@ fn disc_55_the_search_waits_for_peers_that_it_found_but_not_forever() -> Result<
 }
 
 #[test]
-fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_their_majority() -> Result<(), Failure> {
-    let seed_lists = [by_address::<1>, by_id::<5>, by_id::<1>, by_address::<5>];
-    for mut cluster in
-        seed_lists.into_iter().take(pick(2, 4)).flat_map(|seeds| Cluster::each(5, seeds))
-    {
-        cluster.split(3);
-        assert_eq!(cluster.writers(15_000)?, [0, 1, 2]);
-        cluster.world.inject(Fault::Calm);
-        assert_eq!(cluster.writers(4_000)?, [0, 1, 2, 3, 4]);
-        assert!(cluster.keys_at(3) > 3 && cluster.keys_at(4) > 3, "one cluster");
+fn disc_56_nodes_wait_for_a_late_seed_and_seeds_for_each_other() -> Result<(), Failure> {
+    let seed_lists: [(Configure, &[usize]); 4] = [
+        (by_address::<1>, &[0, 1, 2]),
+        (by_id::<5>, &[]),
+        (by_id::<1>, &[0, 1, 2]),
+        (by_address::<5>, &[]),
+    ];
+    for (seeds, first_writers) in seed_lists.into_iter().take(pick(2, 4)) {
+        for mut cluster in Cluster::each(5, seeds) {
+            cluster.split(3);
+            assert_eq!(cluster.writers(15_000)?, first_writers);
+            cluster.world.inject(Fault::Calm);
+            assert_eq!(cluster.writers(4_000)?, [0, 1, 2, 3, 4]);
+            for late in [3, 4] {
+                assert!(cluster.keys_at(late) > first_writers.len());
+            }
+            cluster.writers(1_000)?;
+            assert!((0..5).all(|host| cluster.keys_at(host) == 5), "one cluster");
+        }
     }
     Ok(())
 }
@@ -171,11 +180,12 @@ fn disc_56_a_refused_node_bootstraps_only_if_it_may_start_alone() -> Result<(), 
 }
 
 #[test]
-fn disc_56_with_the_preset_a_zone_that_has_one_seed_of_three_waits() -> Result<(), Failure> {
-    let mut cluster =
-        Cluster::new(4, |host, builder| by_address::<3>(host, builder).with_autopilot());
+fn disc_56_the_first_founding_waits_for_a_zone_that_has_one_seed_of_three() -> Result<(), Failure> {
+    let mut cluster = Cluster::new(4, by_address::<3>);
     cluster.split(2);
-    assert_eq!(cluster.writers(40_000)?, [0, 1]);
+    assert!(cluster.writers(40_000)?.is_empty());
+    cluster.world.inject(Fault::Calm);
+    assert_eq!(cluster.writers(20_000)?, [0, 1, 2, 3]);
     Ok(())
 }
 

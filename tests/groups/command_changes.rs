@@ -322,5 +322,5 @@ async fn grp_88_no_cluster_starts_beside_a_refused_log() {
     let started = tokio::time::timeout(6 * dead_voter_timeout, empty[0].when().online()).await;
     assert!(started.is_err(), "the empty members have started a cluster");
     let blocked = empty[0].status().blocked.clone();
-    assert!(matches!(blocked, Some(Blocked::AwaitingMembers(_))), "{blocked:?}");
+    assert!(matches!(blocked, Some(Blocked::AwaitingStores { timeout: None, .. })), "{blocked:?}");
 }

@@ -115,7 +115,7 @@ fn another_user_is_refused_although_it_names_the_same_runtime_directory() {
 fn a_common_secret_admits_a_process_with_another_runtime_directory() {
     let [ours, theirs] = [(); 2].map(|()| RuntimeDir::new());
     let start = |dir: &RuntimeDir, words: &str| {
-        dir.start(words, command(words).env("MOSAIK_SECRET", SECRET))
+        dir.start(words, command(words).env("MOSAIK_SECRET", SECRET).env("MOSAIK_FOUNDERS", "1"))
     };
     assert_share(start(&ours, "shop"), |first| start(&theirs, &joining("shop", first)));
 }

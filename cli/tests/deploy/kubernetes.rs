@@ -51,10 +51,11 @@ fn pods_wait_for_their_name_and_each_other_and_stop_while_they_wait() {
     assert_live_but_unready(&set, 1, "seed");
     set.delete(1);
 
-    // The name lists only this pod, which is therefore a majority of its seeds.
+    // The first start needs all seeds, not only a majority.
     set.is_dns_stale = false;
     set.create(2);
-    assert_live_but_unready(&set, 2, "founder");
+    set.create(1);
+    assert_live_but_unready(&set, 2, "seed");
     set.run("Check the cluster");
 }
 

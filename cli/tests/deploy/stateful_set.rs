@@ -164,7 +164,11 @@ impl StatefulSet {
         let name = text(&service["metadata"]["name"]);
         let listed =
             self.pods.iter().filter(|it| lists_all || self.probe(*it.0, "readinessProbe").is_ok());
-        self.records = listed.map(|(_, pod)| format!("{} {name}\n", pod.addr)).collect();
+        assert_eq!(text(&object("StatefulSet")["spec"]["serviceName"]), name);
+        let record = |(ordinal, pod): (&u32, &Host)| {
+            format!("{} {name} {}-{ordinal}.{name}\n", pod.addr, self::name())
+        };
+        self.records = listed.map(record).collect();
         for pod in self.pods.values() {
             pod.set_names(&self.records);
         }

@@ -12,6 +12,7 @@ use mosaik_fixtures::{hooked_store::HookedStore, skewed_clock::ClockOffset};
 use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
+use super::mistakes::scenes::Ledger;
 use crate::host::Host;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -215,9 +216,15 @@ async fn a_stuck_consumer_and_worker_beside_a_healthy_consumer() {
 async fn split_brain() {
     let host = Host::new();
     let (till, stock) = (host.node("till", &[]).await, host.node("stock", &[]).await);
-    let join = |node, dir| ledger(node).with_data_dir(host.0.join(dir)).join();
-    let (one, other) = (join(&till, "till"), join(&stock, "stock"));
-    tokio::join!(write(&one), write(&other));
+    // A group without a state machine would rejoin by itself.
+    let join = async |node, dir| {
+        let group =
+            ledger(node).with_state_machine(Ledger(0)).with_data_dir(host.0.join(dir)).join();
+        soon(group.when().online()).await;
+        soon(group.execute(true)).await.expect("committed");
+        group
+    };
+    let _groups = tokio::join!(join(&till, "till"), join(&stock, "stock"));
     let named = ["split brain", "1 command at till", "1 command at stock"];
     host.expect_output("why ledger", 1, &named).await;
     assert_eq!(till.discovery().catalog().peers_count(), 0);

@@ -1,7 +1,7 @@
 //! Makes each common mistake with real nodes, and checks the log, `Network::why`, `mosaik why` and
 //! `mosaik top`. Each row runs in a process of its own, because a process has one log.
 
-mod scenes;
+pub(super) mod scenes;
 
 use std::{
     any::Any,

@@ -159,7 +159,7 @@ async fn a_restore_as_root_says_how_to_hand_the_directory_over() {
     soon(map.when().online()).await;
     soon(map.insert(1, 1)).await.unwrap();
     soon(node.shutdown()).await;
-    host.expect_output("backup data file", 0, &[]).await;
+    host.expect_output("backup data file --allow-stale", 0, &[]).await;
     if fs::metadata(host.0.join("file")).unwrap().uid() != 0 {
         return mosaik_testkit::skip("needs root");
     }

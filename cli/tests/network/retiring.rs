@@ -30,7 +30,12 @@ async fn calls_move_to_other_nodes_once_a_node_has_retired() {
     assert!(soon(a.retire()).await.is_err());
     assert_eq!(soon(put.call(0)).await.ok(), Some(1));
 
-    let (b, c) = (host.node("b", &[&a]).await, host.node("c", &[&a]).await);
+    let server = async |name| -> Network {
+        let builder = host.builder(name).with_data_dir(host.0.join(name));
+        builder.with_bootstrap(a.local().addr()).build().await.unwrap()
+    };
+    let b = server("b").await;
+    let c = server("c").await;
     let others = [serve(&b, 2), serve(&c, 3)];
     soon(others[0].0.admin().when().redundant()).await;
     let retire = async {

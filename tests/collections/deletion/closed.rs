@@ -107,8 +107,8 @@ fn grp_132_a_group_that_started_without_a_closed_store_is_not_deleted_in_its_pla
     hosts.pass(3 * SECOND);
     let doomed = open(&hosts, 1);
     assert_refused(&mut hosts, doomed.delete());
-    hosts.pass(60 * SECOND);
-    assert!(doomed.is_online(), "it has given up waiting");
+    hosts.wait(doomed.admin().recover([])).expect("it waits for the closed store");
+    hosts.wait(doomed.when().online());
     assert_refused(&mut hosts, doomed.delete());
 
     hosts.wait(doomed.insert(2, 2)).expect("committed");

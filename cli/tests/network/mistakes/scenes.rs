@@ -415,7 +415,7 @@ fn ledger_builder(node: &Network, signature: u8) -> mosaik::groups::GroupBuilder
 
 /// A state machine with this signature, which panics at the command `false`.
 #[derive(Clone, Copy)]
-pub(super) struct Ledger(u8);
+pub(crate) struct Ledger(pub(crate) u8);
 
 impl StateMachine for Ledger {
     type Command = bool;
