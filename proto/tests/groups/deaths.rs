@@ -68,7 +68,7 @@ fn grp_16_a_dead_majority_is_recovered_from_after_the_timeout() {
         assert!(!cluster.has_leader());
         cluster.until("a recovery", 10 * SECOND, Cluster::is_formed);
         cluster.run(SECOND);
-        crate::restarts::holds_all(&cluster, &commands);
+        holds_all(&cluster, &commands);
         assert!(cluster.hosts[2].notices.contains(&Notice::Recovered { through: before }));
         assert!(cluster.hosts[2].log.index().0 > before.0 + 1_000_000, "tokens keep rising");
     }
