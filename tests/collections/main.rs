@@ -38,6 +38,7 @@ mod readiness;
 mod recovery;
 mod replication;
 mod rollouts;
+mod rust_types;
 mod space;
 mod start_order;
 mod store_costs;
