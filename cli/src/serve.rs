@@ -58,8 +58,8 @@ pub(crate) struct Serve {
     /// Move votes without an operator, which is the default; MOSAIK_AUTOPILOT=off on all members stops that
     #[arg(long, env = "MOSAIK_AUTOPILOT", default_value_t = true)]
     autopilot: bool,
-    /// Join the existing cluster, and never start an empty one while no node with data is reachable;
-    /// set it on all members after the first write
+    /// Join the existing cluster, and never start an empty one while no node with data is reachable,
+    /// even if all of --bootstrap are empty
     #[arg(long, env = "MOSAIK_EXISTING")]
     existing: bool,
     /// The availability zone or rack of this host; the voters are spread over these
@@ -169,7 +169,7 @@ impl Serve {
         let mut builder = builder.with_data_dir(&self.node.data_dir);
         // Without founders, the library reads that variable.
         let is_stated = env::var_os("MOSAIK_FOUNDERS").is_some_and(|it| !trimmed(&it).is_empty());
-        let default = (!is_stated).then(|| input::default_founders(seeds));
+        let default = (!is_stated && seeds > 0).then(|| input::default_founders(seeds));
         if let Some(founders) = self.founders.map(usize::from).or(default) {
             builder = builder.with_founders(founders);
         }

@@ -25,7 +25,7 @@ pub enum Error<T> {
     /// The index is greater than the length of the vector.
     OutOfRange(T),
     /// **The write may be committed, now or later, at most once.** The leader or the quorum was
-    /// lost while it was in flight. A read that misses it proves nothing, so first complete another
+    /// lost while it was in flight, or an earlier write that was not awaited has failed. A read that misses it proves nothing, so first complete another
     /// write to the collection. For an [eventual](crate::eventual) one, the disk did not confirm it.
     Unknown(T),
     /// **The write was committed**, but its result is unavailable, because this replica lost its
@@ -127,7 +127,8 @@ impl<T> fmt::Display for Error<T> {
         match self {
             Self::Offline(_) => {
                 f.write_str("the write timed out without reaching a leader that has a quorum; nothing changed. \
-                 `admin().status()` and `mosaik groups` show the reason and the unreachable voters")
+                 `admin().status()` and `mosaik groups` show the reason and the unreachable voters. If most \
+                 voters are permanently lost, run `mosaik recover` (`admin().recover`) on a survivor")
             }
             Self::Refused(_, Rejection::Conflict) => f.write_str(
                 "split brain: this replica is read-only because another cluster has the same collection; \

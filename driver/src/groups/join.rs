@@ -26,6 +26,7 @@ use super::{
     },
     config,
     member::{LocalMember, Start, handle_counts::Access},
+    noop::NoOp,
     persist::{command_layouts::CommandLayouts, legacy_id::LegacyId, store_dir::StoreDir},
     registry::{Registry, refuse},
     state_machine::{LeadershipPreference, StateMachine},
@@ -47,6 +48,7 @@ pub(super) struct JoinOptions {
     pub(super) founders: Option<Founders>,
     pub(super) name: Option<Arc<str>>,
     pub(super) non_voting: bool,
+    pub(super) is_cache: bool,
     pub(super) retires_on_leave: bool,
     pub(super) replaces_layout: bool,
     pub(super) checks: Vec<Check>,
@@ -67,6 +69,7 @@ impl JoinOptions {
             founders: None,
             name: None,
             non_voting: false,
+            is_cache: false,
             retires_on_leave: false,
             replaces_layout: false,
             checks: Vec::new(),
@@ -203,6 +206,7 @@ impl JoinOptions {
             log_tail: self.log_bytes.1,
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
+            accepts_loss: self.is_cache || new.holds_only_leases(housekeeping),
             timing: preferred_timing(self.timing.clone(), preference),
             max_voters: self.max_voters,
             founders: founders.clone(),
@@ -281,6 +285,11 @@ impl NewMachine {
             layouts,
             is_collection,
         }
+    }
+
+    /// Returns true for a lock, and for a group without state, such as a singleton.
+    fn holds_only_leases(&self, housekeeping: Option<Housekeeping>) -> bool {
+        housekeeping == Some(Housekeeping::Lock) || self.typed_lock.is::<MachineLock<NoOp>>()
     }
 }
 

@@ -6,20 +6,23 @@
 //! 1. Is there a cluster to join, and a reason that allows discarding the replica? See [`joining`].
 //! 2. May data exist elsewhere, is the search unfinished, or are too few members present? See
 //!    [`waiting`].
-//! 3. If not, and no cluster can continue, the member starts one: empty, or from its own log.
+//! 3. If not, and no cluster can continue, the member starts an empty one. Only a group that accepts
+//!    a loss starts one from a survivor's log. See [`recovery`].
 //!
 //! Bootstrap, the first write, the status and `recover` all act on its result. A leader's choice of
 //! voters is [`select_voters`](crate::raft::select_voters), which Raft calls within its step, because
 //! the first command and its change of voters must be one write. The `model` submodule checks both.
 
 mod joining;
+mod recovery;
+mod store_wait;
 mod view;
 mod waiting;
 
 use alloc::vec::Vec;
 
-pub(super) use self::view::{Census, Fate, MemberState, Policy, Quorum, ReplicaState, View, Waits};
-pub(super) use self::waiting::recovers_before_leaving;
+pub(super) use self::store_wait::{Claim, Stopwatch, StoreWait, Verdict};
+pub(super) use self::view::{Census, Fate, MemberState, Quorum, ReplicaState, View, Waits};
 use crate::{ids::PeerId, raft::Lineage};
 
 /// What a member does next.
@@ -40,6 +43,9 @@ pub(super) enum Step {
     Start(Origin),
     /// Split brain: this peer leads another established lineage.
     Conflict(PeerId, Lineage),
+    /// This leader's cluster has lost a split brain and has nothing to keep, so all its members join
+    /// that lineage.
+    Yield(Lineage),
 }
 
 /// What a new cluster starts from.
@@ -59,10 +65,12 @@ pub(super) enum Discard {
     Covered,
     /// It is a restored backup that has not been written to (STORE-29).
     UnusedRestore,
-    /// It is a cache of other replicas.
-    Cache,
-    /// Its cluster never had a second voter or a disk, or never committed a command.
-    Provisional,
+    /// It is a reader's copy of other replicas.
+    ReaderCopy,
+    /// It holds only leases, or its group is declared a cache.
+    Expendable,
+    /// All its commands are this member's own, and none has been acknowledged.
+    Uncommitted,
     /// An operator has yielded it, or has restored a backup in its place while it had no content.
     Yielded,
     /// An operator has deleted the group.
@@ -81,12 +89,14 @@ pub(super) enum Blocker {
     Network,
     /// This member or a connected one has commands.
     Commands,
-    /// A peer has the group on its disk, and has not opened it.
+    /// A peer without a bond may have the group on its disk.
     Stores,
     /// A known member is neither connected nor proven dead.
     Members,
     /// The leader of this lineage may lack this member's writes.
     OtherCluster(Lineage),
+    /// The voters that are gone may have acknowledged writes that no survivor has.
+    LostQuorum,
 
     // The search is unfinished.
     Seeds,
@@ -102,6 +112,8 @@ pub(super) enum Blocker {
     // Too few members are present.
     /// Less than half of the known members are reachable.
     Minority,
+    /// Neither seeds nor founders say how many members there are.
+    UnstatedFounders,
     /// Too few writers are ready to store the first command, or to be the founders.
     Writers,
     /// It is for another member to lead, or to start a cluster.
@@ -138,20 +150,19 @@ impl Decision {
 }
 
 /// Decides what a member does next. See the module documentation.
-pub(super) fn decide(view: &View, policy: &Policy) -> Decision {
+pub(super) fn decide(view: &View) -> Decision {
     if let Some(step) = joining::defer_restore(view) {
         return Decision { step, may_lead: false };
     }
     // A founder that has stepped down has nothing to lose, and acts as a learner does.
     let steps_down = waiting::founder_steps_down(view);
     let is_voter = view.own.holds && !steps_down;
-    let step =
-        joining::join(view, is_voter).unwrap_or_else(|| start_or_wait(view, policy, is_voter));
+    let step = joining::join(view, is_voter).unwrap_or_else(|| start_or_wait(view, is_voter));
     // GRP-130: a replica that has outlived a deletion stays in its lineage.
     Decision { step, may_lead: !steps_down && !view.replica.is_deleted_elsewhere }
 }
 
-fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
+fn start_or_wait(view: &View, is_voter: bool) -> Step {
     let own = &view.own;
     let unless_blocked = |blockers: Vec<Blocker>, step| {
         if blockers.is_empty() { step } else { Step::Wait(blockers) }
@@ -164,13 +175,13 @@ fn start_or_wait(view: &View, policy: &Policy, is_voter: bool) -> Step {
         if view.replica.needs_new_id && !view.waits.stores {
             return Step::Start(Origin::Empty);
         }
-        return unless_blocked(waiting::first_write(view, policy), Step::Stay);
+        return unless_blocked(waiting::first_write(view), Step::Stay);
     }
     if own.follows {
         return Step::Stay;
     }
-    if waiting::may_recover(view) {
-        return unless_blocked(waiting::recovery(view), Step::Start(Origin::OwnLog));
+    if let Some(blockers) = recovery::blockers(view) {
+        return unless_blocked(blockers, Step::Start(Origin::OwnLog));
     }
     if is_voter {
         return Step::Stay;

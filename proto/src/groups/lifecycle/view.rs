@@ -25,12 +25,6 @@ pub(in crate::groups) struct View {
     pub(in crate::groups) is_forced: bool,
 }
 
-/// The settings of a member that its life cycle depends on.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::groups) struct Policy {
-    pub(in crate::groups) autopilot: bool,
-}
-
 /// The announced state of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::groups) struct MemberState {
@@ -48,7 +42,7 @@ pub(in crate::groups) struct MemberState {
     /// True if the member's lineage has lost a split brain.
     pub(in crate::groups) is_stopped: bool,
     /// True if the member is a reader, or a diskless learner of durable voters.
-    pub(in crate::groups) is_cache: bool,
+    pub(in crate::groups) is_reader_copy: bool,
     /// The announced number of commands. It ranks lineages only by whether it is zero.
     pub(in crate::groups) commands: u64,
     /// The end of the log, while the member has no leader.
@@ -74,7 +68,7 @@ impl MemberState {
             follows: false,
             established: false,
             is_stopped: false,
-            is_cache: false,
+            is_reader_copy: false,
             commands: 0,
             end: Position::default(),
             parent: None,
@@ -87,9 +81,10 @@ impl MemberState {
         self.leads || self.follows
     }
 
-    /// True if the member has commands that it will not give up for an empty cluster.
+    /// True if the member has commands that it will not give up for an empty cluster. A writer's copy
+    /// counts, because `recover` can continue from it.
     pub(super) const fn keeps_commands(&self) -> bool {
-        self.commands > 0 && !self.is_cache
+        self.commands > 0 && (self.holds || self.can_vote)
     }
 }
 
@@ -99,10 +94,12 @@ pub(in crate::groups) struct ReplicaState {
     /// See [`LogExtent::last_write`].
     pub(in crate::groups) last_write: Position,
     pub(in crate::groups) quorum: Quorum,
-    /// True if the member's last leader, which may be itself, led a provisional lineage.
-    pub(in crate::groups) is_provisional: bool,
-    /// The voters that have lost their replicas, if they are at least half of all and no command is
-    /// known to be committed.
+    /// True if the group may continue without acknowledged writes.
+    pub(in crate::groups) accepts_loss: bool,
+    /// True if it may, or if this log holds only leases. It is set only beside another lineage.
+    pub(in crate::groups) is_expendable: bool,
+    /// The voters that have lost their replicas, if they are at least half of all and no command of
+    /// this log has been acknowledged.
     pub(in crate::groups) abandoned_by: Vec<PeerId>,
     pub(in crate::groups) is_sole_voter: bool,
     /// True if the last decision did not let the member lead.
@@ -118,7 +115,7 @@ pub(in crate::groups) struct ReplicaState {
     pub(in crate::groups) replaced_by: Option<Lineage>,
 }
 
-/// The evidence that a cluster may exist out of reach. Each source has its own expiry (GRP-56).
+/// The evidence that a cluster may exist out of reach. GRP-56 says what ends each wait.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Waits {
     /// The member has lost storage with commands, or has seen an established lineage.
@@ -128,6 +125,8 @@ pub(in crate::groups) struct Waits {
     /// Seeds are missing, or an obstacle may hide a cluster from the search (GRP-162).
     pub(in crate::groups) seeds: bool,
     pub(in crate::groups) search: bool,
+    /// Other hosts may exist, and neither seeds nor founders are set (GRP-180).
+    pub(in crate::groups) unstated_founders: bool,
     pub(in crate::groups) stores: bool,
     pub(in crate::groups) zone: bool,
     /// A peer has advertised the group or had its data, and has no bond.
@@ -138,7 +137,7 @@ pub(in crate::groups) struct Waits {
     pub(in crate::groups) possible_voters: bool,
     /// No search has begun and ended since a recovery became possible (GRP-172).
     pub(in crate::groups) fresh_search: bool,
-    /// Most seeds have not answered since a bootstrap became possible (GRP-174).
+    /// Too few seeds have answered since a bootstrap became possible (GRP-174).
     pub(in crate::groups) seed_confirmation: bool,
 }
 
