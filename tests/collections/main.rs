@@ -31,11 +31,14 @@ mod map_transactions;
 mod map_versions;
 mod membership;
 mod migration;
+#[cfg(mosaik_mutants)]
+mod mutants;
 mod queues;
 mod readiness;
 mod recovery;
 mod replication;
 mod rollouts;
+mod rust_types;
 mod space;
 mod start_order;
 mod store_costs;
