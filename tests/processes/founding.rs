@@ -13,15 +13,26 @@ use crate::support::child_role;
 
 const SECRETS: [&str; 2] = ["h4Kq0v9ZpX2mWc7tRb1LsE8d", "Zr8Tn2Lw5QxV0cKb7MfY3sHd"];
 
-/// A node whose argument is its secret, if it has one. It repeats each input line once that is done.
+/// A node whose argument is its secret, if it has one, or `reader`. It repeats each input line once that is done.
 #[test]
 fn role() {
     child_role::run(|runtime, words, told| {
         tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).init();
         let _entered = runtime.enter();
         let builder = Network::builder(words[0]).with_addresses(([127, 0, 0, 1], 0));
-        let builder = words[1..].iter().fold(builder, |it, secret| it.with_secret(*secret));
+        let is_reader = words.last() == Some(&"reader");
+        let secrets = &words[1..words.len() - usize::from(is_reader)];
+        let builder = secrets.iter().fold(builder, |it, secret| it.with_secret(*secret));
         let node = runtime.block_on(async { builder.build().await }).expect("a node");
+        if is_reader {
+            let copy = Map::<u8, u8>::reader(&node, "map");
+            for line in told {
+                let key = line.strip_prefix("see ").and_then(|it| it.parse().ok()).expect("a key");
+                eventually(|| copy.contains_key(&key));
+                println!("done {line}");
+            }
+            return;
+        }
         let map = Map::<u8, u8>::new(&node, "map");
         let awaits_members =
             || matches!(map.admin().status().blocked, Some(Blocked::AwaitingMembers(_)));
@@ -31,6 +42,11 @@ fn role() {
                     map.when().online().await;
                     map.insert(key, key).await.expect("committed");
                 }),
+                Some(("hurry", Ok(key))) => {
+                    // Far shorter than the wait for a member that is only silent.
+                    let write = with_deadline(Duration::from_secs(20), || map.insert(key, key));
+                    runtime.block_on(write).expect("committed");
+                }
                 Some(("hold", Ok(count))) => eventually(|| map.len() == usize::from(count)),
                 _ => {
                     // Longer than the search and the bootstrap delay.
@@ -84,6 +100,20 @@ fn grp_182_a_suspended_process_is_awaited_until_it_ends() {
     order(&mut second, "wait");
     first.kill();
     order(&mut second, "put 2");
+}
+
+#[test]
+fn grp_183_a_program_that_is_killed_runs_again_without_a_wait_beside_a_reader() {
+    let dir = RuntimeDir::new();
+    let mut reader = start(&dir, "shop reader");
+    for run in 1..=4 {
+        let mut program = start(&dir, "shop");
+        order(&mut program, &format!("hurry {run}"));
+        if run % 2 == 0 {
+            order(&mut reader, &format!("see {run}"));
+        }
+        program.kill();
+    }
 }
 
 #[test]

@@ -213,6 +213,18 @@ impl Cx<'_> {
         self.env.now.mono
     }
 
+    /// Returns true if the IP addresses of one record include those of the other, apart from loopback.
+    /// One common address is not enough: hosts share those of NATs and container bridges.
+    pub(super) fn is_on_host(&self, peer: &PeerId) -> bool {
+        let includes = |all: &PeerEntry, some: &PeerEntry| {
+            let is_listed = |ip| all.addresses().any(|it| it.socket().ip() == ip);
+            let mut ips = some.addresses().map(|it| it.socket().ip()).peekable();
+            ips.peek().is_some() && ips.all(|ip| ip.is_loopback() || is_listed(ip))
+        };
+        let records = self.env.catalog.local().zip(self.env.catalog.last_record(peer));
+        records.is_some_and(|(ours, theirs)| includes(ours, theirs) || includes(theirs, ours))
+    }
+
     pub(super) fn has_ability(&self, peer: &PeerId, ability: Abilities) -> bool {
         self.env.catalog.get(peer).is_some_and(|entry| entry.abilities().has(ability))
     }

@@ -12,6 +12,9 @@ use crate::raft::{Seat, SeatId};
 pub struct ProcessId(pub [u8; 8]);
 
 impl ProcessId {
+    /// Stands for all runs of a node on this host, of which there is at least one (GRP-183).
+    pub const ALL: Self = Self([u8::MAX; 8]);
+
     /// Returns the run that has created a diskless replica. For any other, it is one that never existed.
     pub(super) fn of(replica: SeatId) -> Self {
         Self(core::array::from_fn(|at| replica.0[8 + at]))

@@ -634,7 +634,7 @@ pub enum Report {
     CheckProcess {
         /// The key of the node.
         peer: PeerId,
-        /// The run to check.
+        /// The run to check, or [`ProcessId::ALL`].
         process: ProcessId,
     },
     /// A member of this node has commands for the first time. Only a driver that advertises this in the

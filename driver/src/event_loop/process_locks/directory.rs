@@ -44,6 +44,10 @@ impl Directory {
 
     /// Returns true if the run held its lock here, and no longer does.
     pub(super) fn has_ended(&self, run: Run) -> bool {
+        if run.process == ProcessId::ALL {
+            let runs = self.runs_of(run.peer);
+            return !runs.is_empty() && runs.into_iter().all(|run| self.has_ended(run));
+        }
         let Ok((file, content)) = read(&self.path.join(run.name())) else { return false };
         // The content comes first, so that no witness takes the lock before its owner. The lock is
         // shared, so that witnesses do not mistake each other for the owner.
@@ -64,6 +68,17 @@ impl Directory {
         for (_, path) in ended.iter().rev().skip(ENDED_MAX) {
             _ = fs::remove_file(path);
         }
+    }
+
+    fn runs_of(&self, peer: PeerId) -> Vec<Run> {
+        let prefix = format!("{peer}-");
+        let run = |path: PathBuf| {
+            let number = path.file_stem()?.to_str()?.strip_prefix(&prefix)?;
+            let process = ProcessId(u64::from_str_radix(number, 16).ok()?.to_be_bytes());
+            (process != ProcessId::ALL).then_some(Run { peer, process })
+        };
+        let entries = fs::read_dir(&self.path).into_iter().flatten().take(SCAN_MAX);
+        entries.flatten().filter_map(|entry| run(entry.path)).collect()
     }
 
     fn record(&self, run: Run, file: &File) -> io::Result<String> {
@@ -137,6 +152,7 @@ mod tests {
         assert!(!locks.has_ended(run(1)));
         drop(first);
         eventually(|| locks.has_ended(run(1)));
+        assert!(!locks.has_ended(Run { process: ProcessId::ALL, ..run(1) }), "the second lives");
         let witness = File::open(dir.join(run(1).name())).unwrap();
         witness.try_lock_shared().unwrap();
         assert!(locks.has_ended(run(1)) && !locks.has_ended(run(2)));

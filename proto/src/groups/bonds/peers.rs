@@ -8,7 +8,7 @@ use crate::{
     authorization::Stage,
     discovery::{PeerEntry, known_data::padded},
     groups::{
-        Blocked, DeletionClaim, GroupConfig,
+        Blocked, DeletionClaim, GroupConfig, ProcessId, Report,
         context::{Cx, Timer},
     },
     ids::PeerId,
@@ -173,12 +173,24 @@ impl Bonds {
         &mut self,
         config: &GroupConfig,
         is_blank: bool,
-        cx: &Cx<'_>,
+        cx: &mut Cx<'_>,
     ) {
         self.awaited.expire(self.writers(), config, cx);
         if is_blank {
             self.awaited.await_processes(config, &self.identity, cx);
+            // GRP-183: a record outlasts its process, and names no replica whose death could be proven.
+            for peer in self.awaited.peers() {
+                let is_alive = cx.shared.silent_processes.contains(&peer);
+                if cx.shared.process.is_some() && !is_alive && cx.is_on_host(&peer) {
+                    cx.shared.reports.push(Report::CheckProcess { peer, process: ProcessId::ALL });
+                }
+            }
         }
+    }
+
+    /// GRP-183: stops waiting for a peer of this host that no longer runs. Its disk has its own wait.
+    pub(in crate::groups) fn on_ended(&mut self, peer: &PeerId) {
+        self.awaited.remove(peer);
     }
 
     /// GRP-91: begins and ends the waits for stores, for a member without commands.

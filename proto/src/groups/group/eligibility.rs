@@ -5,7 +5,7 @@
 
 use super::memory_rooms;
 use crate::{
-    discovery::{Abilities, PeerEntry},
+    discovery::Abilities,
     groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::{GroupId, PeerId},
     raft::{self, Intake, Placement, Profile, Seat},
@@ -42,7 +42,7 @@ impl Eligibility {
                 is_diskless: !announced.is_durable(),
                 is_on_host: !member.config.durable
                     && !announced.is_durable()
-                    && is_on_host(&peer, cx),
+                    && cx.is_on_host(&peer),
                 is_leaving: announced.details.is_leaving,
                 is_usable: member.bonds.is_usable(&peer),
                 is_weaker: announced.details.reluctance > member.reluctance()
@@ -123,19 +123,6 @@ impl Eligibility {
         let unknown = others.find(|peer| !cx.has_ability(peer, abilities));
         unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))
     }
-}
-
-/// Returns true if the IP addresses of one record include those of the other, apart from loopback.
-/// One common address is not enough: hosts share those of NATs and container bridges. A wrong answer
-/// only changes when a member gets its vote.
-fn is_on_host(peer: &PeerId, cx: &Cx<'_>) -> bool {
-    let includes = |all: &PeerEntry, some: &PeerEntry| {
-        let is_listed = |ip| all.addresses().any(|it| it.socket().ip() == ip);
-        let mut ips = some.addresses().map(|it| it.socket().ip()).peekable();
-        ips.peek().is_some() && ips.all(|ip| ip.is_loopback() || is_listed(ip))
-    };
-    let records = cx.env.catalog.local().zip(cx.env.catalog.get(peer));
-    records.is_some_and(|(ours, theirs)| includes(ours, theirs) || includes(theirs, ours))
 }
 
 /// Orders the peers differently in each group. Both ids are uniformly distributed, so one

@@ -96,6 +96,10 @@ impl Inquiries {
         process: ProcessId,
         cx: &mut Cx<'_>,
     ) {
+        if process == ProcessId::ALL {
+            member.changes |= Changes::CLUSTER;
+            return member.bonds.on_ended(&peer);
+        }
         let mut replicas = member.cluster.possible_voters();
         replicas.extend(&self.requested);
         for replica in replicas {
