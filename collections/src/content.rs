@@ -58,9 +58,6 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// The command must be idempotent, and leave the digest permanently nonzero.
     const OPEN: Option<fn(&str) -> Self::Command> = None;
 
-    /// Makes the command that enables the current job rules, if the kind has jobs.
-    const ENABLE_SESSIONS: Option<fn() -> Self::Command> = None;
-
     /// Describes the kind of collection and its type parameters.
     fn types() -> Types;
 

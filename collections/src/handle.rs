@@ -6,13 +6,12 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
-    internal::{AdminSessions, GroupUpgrade, UnsentWrite, WriteScope},
+    internal::{AdminSessions, WriteScope},
 };
 use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Session,
-        queue::Queue,
         table::v2::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
@@ -112,14 +111,6 @@ impl<C: Content> Handle<C> {
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.admin().announce_session(group.read(Replica::session));
-        }
-        // Code behind a false constant is not compiled.
-        if const { C::ENABLE_SESSIONS.is_some() }
-            && let Some(enable) = C::ENABLE_SESSIONS.filter(|_| origin.writes)
-        {
-            let is_done =
-                |replica: &Replica<C>| replica.content().queue().is_some_and(Queue::is_gated);
-            drop(group.upgrade_automatically(enable, is_done));
         }
         let when = When::new(group.when());
         Self { peer: origin.peer, location: Location::Standalone(group), when, origin }
@@ -370,14 +361,6 @@ impl<C: Content> Handle<C> {
         match &self.location {
             Location::Standalone(group) => unsent(group, self.scope(), error),
             Location::Store(group, ..) => unsent(group, self.scope(), error),
-        }
-    }
-
-    /// Returns the guard of a write that is sent only when it is awaited.
-    pub(crate) fn unsent_write(&self) -> UnsentWrite {
-        match &self.location {
-            Location::Standalone(group) => group.unsent_write(self.scope()),
-            Location::Store(group, ..) => group.unsent_write(self.scope()),
         }
     }
 

@@ -7,19 +7,10 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_driver::{
-    groups::Blocked,
-    internal::{GroupUpgrade, WriteContext},
-};
+use mosaik_driver::{groups::Blocked, internal::WriteContext};
 use mosaik_proto::groups::Rejection;
 
-use crate::{
-    Admin, Error, SyncError, When,
-    content::Content,
-    handle::Handle,
-    store_machine::{Command, StoreMachine},
-    write::WriteFuture,
-};
+use crate::{Admin, Error, SyncError, When, content::Content, handle::Handle, write::WriteFuture};
 
 /// The time between two attempts to create a collection while the other members start.
 const RETRY: Duration = Duration::from_millis(250);
@@ -79,7 +70,7 @@ impl<C: Content> Handle<C> {
     }
 
     async fn commit_open(&self) -> Result<(), OpenError> {
-        let Some((store, binding)) = self.store() else { return Ok(()) };
+        let Some((_, binding)) = self.store() else { return Ok(()) };
         let Some(open) = C::OPEN.filter(|_| self.writes()) else { return Ok(()) };
         let creation = Creation {
             admin: self.admin(),
@@ -87,12 +78,7 @@ impl<C: Content> Handle<C> {
             exists: &|| binding.has_data(),
             write: &|| self.write((), Ok(open(&binding.reported_name()))),
         };
-        creation.run().await?;
-        if C::ENABLE_SESSIONS.is_some() {
-            let enable = || Command::EnableSessions;
-            store.upgrade_automatically(enable, StoreMachine::has_sessions).await;
-        }
-        Ok(())
+        creation.run().await
     }
 }
 

@@ -238,16 +238,18 @@ impl<T: Value> Queue<T, true> {
 
     pub(crate) fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
         let now = self.admin().wall_time();
-        let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<_, _>>()?;
+        let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<Vec<_>, _>>()?;
+        // Only a gated queue remembers a job's key for a replacement or a successor (QUE-29).
+        if jobs.iter().any(|job| job.once.is_some()) {
+            self.0.pass_gate();
+        }
         Ok(Command::Push { jobs, max_bytes: self.1.max_bytes })
     }
 
     fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
         let mut job = job.encode(self.1.retries, self.1.dedup_window, now)?;
         // Otherwise a repeated push would add a second job while the first still waits.
-        if let Some((_, window_ms)) = job.once.as_mut().filter(|_| job.delay_ms > 0)
-            && self.0.has_sessions()
-        {
+        if let Some((_, window_ms)) = job.once.as_mut() {
             *window_ms = job.delay_ms.max(*window_ms);
         }
         Ok(job)
@@ -260,6 +262,7 @@ impl<T: Value> Queue<T, true> {
     pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
         if matches!(command, Command::Take { .. }) {
             self.admin().announce_worker();
+            self.0.pass_gate();
         }
         self.0.call((), Ok(command), |version, answer, ()| match answer {
             Answer::Refused(why) => Err(Error::of_refusal(why, ())),

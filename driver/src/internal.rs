@@ -16,7 +16,6 @@ pub use crate::{
             write_options::{IsRefusal, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
-        group::upgrade::GroupUpgrade,
         member::backup::AdminRestore,
         sessions::{
             admin::{AdminDeletedLocks, AdminSessions, OpenClaim},

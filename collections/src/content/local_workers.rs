@@ -249,10 +249,7 @@ impl State {
         let mut closed: BTreeSet<_> =
             own.map(|(id, _)| id).filter(|id| !self.open.contains_key(id)).collect();
         self.pending.retain(|it| match &it.command {
-            Command::Join { worker, .. } => !queue.is_active(*worker),
-            Command::JoinWith { worker, .. } => {
-                !(queue.is_active(*worker) && queue.has_joined_with(*worker))
-            }
+            Command::JoinWith { worker, .. } => !queue.is_active(*worker),
             Command::Leave { worker, .. } => closed.remove(worker),
             Command::Start(receipt) => queue.awaits_start(*receipt),
             command => command.receipt().is_some_and(|receipt| queue.is_running(receipt)),
@@ -271,6 +268,6 @@ impl State {
 
 impl Pending {
     fn joins(&self, id: WorkerId) -> bool {
-        matches!(self.command, Command::Join { worker, .. } | Command::JoinWith { worker, .. } if worker == id)
+        matches!(self.command, Command::JoinWith { worker, .. } if worker == id)
     }
 }

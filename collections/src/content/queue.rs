@@ -135,7 +135,6 @@ impl<T: Value> Content for Jobs<T> {
 
     const KIND: Kind = Kind::Queue;
     const OPEN: Option<fn(&str) -> Self::Command> = Some(|name| Self::Command::Open(name.into()));
-    const ENABLE_SESSIONS: Option<fn() -> Self::Command> = Some(|| Command::EnableSessions);
 
     fn types() -> Types {
         Types::new(

@@ -134,16 +134,9 @@ impl<T: Value> Job<T> {
     /// delivery, so a job can wait for a condition as often as it has to.
     ///
     /// # Errors
-    /// As [`retry_after`](Self::retry_after). After [`Error::Unavailable`], the job counts as dropped.
+    /// As [`retry_after`](Self::retry_after).
     #[doc(alias = "snooze")]
     pub fn postpone(self, delay: Duration) -> WriteFuture<JobId> {
-        Arc::clone(&self.claim.handle).after_gate(move || self.send_postpone(delay))
-    }
-
-    fn send_postpone(self, delay: Duration) -> WriteFuture<JobId> {
-        if !self.claim.handle.has_sessions() {
-            return self.claim.handle.needs_sessions(self.id());
-        }
         let command = Command::Postpone { receipt: self.claim.receipt, delay_ms: millis(delay) };
         self.claim.finish(&self.scope.detached(), command, true)
     }
@@ -345,9 +338,8 @@ impl<T: Value> Claim<T> {
             );
         }
         match delay_ms {
-            Some(delay_ms) if self.handle.has_sessions() => Command::Postpone { receipt, delay_ms },
-            // Without the session rules, no command undoes a delivery that has started.
-            delay_ms => self.release(Failure::Dropped, delay_ms),
+            Some(delay_ms) => Command::Postpone { receipt, delay_ms },
+            None => self.release(Failure::Dropped, None),
         }
     }
 

@@ -78,8 +78,8 @@ impl<T> NewJob<T> {
     ///
     /// A transaction that [confirms](crate::StoreTransaction::confirming) the job with this key may
     /// push its successor under the same key, which restarts the window. Only the same value without a
-    /// delay is still a duplicate. A revived job may pass its key only to the same value, unless it was
-    /// pushed after a worker had joined with [sessions](super::Queue::enable_sessions).
+    /// delay is still a duplicate. A revived job may pass its key only to the same value if release 0.1.7
+    /// pushed it without sessions.
     ///
     /// # Panics
     /// If the key fails to serialize.

@@ -53,7 +53,7 @@ impl<T: Value> Queue<T, true> {
     /// # Errors
     /// [`Error`] if the write fails.
     pub fn pause(&self) -> WriteFuture<()> {
-        self.set_paused(true)
+        self.0.write((), Ok(Command::SetPaused(true)))
     }
 
     /// Ends a [`pause`](Self::pause).
@@ -61,7 +61,7 @@ impl<T: Value> Queue<T, true> {
     /// # Errors
     /// As [`pause`](Self::pause).
     pub fn resume(&self) -> WriteFuture<()> {
-        self.set_paused(false)
+        self.0.write((), Ok(Command::SetPaused(false)))
     }
 
     /// Pushes a job in place of the one with its [`once`](NewJob::once) key, and returns its id. The
@@ -75,14 +75,6 @@ impl<T: Value> Queue<T, true> {
     /// As [`push`](Self::push). The earlier job then stays.
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
-        let queue = Self(self.0.clone(), self.1);
-        self.0.after_gate(move || queue.send_replace(job))
-    }
-
-    fn send_replace(&self, job: NewJob<T>) -> WriteFuture<NewJob<T>, JobId> {
-        if !self.0.has_sessions() {
-            return self.0.needs_sessions(job);
-        }
         let max_bytes = self.1.max_bytes;
         let encoded = self.encode(&job, self.admin().wall_time());
         let command = encoded.map(|job| Command::Replace { job, max_bytes });
@@ -117,16 +109,6 @@ impl<T: Value> Queue<T, true> {
                     result.map_err(|why| if removed > 0 { Error::Unknown(()) } else { why })?;
             }
             Ok(removed)
-        })
-    }
-
-    fn set_paused(&self, is_paused: bool) -> WriteFuture<()> {
-        let queue = self.0.clone();
-        self.0.after_gate(move || {
-            if !queue.has_sessions() {
-                return queue.needs_sessions(());
-            }
-            queue.write((), Ok(Command::SetPaused(is_paused)))
         })
     }
 }

@@ -12,15 +12,6 @@
 //! | [`LocalWorkers`] | Shared with the replica's upkeep, which runs on the group's executor. That repeats commands until they take effect (QUE-12), and ends the workers at a shutdown (QUE-30). |
 //! | [`Claim`] | Owns one delivery, and returns the job if it is dropped. |
 //!
-//! A queue follows one of two sets of rules. Its first use selects the second permanently (QUE-32),
-//! possibly while a worker runs, so each read checks again (QUE-23):
-//!
-//! | | without session rules | with them |
-//! |---|---|---|
-//! | a worker joins with | `Join` | `JoinWith` |
-//! | a delivery counts | when it is assigned | the same, or after its `Start` (QUE-24) |
-//! | an undecodable job gets | `Release`, a failed delivery | `Decline`, which leaves it to others |
-//!
 //! # Locks
 //!
 //! `find` and `join` run under the replica's read lock, and lock `LocalWorkers` inside it, as the
@@ -52,7 +43,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     collections::{
         Session,
-        queue::{Command, Delivery, Failure, Receipt, WorkerId},
+        queue::{Command, Delivery, Receipt, WorkerId},
     },
     internal::logged_ms,
     limits,
@@ -242,21 +233,16 @@ impl<T: Value> Worker<T> {
             let changed = self.handle.when().changed();
             self.next_read = None;
             // Before the read too: the replica then has all that was committed before the
-            // confirmation, such as the loss of this worker. And `has_sessions` takes the read lock
-            // itself.
+            // confirmation, such as the loss of this worker.
             let is_session_confirmed = self.admin.is_session_confirmed();
-            let has_session_rules = self.handle.has_sessions();
             let handle = Arc::clone(&self.handle);
-            let found = handle
-                .read_at(|replica, _| self.find(replica, is_session_confirmed, has_session_rules));
+            let found = handle.read_at(|replica, _| self.find(replica, is_session_confirmed));
             let changed: GroupFuture<()> = Box::pin(async move { _ = changed.await });
             self.next_read = match found {
-                Found::Delivery(delivery, claim) => {
-                    match self.decode(claim, &delivery, has_session_rules) {
-                        Some(job) => return Poll::Ready(Some(job)),
-                        None => None,
-                    }
-                }
+                Found::Delivery(delivery, claim) => match self.decode(claim, &delivery) {
+                    Some(job) => return Poll::Ready(Some(job)),
+                    None => None,
+                },
                 // A session is renewed only while something holds it.
                 Found::SessionUnconfirmed => Some(self.admin.hold_session().confirmed()),
                 Found::Offline => {
@@ -279,12 +265,7 @@ impl<T: Value> Worker<T> {
     }
 
     /// QUE-09: reads the next assignment from the replica, because a response could be lost.
-    fn find(
-        &mut self,
-        replica: &Replica<Jobs<T>>,
-        is_session_confirmed: bool,
-        has_session_rules: bool,
-    ) -> Found<T> {
+    fn find(&mut self, replica: &Replica<Jobs<T>>, is_session_confirmed: bool) -> Found<T> {
         let jobs = replica.content();
         // A discarded replica has other `LocalWorkers`, and the upkeep of a stopping member closes
         // its workers. In both cases this one registers again, with a new id.
@@ -307,9 +288,7 @@ impl<T: Value> Worker<T> {
             start_sent_for: 0,
             join: JoinState::Unsent,
         });
-        // A worker that joined before the session rules has to join again to come under them.
-        let is_active = jobs.queue.is_active(worker.id)
-            && (!has_session_rules || jobs.queue.has_joined_with(worker.id));
+        let is_active = jobs.queue.is_active(worker.id);
         if is_active
             && std::mem::replace(&mut worker.join, JoinState::Applied) != JoinState::Applied
         {
@@ -345,11 +324,11 @@ impl<T: Value> Worker<T> {
         if is_active {
             return Found::Nothing;
         }
-        self.join(has_session_rules)
+        self.join()
     }
 
     /// Gives the worker's `Join` to the upkeep, and returns it if the worker should send it now.
-    fn join(&mut self, has_session_rules: bool) -> Found<T> {
+    fn join(&mut self) -> Found<T> {
         let Some(registration) = &mut self.registration else { return Found::Nothing };
         let Registration { id: worker, session, .. } = *registration;
         let slots = self.slots;
@@ -357,11 +336,8 @@ impl<T: Value> Worker<T> {
         if timeout_ms.is_some() {
             registration.local.time_deliveries(self.admin.uptime());
         }
-        let join = if has_session_rules {
-            Command::JoinWith { worker, session, slots, timeout_ms, max_crashes: self.max_crashes }
-        } else {
-            Command::Join { worker, session, slots, timeout_ms }
-        };
+        let max_crashes = self.max_crashes;
+        let join = Command::JoinWith { worker, session, slots, timeout_ms, max_crashes };
         registration.local.join(worker, &join);
         // A member that is offline could lose its session again at once.
         if !self.admin.is_online() {
@@ -375,12 +351,7 @@ impl<T: Value> Worker<T> {
     }
 
     /// Returns the job, or gives it back to the queue if it cannot be decoded.
-    fn decode(
-        &self,
-        claim: Claim<T>,
-        delivery: &Delivery,
-        has_session_rules: bool,
-    ) -> Option<Job<T>> {
+    fn decode(&self, claim: Claim<T>, delivery: &Delivery) -> Option<Job<T>> {
         match Entry::of(&delivery.payload).value() {
             Ok(value) => {
                 let scope = self.admin.job_scope(&self.origin);
@@ -389,11 +360,7 @@ impl<T: Value> Worker<T> {
             Err(error) => {
                 let receipt = delivery.receipt;
                 tracing::error!(job = receipt.id.0, %error, "returning a job that this worker cannot decode");
-                claim.abandon(if has_session_rules {
-                    Command::Decline(receipt)
-                } else {
-                    Command::Release { receipt, cause: Failure::Undecodable, delay_ms: None }
-                });
+                claim.abandon(Command::Decline(receipt));
                 None
             }
         }

@@ -1,7 +1,5 @@
 //! The application's handle of a group.
 
-pub(crate) mod upgrade;
-
 use std::{fmt, sync::Arc};
 
 use mosaik_proto::{

@@ -66,7 +66,7 @@ use crate::{
     runtime::clock::Clock,
     shared::{Shared, lock_claims::LockClaims},
     storage::{self, LogStore},
-    sync::watch::{Watched, lock},
+    sync::watch::lock,
     telemetry::trace::Tracer,
 };
 
@@ -123,8 +123,6 @@ pub(crate) struct LocalMember {
     /// Set if the group is a collection or a store, for its deletion.
     pub(super) find_holders: OnceLock<FindHolders>,
     pub(super) deleted_locks: DeletedLocks,
-    /// Set once an automatic upgrade has started, and true after its first attempt.
-    pub(super) upgrade_attempted: OnceLock<Arc<Watched<bool>>>,
     pub(super) me: PeerId,
     pub(super) background: Background,
     pub(super) clock: Clock,
@@ -198,7 +196,6 @@ impl LocalMember {
             find_hidden: OnceLock::new(),
             find_holders: OnceLock::new(),
             deleted_locks: DeletedLocks::default(),
-            upgrade_attempted: OnceLock::new(),
             serials: AtomicU64::new(0),
         }
     }

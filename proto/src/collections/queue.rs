@@ -250,12 +250,6 @@ impl Queue {
         self.is_paused
     }
 
-    /// True if the worker has joined with [`Command::JoinWith`].
-    #[must_use]
-    pub fn has_joined_with(&self, worker: WorkerId) -> bool {
-        self.workers.get(worker).is_some_and(|worker| worker.max_crashes.is_some())
-    }
-
     /// Returns the deliveries of all workers of a process, including those that are leaving.
     pub fn deliveries_to(&self, session: [u8; 8]) -> impl Iterator<Item = Receipt> {
         self.deliveries_after(session, 0)

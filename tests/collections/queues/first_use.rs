@@ -1,7 +1,7 @@
-//! Queues that enable sessions by themselves.
+//! The session rules apply from the first use of a queue.
 
 use mosaik::{
-    collections::{Error, NewJob, Queue, Store},
+    collections::{NewJob, Queue, Store},
     driver::Network,
 };
 use mosaik_sim::{Cluster, Role};
@@ -17,27 +17,28 @@ fn server() -> (Cluster, Network) {
 }
 
 #[test]
-fn que_32_a_queue_gets_sessions_with_its_first_use_and_not_before() {
+fn que_32_the_first_writes_of_a_queue_keep_their_order_without_being_polled() {
     let (mut cluster, network) = server();
-    let [pushed, paused, unused] = ["a", "b", "c"].map(|name| Queue::<u8>::new(&network, name));
-    cluster.wait(pushed.push(1)).expect("committed");
-    cluster.wait(paused.pause()).expect("paused");
-    cluster.pass(20 * SECOND);
-    assert!(pushed.has_sessions() && paused.is_paused() && unused.version().is_zero());
-    let closed = unused.admin().when().closed();
-    drop(unused);
-    cluster.wait(closed);
+    let queue = Queue::<u8>::new(&network, "jobs");
+    let paused = queue.pause();
+    let replaced = queue.replace(NewJob::new(1));
+    let second = cluster.wait(queue.push(2)).expect("committed");
+    assert!(queue.is_paused() && queue.len() == 2);
+    assert!(cluster.wait(replaced).expect("committed") < second);
+    cluster.wait(paused).expect("committed");
 }
 
 #[test]
-fn que_32_a_write_that_is_dropped_before_the_gate_fails_the_next_one() {
+fn que_32_the_first_job_of_a_queue_can_be_replaced_after_its_window() {
     let (mut cluster, network) = server();
-    let queue = Queue::<u8>::new(&network, "jobs");
-    cluster.wait(queue.when().online());
-    drop(queue.replace(NewJob::new(1)));
-    let next = cluster.wait(queue.push(2));
-    assert!(matches!(next, Err(Error::Unknown(_))), "{next:?}");
-    cluster.wait(queue.replace(NewJob::new(1))).expect("committed");
+    let in_store = cluster.wait(<Store>::new(&network, "store").queue::<u8>("jobs"));
+    for queue in [Queue::<u8>::new(&network, "jobs"), in_store.expect("opened")] {
+        let queue = queue.with_dedup_window(SECOND);
+        cluster.wait(queue.push(NewJob::new(1).once("key"))).expect("committed");
+        cluster.pass(10 * SECOND);
+        cluster.wait(queue.replace(NewJob::new(2).once("key"))).expect("committed");
+        assert_eq!(queue.len(), 1);
+    }
 }
 
 #[test]
@@ -46,7 +47,6 @@ fn que_05_with_sessions_a_job_can_push_its_successor_under_its_own_key() {
     let store = <Store>::new(&network, "store");
     cluster.wait(store.when().online());
     let queue = cluster.wait(store.queue::<u8>("ticks")).expect("opened").with_dedup_window(SECOND);
-    assert!(queue.has_sessions());
     let tick = |number| NewJob::new(number).after(5 * SECOND).once("tick");
     cluster.wait(queue.push(tick(0))).expect("committed");
     let mut worker = queue.worker(1);

@@ -86,14 +86,11 @@ fn que_28_a_postponed_job_keeps_its_deliveries() {
 }
 
 #[test]
-fn que_23_a_worker_that_has_joined_before_the_gate_takes_the_new_rules() {
+fn que_23_a_worker_passes_the_gate_when_it_joins() {
     let (mut cluster, [server, _second, _third]) = shop(5);
     let queue = Queue::<u8>::new(&server.network, "alone").with_retries(0);
     cluster.wait(queue.when().online());
-    assert!(!queue.has_sessions(), "the worker's first command precedes the gate");
     let mut worker = queue.worker(1).with_ack_timeout(SECOND);
-    join(&mut cluster, &mut worker);
-    cluster.wait_until(|| queue.has_sessions());
     join(&mut cluster, &mut worker);
     cluster.wait(queue.push(1)).expect("committed");
     cluster.pass(5 * SECOND);

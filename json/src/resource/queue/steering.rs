@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use futures::{FutureExt, StreamExt};
+use futures::StreamExt;
 use mosaik_collections::{JobInfo, JobState, Queue, Value, internal::QueueScan};
 use mosaik_proto::{collections::queue::Command, limits};
 
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     arguments::{Arguments, Json},
     convert::Object,
-    error::{Error, Result},
+    error::Result,
 };
 
 /// The number of jobs in a page, unless the request says otherwise.
@@ -61,14 +61,7 @@ pub(super) fn postpone<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> 
     let delay = arguments.millis("delay_ms")?;
     let delay_ms = millis(delay.ok_or_else(|| arguments.invalid("delay_ms", "missing"))?);
     let command = Command::Postpone { receipt: receipt(arguments)?, delay_ms };
-    // QUE-23: unlike the methods of the queue, a raw command does not pass the gate by itself.
-    let enabled = queue.enable_sessions();
-    let write = write(move || queue.execute(command), |(version, _)| versioned(version))?;
-    Ok(async move {
-        enabled.await.map_err(Error::unavailable)?;
-        write.await
-    }
-    .boxed())
+    write(move || queue.execute(command), |(version, _)| versioned(version))
 }
 
 pub(super) fn replace<T: Value + Json>(

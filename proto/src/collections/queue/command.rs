@@ -137,7 +137,7 @@ impl Command {
         }
     }
 
-    /// Returns true if the command may be sent only after `EnableSessions` (QUE-23).
+    /// Returns true if the command switches a queue to the session rules (QUE-23).
     #[must_use]
     pub const fn is_gated(&self) -> bool {
         matches!(
