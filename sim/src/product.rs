@@ -13,6 +13,7 @@ mod json;
 mod loaders;
 mod lock;
 mod log;
+mod lone_node;
 mod map;
 mod memory;
 mod names;
@@ -98,12 +99,14 @@ impl Product {
     /// Returns the first broken promise.
     pub fn run(&self) -> Result<ClusterReport, Failure> {
         let workloads = draw_workloads(KINDS, &mut seeded(self.seed, "workloads"));
-        let report = self.run_cluster(&workloads, &Environment::swarm(), Action::ALL, |_| ())?;
+        let environment = Environment::swarm().preferring_defaults();
+        let report = self.run_cluster(&workloads, &environment, Action::ALL, |_| ())?;
         memory::run(self.seed, self.trace)?;
         short_lived::run(self.seed, self.trace)?;
         clients::run(self.seed, self.trace)?;
         loaders::run(self.seed, self.trace)?;
         corridor::run(self.seed, self.trace)?;
+        lone_node::run(self.seed, self.trace)?;
         Ok(report)
     }
 

@@ -88,7 +88,7 @@ fn stored_workloads(deployment: &Deployment, server: HostId) -> Vec<usize> {
 
 /// Returns true if a group may have two clusters, or a member's files may differ from its memory.
 fn may_have_diverged(deployment: &Deployment) -> bool {
-    deployment.factors.has(Factor::NoFounders)
+    deployment.factors.has(Factor::NoSeeds)
         || deployment.journal.events().any(|event| {
             matches!(
                 event,

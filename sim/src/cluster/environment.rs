@@ -10,6 +10,8 @@ pub struct Environment {
     fixed: SortedSet<Factor>,
     /// The factors of which each seed draws a subset.
     drawn: SortedSet<Factor>,
+    /// True if most seeds replace the settings that they have drawn with the fewest that are safe.
+    prefers_defaults: bool,
 }
 
 /// A property of an [`Environment`].
@@ -47,8 +49,7 @@ pub enum Factor {
     OneSeed,
     /// The only seed is a TCP load balancer in front of the servers.
     Balancer,
-    /// The nodes have no founders. Seeds that draw this have no fault that separates hosts, because
-    /// the guarantees would not hold.
+    /// The nodes have no founders. Seeds that draw this also have a fixed list of several seeds.
     NoFounders,
     /// The network has a secret, which an outsider lacks.
     Secret,
@@ -71,13 +72,22 @@ pub enum Factor {
     CutUdp,
     /// Firewalls drop all UDP for the first 30 s, and the nodes listen on TCP.
     LateUdp,
+    /// The nodes have no seeds, and find each other on their LAN. No seed draws this, because a fault
+    /// that separates such hosts can give a group a second cluster.
+    NoSeeds,
 }
 
 impl Environment {
     /// Returns an environment in which each seed draws a subset of the factors.
     #[must_use]
     pub fn swarm() -> Self {
-        Self { fixed: SortedSet::new(), drawn: Factor::ALL.iter().copied().collect() }
+        Self { drawn: Factor::ALL.iter().copied().collect(), ..Self::default() }
+    }
+
+    /// Makes most seeds set only a directory, seeds and a secret, and some only a directory.
+    pub(crate) const fn preferring_defaults(mut self) -> Self {
+        self.prefers_defaults = true;
+        self
     }
 
     /// Adds a factor to every seed.
@@ -114,6 +124,9 @@ impl Environment {
                 all.insert(factor);
             }
         }
+        if self.prefers_defaults {
+            reduce_settings(&mut all, rng);
+        }
         let mut kept = all.clone();
         kept.retain(|factor| {
             self.fixed.contains(factor)
@@ -122,6 +135,16 @@ impl Environment {
         });
         Factors { drawn: all, kept }
     }
+}
+
+fn reduce_settings(factors: &mut SortedSet<Factor>, rng: &mut Rng) {
+    let setting = match rng.below(10) {
+        0..6 => Factor::Secret,
+        6 => Factor::NoSeeds,
+        _ => return,
+    };
+    factors.retain(|it| (!it.is_setting() || *it == Factor::Latency) && it.goes_with(setting));
+    factors.extend([Factor::NoFounders, setting]);
 }
 
 impl Factor {
@@ -152,6 +175,7 @@ impl Factor {
         Self::ThrottledUdp,
         Self::CutUdp,
         Self::LateUdp,
+        Self::NoSeeds,
     ];
 
     /// Returns true if the factor configures the hosts. The others only cause incidents.
@@ -172,6 +196,7 @@ impl Factor {
     /// The share of the seeds that draw this factor, per million.
     const fn ppm(self) -> u32 {
         match self {
+            Self::NoSeeds => 0,
             Self::Balancer => 100_000,
             Self::UdpBalancer | Self::ForwardedPorts | Self::TcpOnly | Self::ThrottledUdp => {
                 200_000
@@ -189,7 +214,10 @@ impl Factor {
     fn goes_with(self, other: Self) -> bool {
         let excludes = |a: Self, b: Self| {
             (a.selects_seeds() && b.selects_seeds())
-                || (a == Self::NoFounders && b.separates())
+                || (a == Self::NoSeeds && b.separates())
+                || (a == Self::NoFounders && matches!(b, Self::OneSeed | Self::Balancer | Self::UdpBalancer))
+                // A claim on a store in a zone expires.
+                || (a == Self::NoFounders && b == Self::Zone)
                 || ((a == Self::UdpBalancer || a.needs_tcp()) && b.needs_tcp() && a != b)
         };
         !excludes(self, other) && !excludes(other, self)
@@ -203,6 +231,7 @@ impl Factor {
                 | Self::Balancer
                 | Self::UdpBalancer
                 | Self::ForwardedPorts
+                | Self::NoSeeds
         )
     }
 

@@ -41,7 +41,7 @@ impl Members {
         settings: &mut Settings,
     ) {
         let addrs: Vec<_> = self.servers.iter().map(|host| world.host(*host).addr()).collect();
-        settings.seeds = if addrs.is_empty() {
+        settings.seeds = if addrs.is_empty() || factors.has(Factor::NoSeeds) {
             Vec::new()
         } else if factors.has(Factor::Balancer) || factors.has(Factor::UdpBalancer) {
             let balancer = *self.balancer.get_or_insert_with(|| settings.add_proxy(world, &addrs));

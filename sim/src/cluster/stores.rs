@@ -22,7 +22,7 @@ pub(super) fn require_intact(deployment: &Deployment) -> Flow {
     // The replicas of a lineage that another one replaces are set aside too.
     if journal.has(&Event::Action(Action::Recover))
         || journal.has(&Event::Action(Action::Restore))
-        || deployment.factors.has(Factor::NoFounders)
+        || deployment.factors.has(Factor::NoSeeds)
     {
         return Ok(());
     }

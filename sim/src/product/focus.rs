@@ -45,7 +45,9 @@ impl Focus {
             // A small volume is seldom still full at the end, with a name that exists.
             Mutant::LookupNeedsRoom => focus(&["names"], &[], &[])
                 .map(|focus| Self { prepare: Cluster::end_with_full_volumes, ..focus }),
-            Mutant::StaleBackupSilent => focus(&["map"], &[], &[Replace]),
+            Mutant::StaleBackupSilent | Mutant::StaleBackupSucceeds => {
+                focus(&["map"], &[], &[Replace])
+            }
             _ => None,
         }
     }

@@ -38,8 +38,8 @@ pub(super) struct Orders {
     retries: u32,
     has_deadline: bool,
     longest_work: Duration,
-    /// True if the program calls `enable_sessions`.
-    is_gated: bool,
+    /// True if the program calls `enable_sessions`, which changes no rule.
+    enables_sessions: bool,
     session_timeout: Duration,
     starts: Arc<Mutex<Starts>>,
 }
@@ -75,7 +75,6 @@ struct Shop {
     jobs: Queue<Order>,
     shipped: mosaik_collections::Vec<Shipment>,
     longest_work: Duration,
-    is_gated: bool,
     starts: Arc<Mutex<Starts>>,
 }
 
@@ -91,7 +90,7 @@ impl Draw for Orders {
             retries: ENDLESS,
             has_deadline: false,
             longest_work: 2 * ACK_TIMEOUT,
-            is_gated: rng.chance(750_000),
+            enables_sessions: rng.chance(250_000),
             session_timeout: Duration::from_secs(if rng.chance(250_000) { 10 } else { 3 }),
             starts: Arc::default(),
         };
@@ -176,7 +175,7 @@ impl Orders {
 
     async fn open(&self, node: &Node) -> Shop {
         let store = self.store(node);
-        if self.is_gated {
+        if self.enables_sessions {
             open_part(node, &store, || store.enable_sessions()).await;
         }
         let jobs = open_part(node, &store, || store.queue::<Order>("jobs")).await;
@@ -191,7 +190,6 @@ impl Orders {
             jobs,
             shipped,
             longest_work: self.longest_work,
-            is_gated: self.is_gated,
             starts: Arc::clone(&self.starts),
         }
     }
@@ -246,7 +244,7 @@ impl Shop {
 
     async fn ship(self, job: Job<Order>) {
         let mut rng = self.node.rng();
-        if self.is_gated && rng.chance(50_000) {
+        if rng.chance(50_000) {
             // If this fails, the node repeats it.
             let _ = job.postpone(Duration::from_millis(500)).await;
             return;

@@ -166,8 +166,12 @@ fn a_seed_has_one_trace() {
 #[test]
 fn a_write_that_is_acknowledged_early_is_found_missing() {
     let environment = Environment::default().with(Factor::Partitions).with(Factor::Kills);
-    let failure = first_failure(Bug::EarlyAcknowledgement, &environment, &[]);
-    assert!(failure.contains("acknowledged writes are missing"), "{failure}");
+    // In a seed that only delays such a write, it shows as a stale read.
+    let is_lost = |seed| {
+        let result = run(seed, Bug::EarlyAcknowledgement, environment.clone(), &[]);
+        result.is_err_and(|it| it.to_string().contains("acknowledged writes are missing"))
+    };
+    assert!((1..=20).any(is_lost));
 }
 
 #[test]

@@ -87,6 +87,11 @@ impl Facts {
         self.state().serving.insert(host.id(), (serving, host.world_now()));
     }
 
+    /// Returns true if a program has dropped or registered its handler since then.
+    pub(super) fn has_replaced_handler(&self, since: Instant) -> bool {
+        self.state().serving.values().any(|(_, at)| *at >= since)
+    }
+
     pub(super) fn start(&self, call: u64, host: HostId) {
         self.state().running.push((call, host));
     }

@@ -126,11 +126,16 @@ async fn play(
         }
         let ask = Ask { idempotent: hedged == 1, ..ask(&ledger, &mut rng, Behaviour::Answer(1)) };
         let under_way = ledger.begin(ask.call);
+        let begun = host.world_now();
         let told = caller.call_with_timeout(ask.clone(), CALL_TIMEOUT).await;
         drop(under_way);
         judge(&host, &ledger, &ask, &told);
         ledger.row(&name, told.is_ok());
-        if let (Phase::Well, Err(error)) = (phase, &told) {
+        // FUN-06: handlers are dropped in every phase, which ends the plain calls that they run.
+        let is_stopped = !ask.idempotent
+            && told.as_ref().is_err_and(|error| error.may_have_run())
+            && ledger.facts.has_replaced_handler(begun);
+        if let (Phase::Well, Err(error), false) = (phase, &told, is_stopped) {
             return host.fail(format!("{ask} failed after recovery: {error}"));
         }
     }

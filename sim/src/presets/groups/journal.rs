@@ -13,7 +13,11 @@ use crate::executor::signals::Handle;
 
 /// A state machine that lists the applied commands in order. Each command is a unique number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Journal(Vec<u64>);
+pub(super) struct Journal {
+    commands: Vec<u64>,
+    /// The index of the last one.
+    last: Index,
+}
 
 impl StateMachine for Journal {
     type Command = u64;
@@ -25,12 +29,13 @@ impl StateMachine for Journal {
         UniqueId::hash(b"journal")
     }
 
-    fn apply(&mut self, command: u64, _: &dyn ApplyContext) {
-        self.0.push(command);
+    fn apply(&mut self, command: u64, context: &dyn ApplyContext) {
+        self.commands.push(command);
+        self.last = context.index();
     }
 
     fn query(&self, (): ()) -> Vec<u64> {
-        self.0.clone()
+        self.commands.clone()
     }
 
     fn state_sync(&self) -> SnapshotSync<Self> {
@@ -44,7 +49,7 @@ impl StateMachine for Journal {
 
 impl SnapshotMachine for Journal {
     fn freeze(&self) -> Image {
-        let all = self.0.clone();
+        let all = [&self.commands[..], &[self.last.0]].concat();
         Image::later(move |bytes| {
             bytes.extend(all.iter().flat_map(|command| command.to_be_bytes()))
         })
@@ -55,7 +60,9 @@ impl SnapshotMachine for Journal {
         if !rest.is_empty() {
             return Err("the snapshot ends with a truncated command".into());
         }
-        Ok(Self(commands.iter().map(|command| u64::from_be_bytes(*command)).collect()))
+        let mut commands = Vec::from_iter(commands.iter().copied().map(u64::from_be_bytes));
+        let last = Index(commands.pop().ok_or("the snapshot is empty")?);
+        Ok(Self { commands, last })
     }
 }
 
@@ -65,7 +72,9 @@ impl Handle for Group<Journal> {
     }
 
     fn applied(&self) -> Index {
-        self.read(|journal| Index(journal.0.len() as u64))
+        // The gap that begins a log advances the index without a command (GRP-146).
+        let last = self.read(|journal| journal.last);
+        if last.is_zero() { self.committed() } else { last }
     }
 
     fn online(&self) -> GroupFuture<()> {

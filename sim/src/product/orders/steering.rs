@@ -15,8 +15,8 @@ impl Shop {
             let _ = self.jobs.resume().await;
         }
         match rng.below(6) {
-            0 if self.is_gated => self.pause().await,
-            1 if self.is_gated => self.replace().await,
+            0 => self.pause().await,
+            1 => self.replace().await,
             2 => self.purge().await,
             _ => self.remove_dead_letters().await,
         }
@@ -81,10 +81,10 @@ impl Shop {
         }
     }
 
-    /// QUE-24: checks that a dead letter has started. Without the gate, every assignment counts.
+    /// QUE-24: checks that a dead letter has started.
     fn check_start(&self, order: u64, letter: &JobInfo<Order>) {
         let starts = &mut *lock(&self.starts);
-        if !self.is_gated || starts.begun.contains(&order) || !starts.missed.insert(order) {
+        if starts.begun.contains(&order) || !starts.missed.insert(order) {
             return;
         }
         let was_lost = matches!(letter.cause, Some(JobFailure::WorkerLost | JobFailure::Deadline));
