@@ -308,10 +308,7 @@ impl GroupsCore {
             Fact::Looking(looking) => self.on_looking(env, looking, out),
             Fact::AwaitingSeeds(seeds) => self.on_awaited_seeds(env, seeds, out),
             Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
-            Fact::SilentProcesses(peers) => {
-                self.shared.silent_processes = peers;
-                self.wake_blank_groups(env, out);
-            }
+            Fact::SilentProcesses(peers) => self.on_silent_processes(env, peers, out),
             Fact::Founded => self.context(env, out).on_founded(),
             Fact::Refusals => self.on_search(env, out),
             Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
@@ -379,6 +376,16 @@ impl GroupsCore {
     fn on_looking(&mut self, env: Env<'_>, is_looking: bool, out: &mut Outbox<CoreOutput>) {
         self.shared.on_looking(is_looking);
         self.on_search(env, out);
+    }
+
+    fn on_silent_processes(
+        &mut self,
+        env: Env<'_>,
+        peers: BTreeSet<PeerId>,
+        out: &mut Outbox<CoreOutput>,
+    ) {
+        self.shared.silent_processes = peers;
+        self.wake_blank_groups(env, out);
     }
 
     fn on_awaited_seeds(

@@ -49,8 +49,8 @@ use crate::{
     },
 };
 
-/// Loads the secrets and validates the configuration. Returns an error for the first invalid setting.
-fn check(config: &mut Config) -> Result<(), Error> {
+/// Completes and validates the configuration. Returns an error for the first invalid setting.
+fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     config.discovery.check()?;
     config.limits.check()?;
     access::settle(config)?;
@@ -78,6 +78,8 @@ fn check(config: &mut Config) -> Result<(), Error> {
     config.apply_tcp_only();
     config.reach.has_tcp_seed = config.peer_sources.names.iter().any(Name::is_tcp);
     confinement::apply(config);
+    config.member_options.requires_founders =
+        requires_founders(config) && !runtime.has_virtual_time();
     access::warn_if_open(config);
     Ok(())
 }
@@ -230,11 +232,9 @@ pub(crate) fn start_with(
     mut sockets: Option<Sockets>,
     mut config: Config,
 ) -> Result<Network, Error> {
-    check(&mut config)?;
+    check(&mut config, &runtime)?;
     let metrics_addr = serve_metrics(&config)?;
     let has_fixed_port = config.has_fixed_port();
-    config.member_options.requires_founders =
-        requires_founders(&config) && !runtime.has_virtual_time();
     let interfaces = transport.local_addrs();
     prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;

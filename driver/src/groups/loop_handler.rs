@@ -286,6 +286,7 @@ impl LoopHandler {
     #[deny(clippy::wildcard_enum_match_arm)]
     fn try_report(&self, report: Report) -> Option<()> {
         let member = |group: GroupId| self.groups.get(&group);
+        let registry = &self.registry;
         match report {
             Report::Health { group, usable_voters, lag } => {
                 member(group)?.published.show_health(Health { usable_voters, lag });
@@ -314,9 +315,7 @@ impl LoopHandler {
             Report::NotHandedOver { group } => self.on_not_handed_over(member(group)?),
             Report::Salvage { group } => member(group)?.on_salvage(),
             Report::Barrier { group, barrier } => member(group)?.out.barrier(barrier),
-            Report::OutsideZone { group, has_data } => {
-                self.registry.set_outside_zone(group, has_data);
-            }
+            Report::OutsideZone { group, has_data } => registry.set_outside_zone(group, has_data),
             Report::EvictableTail { group, bytes } => member(group)?.on_evictable_tail(bytes),
             Report::QuorumRoom { group, bytes } => member(group)?.on_quorum_room(bytes),
             Report::MembersMemory { group, room, is_worker } => {
@@ -339,15 +338,15 @@ impl LoopHandler {
                 member(group)?.deleted_locks.withheld.change(|it| *it = leases);
             }
             Report::Deleted { group, tombstone, closes } => {
-                self.registry.on_deleted(member(group)?, tombstone, closes);
+                registry.on_deleted(member(group)?, tombstone, closes);
             }
-            Report::HasCommands => self.registry.set_flag(abilities::HAS_COMMANDS),
-            Report::Founded => self.registry.set_flag(abilities::FOUNDED),
+            Report::HasCommands => registry.set_flag(abilities::HAS_COMMANDS),
+            Report::Founded => registry.set_flag(abilities::FOUNDED),
             Report::KeptStore { group, role, zone } => self.on_store(group, role, zone),
-            Report::DepartedStores(stores) => self.registry.on_departed_stores(&stores),
-            Report::KnownStores(stores) => self.registry.on_known_stores(stores),
-            Report::DeletedLeases(leases) => self.registry.on_leases(leases),
-            Report::IndexFloors(floors) => self.registry.on_floors(floors),
+            Report::DepartedStores(stores) => registry.on_departed_stores(&stores),
+            Report::KnownStores(stores) => registry.on_known_stores(stores),
+            Report::DeletedLeases(leases) => registry.on_leases(leases),
+            Report::IndexFloors(floors) => registry.on_floors(floors),
             Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
             Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
             Report::CheckProcess { .. } | Report::RepeatSearch | Report::ConfirmSeeds => {} // Handled earlier.

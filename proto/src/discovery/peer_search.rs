@@ -398,20 +398,7 @@ impl Search {
         let sees = |peer: &PeerId| connected && !is_unknown(peer) && !is_outdated(peer);
         let obstacles = self.obstacles.review(sees, now);
         let obstacles = if self.solo { SearchObstacles::NONE } else { obstacles };
-        let mut until = None;
-        let looking = match self.sources {
-            Sources::Unreported => None,
-            Sources::Reading => Some(true),
-            Sources::Read(at) => {
-                let syncing = (!self.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
-                until = syncing.max(self.listen_until(connected, cx)).filter(|at| *at > now);
-                Some(
-                    until.is_some()
-                        || self.awaits_candidates
-                        || self.seeds.is_sampling() && !self.solo,
-                )
-            }
-        };
+        let (looking, until) = self.looking(connected, cx);
         cx.timers.set(Timer::Search, earliest([until, self.obstacles.deadline()]));
         let awaited = seeds.as_ref().map(|_| self.seeds.ids().collect());
         let status = SearchStatus {
@@ -436,6 +423,19 @@ impl Search {
     pub(super) fn mark_synced(&mut self, peer: PeerId) {
         self.stop_waiting(&peer);
         self.stale |= self.synced.insert(peer);
+    }
+
+    /// Returns whether the search continues, if the driver reports its sources, and when to look again.
+    fn looking(&self, connected: bool, cx: &Cx<'_>) -> (Option<bool>, Option<Instant>) {
+        let at = match self.sources {
+            Sources::Unreported => return (None, None),
+            Sources::Reading => return (Some(true), None),
+            Sources::Read(at) => at,
+        };
+        let syncing = (!self.pending.is_empty()).then(|| at + limits::SEARCH_TIMEOUT);
+        let until = syncing.max(self.listen_until(connected, cx)).filter(|at| *at > cx.now.mono);
+        let is_sampling = self.seeds.is_sampling() && !self.solo;
+        (Some(until.is_some() || self.awaits_candidates || is_sampling), until)
     }
 
     /// DISC-82: true if the `reached` seeds show that the network was founded. A seed that was not given
