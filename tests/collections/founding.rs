@@ -123,15 +123,15 @@ fn disc_82_a_majority_of_the_seeds_starts_further_groups_also_after_a_blackout()
 #[test]
 fn disc_82_wiped_seeds_start_nothing_although_they_are_a_majority() {
     for count in [3, 5] {
-        let (mut seeds, _) = Seeds::founded(count);
+        let (mut seeds, founded) = Seeds::founded(count);
         let heal = seeds.cluster.isolate(seeds.hosts[0]);
         (1..count).for_each(|at| seeds.wipe(at));
         let maps: Vec<_> = (1..count).map(|at| seeds.open(at, "stock")).collect();
         seeds.assert_awaits(&maps[0], Awaited::Seeds);
         seeds.cluster.world().inject(heal);
-        let is_joined = |map: &Stock| map.admin().status().lineage.is_some();
-        seeds.cluster.wait_until(|| maps.iter().all(is_joined));
-        assert!(!maps[0].is_online(), "two of three voters have lost their disks");
+        // Most voters have lost their disks, so only an operator may continue.
+        seeds.cluster.assert_pending(LONG, maps[0].when().online());
+        assert_eq!(founded[0].get(&1), Some(1));
     }
 }
 

@@ -103,7 +103,7 @@ fn silent_dht() -> SearchObstacles {
 }
 
 #[test]
-fn grp_162_a_silent_dht_delays_a_bootstrap_with_the_preset_for_a_limited_time() {
+fn grp_162_a_silent_dht_delays_a_bootstrap_for_a_limited_time() {
     let timeout = config().timing.dead_voter_timeout;
     for (autopilot, answers) in [(false, false), (true, false), (true, true)] {
         let mut cluster = Cluster::apart(1, 1, |_| config());
@@ -114,7 +114,7 @@ fn grp_162_a_silent_dht_delays_a_bootstrap_with_the_preset_for_a_limited_time() 
         cluster.learn(0, Fact::Looking(false));
         cluster.run(if answers { timeout / 2 } else { timeout - SECOND });
         let waits = matches!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingDht { .. }));
-        assert_eq!((waits, cluster.is_formed()), (autopilot, !autopilot));
+        assert!(waits && !cluster.is_formed());
         if answers {
             cluster.learn(0, Fact::Obstacles(SearchObstacles::default()));
         }

@@ -101,14 +101,17 @@ fn grp_132_a_collection_of_a_closed_store_is_refused_in_the_same_way() {
 fn grp_132_a_group_that_started_without_a_closed_store_is_not_deleted_in_its_place() {
     let mut hosts = start_hosts(3, 2, Role::Server);
     let open = |hosts: &Cluster, at| Numbers::new(&hosts.node_at(at), "job");
+    // Only a store that no peer has heard of is not awaited.
+    let heal = hosts.isolate(HostId(0));
     let written = open(&hosts, 0);
+    hosts.wait(written.when().online());
     hosts.wait(written.insert(1, 1)).expect("committed");
     drop(written);
     hosts.pass(3 * SECOND);
     let doomed = open(&hosts, 1);
-    assert_refused(&mut hosts, doomed.delete());
-    hosts.wait(doomed.admin().recover([])).expect("it waits for the closed store");
     hosts.wait(doomed.when().online());
+    hosts.world().inject(heal);
+    hosts.pass(60 * SECOND);
     assert_refused(&mut hosts, doomed.delete());
 
     hosts.wait(doomed.insert(2, 2)).expect("committed");
