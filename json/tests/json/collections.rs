@@ -201,11 +201,13 @@ fn a_log_is_read_to_its_end_or_followed_and_reports_gaps() {
         );
         script(&client, &steps).await;
         log.trim(last).await.unwrap();
-        let steps = r#"
-            log read =>
-            log read {"after":1} => {"trimmed":_}
-            log read {"after":999} => {"reset":true}"#;
-        script(&client, steps).await;
+        let steps = format!(
+            r#"log read =>
+            log read {{"after":{}}} => {{"trimmed":_}}
+            log read {{"after":999}} => {{"reset":true}}"#,
+            last - 2
+        );
+        script(&client, &steps).await;
         let mut follow = client.request("log", "read", r#"{"follow":true}"#).await.unwrap();
         let offset = client.request_one("log", "append", r#"{"value":4}"#).await.unwrap();
         assert_eq!(parse(&offset)["offset"], log.last_offset().unwrap());
