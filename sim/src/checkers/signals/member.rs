@@ -130,6 +130,11 @@ impl Member {
             Output::Reply { .. } => self.replied = Some((now, self.voters())),
             Output::Wipe => self.pending.clear(),
             Output::Reset => self.first_commit = None,
+            // A linearizable read gets the leader's commit index, also before the member is online.
+            Output::ReadReady(_) => {
+                let committed = self.status.as_ref().map(|status| status.committed);
+                self.first_commit = self.first_commit.or(committed);
+            }
             _ => {}
         }
     }
