@@ -219,17 +219,18 @@ impl Users {
     async fn read(&self, node: &Node, group: &Group<Journal>) -> bool {
         let read = node.begin_read();
         let Ok(journal) = group.query((), Consistency::Strong).await else { return false };
-        read.check_content(journal.result.iter().copied());
-        if let Err(what) = self.check_order(journal.result) {
+        let (first, commands) = journal.result;
+        read.check_content(commands.iter().copied());
+        if let Err(what) = self.check_order(first, commands) {
             node.fail(Rule::Durability, what);
         }
         true
     }
 
     /// Checks that commands are where they were acknowledged, and where all other reads have them.
-    fn check_order(&self, journal: Vec<u64>) -> Result<(), String> {
+    fn check_order(&self, first: u64, journal: Vec<u64>) -> Result<(), String> {
         let indexes = lock(&self.indexes);
-        for (index, command) in (1..).zip(&journal) {
+        for (index, command) in (first..).zip(&journal) {
             if let Some(told) = indexes.get(command).filter(|told| **told != index) {
                 return Err(format!(
                     "command {command} is at {index}, but was acknowledged at {told}"

@@ -22,7 +22,8 @@ pub(super) struct Journal {
 impl StateMachine for Journal {
     type Command = u64;
     type Query = ();
-    type QueryResult = Vec<u64>;
+    /// The index of the first command, and all commands.
+    type QueryResult = (u64, Vec<u64>);
     type StateSync = SnapshotSync<Self>;
 
     fn signature(&self) -> UniqueId {
@@ -34,8 +35,8 @@ impl StateMachine for Journal {
         self.last = context.index();
     }
 
-    fn query(&self, (): ()) -> Vec<u64> {
-        self.commands.clone()
+    fn query(&self, (): ()) -> Self::QueryResult {
+        (self.last.0 + 1 - self.commands.len() as u64, self.commands.clone())
     }
 
     fn state_sync(&self) -> SnapshotSync<Self> {
