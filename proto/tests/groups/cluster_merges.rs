@@ -50,8 +50,8 @@ fn grp_12_a_lone_diskless_loser_keeps_its_writes() {
         cluster.heal();
         cluster.run(200 * SECOND);
         assert!(matches!(cluster.hosts[0].status().blocked, Some(Blocked::Stopped(_))));
-        for at in 0..2 {
-            assert_eq!(cluster.hosts[at].machine.commands(), [commands[at]]);
+        for (host, command) in cluster.hosts.iter().zip(commands) {
+            assert_eq!(host.machine.commands(), [command]);
         }
         cluster.commit(1);
     }

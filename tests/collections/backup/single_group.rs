@@ -175,8 +175,8 @@ fn store_73_a_corrupt_copy_does_not_excuse_a_live_namesake() {
     let orders = Numbers::new(&node, "orders");
     cluster.wait(orders.insert(1, 1)).unwrap();
     let file = cluster.back_up(host);
-    let namesake = Map::<u32, String>::new(&node, "orders");
-    cluster.wait(namesake.insert(2, String::new())).unwrap();
+    let namesake = mosaik::collections::Vec::<String>::new(&node, "orders");
+    cluster.wait(namesake.push_back(String::new())).unwrap();
     cluster.stop(host);
     let segment = format!("/data/{}/{:016x}.wal", orders.group_id(), 1);
     cluster.world().volume(host).write(segment, [7; 4_096]).unwrap();

@@ -114,7 +114,8 @@ fn grp_132_a_group_that_started_without_a_closed_store_is_not_deleted_in_its_pla
     hosts.pass(60 * SECOND);
     assert_refused(&mut hosts, doomed.delete());
 
-    hosts.wait(doomed.insert(2, 2)).expect("committed");
+    let refusal = hosts.wait(doomed.insert(2, 2)).expect_err("the store is awaited now");
+    assert!(refusal.to_string().contains("its data on disk"), "{refusal}");
     hosts.crash(HostId(1));
     hosts.start(HostId(1));
     hosts.pass(SECOND);

@@ -145,7 +145,10 @@ fn lists(seed: u64) {
 
 fn counters(seed: u64) {
     let write = |additions: &mut Vec<_>, cluster: &mut Cluster, at| {
+        // A local overflow is refused, but concurrent additions still wrap.
         let amount = cluster.rng.next_u64() as i64;
+        let overflows = cluster.content(at).sum().checked_add(amount).is_none();
+        let amount = if overflows { amount.wrapping_neg() } else { amount };
         additions.push((cluster.write(at, Write::Add(amount)), amount));
     };
     run(seed, &mut Vec::new(), write, |additions, cluster, at| {

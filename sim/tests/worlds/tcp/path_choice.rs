@@ -164,7 +164,8 @@ fn connections_that_go_silent_or_are_reset_cause_no_election() -> Result<(), Fai
     for (seed, rtt_us) in [(1, 400), (2, 400), (3, 10_000), (4, 60_000)] {
         let mut stage = Stage::new(seed, rtt_us);
         let voters = [(); 3].map(|()| stage.add_blocked(listening(&[Idles])));
-        stage.wait(8_000)?;
+        // A diskless member that joins late waits 10 s for its vote.
+        stage.wait(18_000)?;
         for voter in voters {
             stage.lead(voter)?;
             let changes = stage.notes().leader_changes;
