@@ -33,8 +33,9 @@ pub async fn round(network: &Network, number: u8) -> Result<(), Failure> {
     let store = groups.iter().find(|group| group.name.as_deref() == Some("queues"));
     assert!(store.is_some_and(|store| store.committed > 0));
     assert!(remote.members().await?.addresses.contains_key(&network.local().id()));
-    // The client verifies each frame of the file (ADM-07).
-    let manifest = remote.backup_to_pipe(&mut std::io::sink(), false).await?;
+    // The client verifies each frame of the file (ADM-07). The members also have groups in memory,
+    // whose writes every backup lacks.
+    let manifest = remote.backup_to_pipe(&mut std::io::sink(), true).await?;
     assert!(!manifest.groups.is_empty());
     Ok(())
 }
