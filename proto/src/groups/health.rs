@@ -88,7 +88,10 @@ pub enum Blocked {
     )]
     Alone,
     /// No leader is known. An election is in progress or about to start.
-    #[error("no leader is known; if that lasts, the status of the voters says why")]
+    #[error(
+        "no leader is known; if that lasts, the status of the voters says why. If most voters are \
+         lost, run `mosaik recover` on a member with data"
+    )]
     NoLeader,
     /// Too few voters are reachable. Before the first command, all known members count as voters.
     #[error(

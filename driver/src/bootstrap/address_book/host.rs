@@ -471,7 +471,7 @@ fn read_records(
         let mut is_outdated = false;
         for name in names.take(room) {
             match file::read(dir, &name) {
-                Ok(ReadOutcome::Alive(text)) => each(text),
+                Ok(ReadOutcome::Alive(text)) => each(*text),
                 Ok(_) => (),
                 Err(error) => {
                     // The record may have moved to its successor's name since the listing.

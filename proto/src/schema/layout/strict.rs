@@ -28,9 +28,8 @@ pub(super) fn compare(ours: &Schema, theirs: &Schema) -> Result<(), Misreading> 
                 let shorter = notes[usize::from(b.len() < a.len())];
                 let is_closed = a.len() == b.len() || shorter.is_empty();
                 let variants = named("::", &a, &b).filter(|_| is_closed);
-                let variants =
-                    variants.ok_or(Misreading::new(&here, &Shape::Enum(a), &Shape::Enum(b)));
-                Some(variants?)
+                let misreading = || Misreading::new(&here, &Shape::Enum(a), &Shape::Enum(b));
+                Some(variants.ok_or_else(misreading)?)
             }
             _ if has_moved_type(notes[0], notes[1]) => {
                 let [a, b] = notes.map(|types| Shape::Other(format!("({})", types.join(", "))));

@@ -146,7 +146,7 @@ impl Admits {
 /// The result of reading a record file.
 pub(super) enum ReadOutcome {
     /// The publisher is alive, and this is its record.
-    Alive(Contents),
+    Alive(Box<Contents>),
     /// The publisher was dead, so the file was removed.
     Dead,
     /// The file is still temporary, or was replaced during every attempt to read it.
@@ -176,7 +176,7 @@ fn examine(mut file: File, path: &Path, name: &Name) -> io::Result<Option<ReadOu
         Err(TryLockError::WouldBlock) => {
             let text = parse(&mut file)?;
             if text.record.peer == name.peer {
-                Ok(Some(ReadOutcome::Alive(text)))
+                Ok(Some(ReadOutcome::Alive(Box::new(text))))
             } else {
                 Err(io::ErrorKind::InvalidData.into())
             }
