@@ -441,7 +441,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`AwaitingNetwork`](mosaik_proto::groups::Blocked::AwaitingNetwork), without a timeout. If all
     /// data is lost, restore a backup, or call [`recover`](crate::groups::Admin::recover) to start empty.
     ///
-    /// Without it, a network whose seeds are all empty starts anew, even if other nodes with data are
+    /// Without it, a network whose seeds are all empty is founded again, even if other nodes with data are
     /// unreachable. [`with_env`](Self::with_env) sets it from `MOSAIK_EXISTING`.
     ///
     /// # Examples

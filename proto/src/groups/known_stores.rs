@@ -185,7 +185,7 @@ impl ReportedStores {
 }
 
 impl Evidence<'_> {
-    /// True if the group has been deleted since the store was listed, or an operator has started it anew.
+    /// True if the group has been deleted since the store was listed, or an operator has recovered it.
     fn is_given_up(&self, store: &KnownStore) -> bool {
         self.floors.deleted_at(store.tag) >= Some(store.listed)
     }

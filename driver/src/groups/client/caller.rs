@@ -51,7 +51,7 @@ pub struct WriteContext(Caller);
 impl WriteContext {
     /// Each write has only its own result.
     pub const EXEMPT: Self = Self(Caller::Exempt);
-    /// Nobody waits for the writes, so they continue when their futures are dropped.
+    /// The writes are not awaited, so they continue when their futures are dropped.
     pub const BACKGROUND: Self = Self(Caller::Background);
 
     /// Calls `work` in this context.
