@@ -176,22 +176,23 @@ impl Signals {
                 }
                 Some(format!("{}: {why}", self.name(seat.peer)))
             };
-            if status.log.index().is_zero() {
-                // The first write makes the writers voters, and until then there is only one.
-                let writers = self.members.iter().filter(|it| it.id.1 == id.1 && it.may_vote);
-                let mut seats: BTreeSet<_> = writers.filter_map(|it| it.seat).collect();
-                seats.retain(|seat| failure(*seat).is_none());
-                let few = format!("since {called:?}, only {} writers were usable", seats.len());
-                return if seats.len() >= 3 { Ok(()) } else { Err(few) };
-            }
-            let check = |voters: &[Seat]| {
-                let failed: Vec<_> = voters.iter().filter_map(|seat| failure(*seat)).collect();
+            let check = |status: &Status| {
+                if status.log.index().is_zero() {
+                    // The first write makes the writers voters, and until then there is only one.
+                    let writers = self.members.iter().filter(|it| it.id.1 == id.1 && it.may_vote);
+                    let mut seats: BTreeSet<_> = writers.filter_map(|it| it.seat).collect();
+                    seats.retain(|seat| failure(*seat).is_none());
+                    let few = format!("since {called:?}, only {} writers were usable", seats.len());
+                    return if seats.len() >= 3 { Ok(()) } else { Err(few) };
+                }
+                let voters = &status.voters;
+                let failed: Vec<_> = voters.iter().filter_map(|it| failure(it.seat)).collect();
                 if spare(voters.len(), failed.len()) > 0 {
                     return Ok(());
                 }
                 Err(format!("since {called:?}, of {} voters {failed:?}", voters.len()))
             };
-            check(&member.voters()).or_else(|why| member.voters_at_reply().map_or(Err(why), check))
+            check(status).or_else(|why| member.status_at_reply().map_or(Err(why), check))
         })
     }
 

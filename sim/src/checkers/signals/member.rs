@@ -22,8 +22,8 @@ pub(super) struct Member {
     /// False if the timing is slower than the default, for which the time bounds are defined.
     pub(super) has_default_bounds: bool,
     pub(super) status: Option<Status>,
-    /// When a request was last answered, and the voters at that moment.
-    replied: Option<(Instant, Vec<Seat>)>,
+    /// When a request was last answered, and the status at that moment.
+    replied: Option<(Instant, Status)>,
     published: Instant,
     /// The first commit index that the store or a leader provided.
     pub(super) first_commit: Option<Index>,
@@ -127,7 +127,7 @@ impl Member {
                 let of_step = self.pending.iter_mut().rev().take_while(|it| it.issued == now);
                 of_step.for_each(|write| write.log = cursor.index());
             }
-            Output::Reply { .. } => self.replied = Some((now, self.voters())),
+            Output::Reply { .. } => self.replied = self.status.clone().map(|it| (now, it)),
             Output::Wipe => self.pending.clear(),
             Output::Reset => self.first_commit = None,
             // A linearizable read gets the leader's commit index, also before the member is online.
@@ -148,14 +148,10 @@ impl Member {
         self.published = now;
     }
 
-    pub(super) fn voters(&self) -> Vec<Seat> {
-        self.status.iter().flat_map(|it| &it.voters).map(|it| it.seat).collect()
-    }
-
-    /// Returns the voters at the last reply, if the status was replaced in the same instant. One read
+    /// Returns the status at the last reply, if it was replaced in the same instant. One read
     /// can hold the frames for both, so the caller sees the reply only afterwards.
-    pub(super) fn voters_at_reply(&self) -> Option<&[Seat]> {
-        self.replied.as_ref().filter(|(at, _)| *at == self.published).map(|(_, voters)| &voters[..])
+    pub(super) fn status_at_reply(&self) -> Option<&Status> {
+        self.replied.as_ref().filter(|(at, _)| *at == self.published).map(|(_, status)| status)
     }
 
     pub(super) fn close(&mut self, now: Instant) {
