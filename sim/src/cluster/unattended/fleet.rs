@@ -341,6 +341,7 @@ impl Fleet {
             return self.fail(Rule::Progress, format_args!("{host} does not start: {why}"));
         }
         self.inform_seeds();
+        self.note_holders_in_reach();
         self.ledger.check().or_else(|violation| self.raise(violation))
     }
 

@@ -45,9 +45,11 @@ pub(super) struct Ledger {
     pub(super) forbids_rivals: Option<&'static str>,
     /// True while most seeds have the claim of a disk, or are connected to a writer with data.
     pub(super) are_seeds_informed: bool,
+    /// The hosts that have been able to reach a writer with data for some seconds.
+    pub(super) beside_holder: Vec<HostId>,
     /// True once the operator has declared that the network exists, for all later processes.
     pub(super) network_exists: bool,
-    /// The lineages that began empty while most seeds were informed.
+    /// The lineages that began empty while most seeds were informed, or a holder could be reached.
     unexcused: Vec<Lineage>,
     discards: Vec<Discard>,
     starts: Vec<Start>,
@@ -76,6 +78,7 @@ impl Ledger {
             has_failed_handover: false,
             forbids_rivals: None,
             are_seeds_informed: false,
+            beside_holder: Vec::new(),
             network_exists: false,
             unexcused: Vec::new(),
             discards: Vec::new(),
@@ -101,7 +104,8 @@ impl Ledger {
             let is_ordered = orders.contains(&Order::Recover(host))
                 || members.on(host).is_durable && members.running().any(has_forked);
             let is_empty = view.parent.is_none() && view.keys.is_empty();
-            if self.are_seeds_informed && self.home.is_some() && is_empty && !is_ordered {
+            let is_known = self.are_seeds_informed || self.beside_holder.contains(&host);
+            if is_known && self.home.is_some() && is_empty && !is_ordered {
                 self.unexcused.extend(view.lineage);
             }
             self.starts.extend(Start::of(host, &view, is_ordered, members, lineages, *now));

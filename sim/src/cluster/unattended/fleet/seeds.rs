@@ -28,6 +28,8 @@ pub(super) struct Seeds {
     beside_disk: SortedMap<HostId, Duration>,
     /// The same for any writer with data. Only a connection tells of that, so a partition ends it.
     beside_memory: SortedMap<HostId, Duration>,
+    /// How long each running process has had an open path to a writer with data.
+    in_reach: SortedMap<HostId, Duration>,
 }
 
 impl Fleet {
@@ -94,6 +96,24 @@ impl Fleet {
         self.ledger.are_seeds_informed = most(known) || most(seen);
     }
 
+    /// Tells the ledger which hosts can reach a holder, and so must not start a second cluster.
+    pub(super) fn note_holders_in_reach(&mut self) {
+        let is_open = |from, to| !self.cut.contains(&(from, to)) && !self.cut.contains(&(to, from));
+        let reaches_holder = |host: &HostId| {
+            let is_near = |other| other != *host && is_open(*host, other) && self.holds(other);
+            self.processes.keys().copied().any(is_near)
+        };
+        let hosts = self.processes.keys().copied().filter(reaches_holder);
+        let so_far = |host| self.seeds.in_reach.get(&host).copied().unwrap_or_default();
+        self.seeds.in_reach = hosts.map(|host| (host, so_far(host) + TICK)).collect();
+        let lasting = self.seeds.in_reach.iter().filter(|(_, time)| **time >= LEARNING);
+        self.ledger.beside_holder = lasting.map(|(host, _)| *host).collect();
+    }
+
+    fn holds(&self, host: HostId) -> bool {
+        self.spec(host).is_writer && self.processes[&host].status.committed.0 > 0
+    }
+
     /// Returns the writers with data that have this seed in their catalogs, and can reach it.
     fn holders_beside(&self, seed: HostId) -> Vec<HostId> {
         let is_whole = self.cut.is_empty() && !self.has_slow_disks();
@@ -101,9 +121,7 @@ impl Fleet {
         let sees_seed = |it: Network| it.discovery().catalog().get(&node.local().id()).is_some();
         let mut hosts: Vec<_> = self.processes.keys().copied().collect();
         hosts.retain(|host| {
-            self.spec(*host).is_writer
-                && self.processes[host].status.committed.0 > 0
-                && (*host == seed || self.network(*host).is_some_and(sees_seed))
+            self.holds(*host) && (*host == seed || self.network(*host).is_some_and(sees_seed))
         });
         hosts
     }

@@ -19,7 +19,7 @@ impl Ledger {
 
     fn forbidden_rival(&self, Member { view, .. }: &Member) -> Option<Violation> {
         let is_unexcused = view.lineage.is_some_and(|it| self.unexcused.contains(&it));
-        let known = is_unexcused.then_some("most seeds knew of the first");
+        let known = is_unexcused.then_some("it could reach a holder, or most seeds knew of one");
         let why = self.forbids_rivals.or(known);
         let why = why.filter(|_| view.has_commands && view.lineage != self.home)?;
         let rule = if view.parent.is_some() { Rule::Durability } else { Rule::NoEmptyStart };

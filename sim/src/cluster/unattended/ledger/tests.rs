@@ -233,10 +233,14 @@ fn a_forbidden_second_cluster_fails_with_its_first_write() {
 }
 
 #[test]
-fn a_second_cluster_is_excused_only_if_most_seeds_knew_nothing() {
-    for (are_informed, rule) in [(false, None), (true, Some(Rule::NoEmptyStart))] {
+fn a_second_cluster_is_excused_only_if_no_holder_is_in_reach_and_most_seeds_knew_nothing() {
+    let broken = Some(Rule::NoEmptyStart);
+    for (are_informed, beside_holder, rule) in
+        [(false, 0, None), (true, 0, broken), (false, 3, broken)]
+    {
         let mut ledger = group(3, 3, true);
         ledger.are_seeds_informed = are_informed;
+        ledger.beside_holder = vec![HostId(beside_holder)];
         ledger.members.start(HostId(3), true, false);
         let founder = View { leads: true, bonds: BTreeSet::new(), ..in_new(3, &[]) };
         assert_eq!(show(&mut ledger, 3, founder), rule);
