@@ -147,7 +147,8 @@ pub enum Blocked {
     #[doc(alias = "split brain")]
     #[error(
         "split brain: this group has a second cluster, with lineage {0}; check which has the data to \
-         keep, and run `mosaik yield` (or call `yield_to`) on the leader of the cluster to discard"
+         keep, and run `mosaik yield` (or call `yield_to`) on the leader of the cluster to discard, \
+         with the lineage to keep as `--to`"
     )]
     Conflict(Lineage),
     /// Split brain: the given lineage won, and this one is read-only. Both keep their data.

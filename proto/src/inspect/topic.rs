@@ -236,7 +236,8 @@ impl Membership {
         if let Some((peer, lineage)) = peers.find(|(_, lineage)| lineage.to_string() != *own) {
             self.warning = Some(format!(
                 "split brain: {peer} is in a second cluster, with lineage {lineage}; run `mosaik \
-                 yield` on the leader of the cluster to discard"
+                 yield` on the leader of the cluster to discard, with `--group NAME` and, as `--to`, \
+                 the lineage to keep; this node's is {own}"
             ));
         }
     }
