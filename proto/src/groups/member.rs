@@ -276,6 +276,9 @@ impl LocalMember {
     fn on_role(&mut self, role: Role, leader: Option<Seat>, cx: &mut Cx<'_>) {
         self.changes |= Changes::CLUSTER_AND_STATUS;
         if let Some(replica) = self.cluster.replica_mut() {
+            if let Some(Stage::Pong(former, _)) = replica.freshness.stage() {
+                self.bonds.await_backlog(&former, cx);
+            }
             replica.on_role(role, leader, cx.now());
         }
         self.cluster.reset_conflicts();

@@ -221,7 +221,9 @@ impl View<'_> {
         if self.cluster.seat() == Some(*seat) {
             return self.usable;
         }
-        self.cluster.seats(self.bonds).is_linked(seat) && self.bonds.is_usable(&seat.peer)
+        self.cluster.seats(self.bonds).is_linked(seat)
+            && self.bonds.is_usable(&seat.peer)
+            && !self.bonds.has_backlog(&seat.peer)
     }
 
     fn status(&self, before: Option<&Status>) -> Status {

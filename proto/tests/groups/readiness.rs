@@ -159,6 +159,25 @@ fn grp_72_a_member_whose_disk_hangs_is_offline_and_does_not_lead() {
 }
 
 #[test]
+fn grp_72_a_former_leader_is_not_counted_while_its_news_waits_behind_a_backlog() {
+    let (mut cluster, former, slow, next) = three(1, durable);
+    for round in 1..=40 {
+        cluster.queueing.insert(slow, 150 * round * MILLISECOND);
+        cluster.commit(former);
+        cluster.run(200 * MILLISECOND);
+    }
+    // Only the former leader's channel stays congested.
+    cluster.queueing.clear();
+    cluster.input(former, Input::Transfer { request: RequestId(1), to: Some(peer(next)) });
+    cluster.until("a new leader", 5 * SECOND, |c| {
+        c.hosts[slow].status().leader == Some(peer(next)) && is_online(c, slow)
+    });
+    cluster.run(2 * SECOND);
+    assert_eq!((tolerates(&cluster, slow), tolerates(&cluster, next)), (0, 1));
+    cluster.until("the backlog has passed", 20 * SECOND, |c| tolerates(c, slow) == 1);
+}
+
+#[test]
 fn grp_72_a_voter_with_a_failed_disk_or_state_machine_is_not_counted() {
     let full = Input::StoreFailed(StoreFault::Failed("no space left on device".into()));
     let failed = Input::MachineFailed { at: Default::default(), what: "a panic".into() };

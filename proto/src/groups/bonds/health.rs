@@ -23,6 +23,8 @@ pub(super) struct Health {
     /// Pongs arrive in the order of their pings, so the counts match them.
     pub(super) pings: u64,
     pongs: u64,
+    /// The ping whose response ends a backlog, behind which newer signals may wait.
+    backlog_ends: u64,
     /// GRP-72: true if the peer last said that it is usable.
     usable: bool,
     /// What this member last said about itself.
@@ -68,10 +70,26 @@ impl Bonds {
         self.signal(peer, Signal::Ping, cx).then(|| Some(self.bond(peer)?.health.pings))?
     }
 
-    pub(in crate::groups) fn on_pong(&mut self, peer: &PeerId) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.health.pongs += 1;
+    /// Counts a pong. Returns true if it ends a backlog.
+    pub(in crate::groups) fn on_pong(&mut self, peer: &PeerId) -> bool {
+        self.bond_mut(peer).is_some_and(|Bond { health, .. }| {
+            health.pongs += 1;
+            health.pongs == health.backlog_ends
+        })
+    }
+
+    /// GRP-72: distrusts what a former leader has said until it answers again. A probe was still waiting
+    /// behind its entries, and so may the news that its disk has failed.
+    pub(in crate::groups) fn await_backlog(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
+        if let Some(ping) = self.ping(peer, cx)
+            && let Some(bond) = self.bond_mut(peer)
+        {
+            bond.health.backlog_ends = ping;
         }
+    }
+
+    pub(in crate::groups) fn has_backlog(&self, peer: &PeerId) -> bool {
+        self.bond(peer).is_some_and(|bond| bond.health.pongs < bond.health.backlog_ends)
     }
 
     /// Returns true if a connected member has answered the ping with this number.

@@ -179,7 +179,7 @@ impl Group {
             Signal::Released if member.cluster.leader() == Some(peer) => {
                 member.leaving.advance(Vote::Released)
             }
-            Signal::Pong => member.bonds.on_pong(&peer),
+            Signal::Pong => member.changes |= Changes::STATUS.when(member.bonds.on_pong(&peer)),
             Signal::Missing(replica) => self.inquiries.on_missing(member, peer, replica, cx),
             Signal::Usable(usable) => {
                 member.bonds.on_usable(&peer, usable);

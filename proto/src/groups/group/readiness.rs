@@ -168,7 +168,6 @@ impl Readiness {
             Some(_) if Self::freshness(member) == State::Unconfirmed => {
                 Stage::ReadIndex(read_id(cx))
             }
-            // The oldest versions cannot be pinged.
             Some(leader) => match member.bonds.ping(&leader, cx) {
                 Some(ping) => Stage::Pong(leader, ping),
                 None => Stage::ReadIndex(read_id(cx)),
