@@ -57,6 +57,26 @@ fn grp_140_a_witness_proves_what_silence_does_not() {
     settles(&mut cluster, "a new pair", 5 * SECOND + PROBATION, &[command]);
 }
 
+#[test]
+fn grp_183_a_reader_drops_a_killed_leader_of_its_host_when_a_newcomer_connects() {
+    let config = |at| GroupConfig { can_vote: at != 1, ..config() };
+    let mut cluster = Cluster::without(1, 3, &[0, 1, 2], config);
+    let process = |at: usize| ProcessId([at as u8; 8]);
+    (0..3).for_each(|at| cluster.hosts[at].process = Some(process(at)));
+    cluster.start_all([0, 1]);
+    (0..2).for_each(|at| cluster.set_ips(at, &[[127, 0, 0, 1]]));
+    let first = cluster.commit(0);
+    cluster.until("a copy", SECOND, |c| c.hosts[1].machine.commands() == [first]);
+    // A killed process looks like a paused one until its links time out.
+    cluster.paused.insert(0);
+    cluster.start(2);
+    cluster.run(SECOND / 10);
+    let question = Report::CheckProcess { peer: peer(0), process: process(0) };
+    assert!(cluster.hosts[1].reports.contains(&question));
+    cluster.learn(1, Fact::ProcessEnded { peer: peer(0), process: process(0) });
+    assert_eq!(cluster.hosts[1].status().leader, None);
+}
+
 /// Checks that a survivor keeps asking for an operator, and continues once it has one.
 fn needs_operator(cluster: &mut Cluster, survivor: usize, commands: &[u64]) {
     cluster.run(200 * SECOND);

@@ -178,6 +178,8 @@ impl Bonds {
         self.awaited.expire(self.writers(), config, cx);
         if is_blank {
             self.awaited.await_processes(config, &self.identity, cx);
+        }
+        if is_blank || !config.can_vote {
             // GRP-183: a record outlasts its process, and names no replica whose death could be proven.
             for peer in self.awaited.peers() {
                 let is_alive = cx.shared.silent_processes.contains(&peer);

@@ -71,6 +71,7 @@ impl Group {
                     self.member.bonds.send_floor(&peer, cx);
                 }
                 self.inquiries.on_bonds_changed();
+                Inquiries::on_newcomer(&self.member, cx);
                 Eligibility::warn_if_outdated(&self.member, &peer, cx);
                 self.member.on_announcement(peer, cx);
             }

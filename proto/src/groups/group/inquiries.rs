@@ -40,6 +40,19 @@ impl Inquiries {
         self.has_new_bonds = true;
     }
 
+    /// GRP-183: has a reader check the writers of its host, because a newcomer may be the next run of one
+    /// that was killed. It starts no cluster while this member follows that run, whose link lasts for seconds.
+    pub(super) fn on_newcomer(member: &LocalMember, cx: &mut Cx<'_>) {
+        if member.config.can_vote {
+            return;
+        }
+        for replica in member.cluster.possible_voters() {
+            if cx.is_on_host(&replica.peer) {
+                check_on_host(replica, cx);
+            }
+        }
+    }
+
     /// Schedules an inquiry if the members or the leader have changed, and a replica is missing.
     pub(super) fn watch(&mut self, member: &LocalMember, now: Instant) {
         let has_leader = member.cluster.leader().is_some();
