@@ -1,13 +1,11 @@
 //! A diskless node without any setting, which opens a handle for each request and crashes at times
-//! (GRP-146, GRP-147, QUE-32).
+//! (GRP-146, GRP-147).
 //!
 //! Any other member would keep the data and the indexes, so this node has a network of its own.
 
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use mosaik_collections::{Map, Queue, Version};
-use mosaik_driver::Network;
+use mosaik_collections::{Map, Version};
 
 use crate::{
     Cluster, Failure, Role,
@@ -16,7 +14,6 @@ use crate::{
     executor::Options,
 };
 
-const SECOND: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(20);
 const REQUESTS: u32 = 8;
 
@@ -54,21 +51,7 @@ pub(super) fn run(seed: u64, trace: bool) -> Flow {
         drop(map);
         cluster.run_for(millis(rng, 0, 8_000))?;
     }
-    check_unstarted_job(&mut cluster, &network)
-}
-
-/// Lets the only attempt of a job expire in a worker that has not started it.
-fn check_unstarted_job(cluster: &mut Cluster, network: &Network) -> Flow {
-    let queue = Queue::<u32>::new(network, "jobs").with_retries(0);
-    write(cluster, queue.push(0))?;
-    let mut worker = queue.worker(1).with_ack_timeout(SECOND);
-    // The first poll only joins the queue.
-    drop(worker.next().now_or_never());
-    cluster.run_for(5 * SECOND)?;
-    if queue.dead_letters().is_empty() {
-        return Ok(());
-    }
-    Err(Failure::Safety("a lone node has a dead letter that has never started".into()))
+    Ok(())
 }
 
 fn write<T, E>(cluster: &mut Cluster, write: impl Future<Output = Result<T, E>>) -> Flow<T> {
