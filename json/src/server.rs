@@ -161,6 +161,8 @@ impl Server {
             return Ok(Reservation::default());
         }
         let bytes = cost::of_request(&self.resource, text);
+        // The text is allocated already, with the copies of the HTTP server and the upload.
+        buffers.check_ceiling(bytes + 3 * text.len() as u64)?;
         let reserved = buffers.admit(Step::Execution, bytes, patience).await;
         // Clients do not repeat what no node can accept.
         if reserved.is_err() && self.resource.kind == Kind::Queue {

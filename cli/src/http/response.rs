@@ -91,7 +91,11 @@ pub(super) fn reply(reply: Reply) -> Response {
 }
 
 pub(super) fn error(error: &Error) -> Response {
-    let status = match error.kind() {
+    error_with_status(status(error.kind()), error)
+}
+
+pub(super) const fn status(kind: ErrorKind) -> StatusCode {
+    match kind {
         ErrorKind::Invalid => StatusCode::BAD_REQUEST,
         ErrorKind::NotPermitted => StatusCode::FORBIDDEN,
         ErrorKind::NotFound | ErrorKind::UnknownName => StatusCode::NOT_FOUND,
@@ -102,8 +106,7 @@ pub(super) fn error(error: &Error) -> Response {
         ErrorKind::UnknownOutcome => StatusCode::GATEWAY_TIMEOUT,
         ErrorKind::Full => StatusCode::INSUFFICIENT_STORAGE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
-    };
-    error_with_status(status, error)
+    }
 }
 
 pub(super) fn error_with_status(status: StatusCode, error: &Error) -> Response {

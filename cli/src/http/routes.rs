@@ -215,7 +215,7 @@ impl Routes {
                 // Two bodies must not wait for each other. Measurements include what was read.
                 drop(reserved);
                 let admitted = self.forwarder.admit(size, self.client_timeout).await;
-                reserved = admitted.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error))?;
+                reserved = admitted.map_err(|error| (response::status(error.kind()), error))?;
                 // The wait was not the client's fault.
                 deadline += began.elapsed();
                 bytes.reserve_exact(size - bytes.len());

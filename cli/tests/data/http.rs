@@ -6,6 +6,8 @@ mod client;
 mod expiry;
 mod idempotency;
 mod limits;
+#[cfg(target_os = "linux")]
+mod memory;
 mod other_clients;
 mod proxies;
 mod requests;

@@ -14,7 +14,10 @@ use mosaik_driver::internal::memory::Charge;
 use mosaik_proto::limits::FLOW_WINDOW;
 
 use super::Buffers;
-use crate::{error::Result, wait::before};
+use crate::{
+    error::{Error, ErrorKind, Result},
+    wait::before,
+};
 
 /// A step that needs no more than this is not charged.
 const UNCHARGED_BYTES: u64 = 16 << 10;
@@ -76,6 +79,9 @@ impl Buffers {
         if bytes <= UNCHARGED_BYTES || !self.memory.is_limited() {
             return Ok(Reservation::default());
         }
+        if step != Step::Delivery {
+            self.check_ceiling(bytes)?;
+        }
         let reserved = Box::pin(before(self.node.sleep(patience), self.reserve(step, bytes)));
         reserved.await.flatten().ok_or_else(|| {
             self.full(&format!(
@@ -84,6 +90,22 @@ impl Buffers {
                 bytes.div_ceil(1 << 20)
             ))
         })
+    }
+
+    /// Fails for good if a request that needs this much would not fit even an empty node.
+    pub(crate) fn check_ceiling(&self, bytes: u64) -> Result<()> {
+        let ceiling = self.memory.headroom().map_or(u64::MAX, |it| it.ceiling.max(SMALL_BYTES));
+        if bytes <= ceiling {
+            return Ok(());
+        }
+        let why = format_args!(
+            "this request needs about {} MiB of memory, and the limit of node {} allows {} MiB for \
+             one; nothing changed. Send less at once, or raise the memory limit",
+            bytes.div_ceil(1 << 20),
+            self.node.id(),
+            ceiling >> 20
+        );
+        Err(Error::new(ErrorKind::TooLarge, why))
     }
 
     async fn reserve(&self, step: Step, bytes: u64) -> Option<Reservation> {

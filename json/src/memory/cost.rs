@@ -6,36 +6,63 @@ use crate::{arguments::Arguments, operations::Kind, resource::Resource};
 
 /// The copies of a value besides its text: the typed one, the command, the log and the content.
 pub(crate) const COPIES: u64 = 6;
-/// The memory per element of a batch.
-const JOB_BYTES: u64 = 520;
-const EXPIRING_ENTRY_BYTES: u64 = 500;
-const KEYED_ENTRY_BYTES: u64 = 120;
-const VALUE_BYTES: u64 = 56;
+/// The memory per element of a batch: converted, decoded from the command, and stored with its indexes
+/// and its change. Each is also enough for the write to be admitted after the conversion (MEM-03).
+const JOB_BYTES: u64 = 680;
+const KEYED_ENTRY_BYTES: u64 = 500;
+const VALUE_BYTES: u64 = 256;
+/// What a TTL or a delay adds to that.
+const TIMER_BYTES: u64 = 560;
+/// The memory of an element that is only converted.
+const UNSTORED_BYTES: u64 = 72;
 /// The size of a typed element that these figures include.
 const ELEMENT_BYTES: usize = 48;
 /// The memory of a string, an array or an object in a type of the service.
 const ALLOCATION_BYTES: u64 = 48;
+/// The size that a number may have there, however few digits it has.
+const NUMBER_BYTES: u64 = 8;
+/// The memory of an entry of a map there, with the copies of its key for the checks of JSON-02.
+const MAP_ENTRY_BYTES: u64 = 320;
+/// The fields beyond which an object is taken for a map.
+const STRUCT_FIELDS: u64 = 32;
 
 /// Returns the bytes that a request needs in addition to its text.
 pub(crate) fn of_request(resource: &Resource, text: &str) -> u64 {
     let Ok(arguments) = Arguments::parse(text) else { return 0 };
     let count = (arguments.count("entries") + arguments.count("values")) as u64;
-    let per_element = match resource.kind {
-        _ if arguments.is_dry_run() && resource.kind != Kind::Queue => VALUE_BYTES,
-        Kind::Queue => JOB_BYTES + COPIES * arguments.text("order_key").map_or(0, str::len) as u64,
-        Kind::Map | Kind::Set if count > 0 && text.contains("\"ttl_ms\"") => EXPIRING_ENTRY_BYTES,
-        Kind::Vec | Kind::Log | Kind::Stream => VALUE_BYTES,
-        _ => KEYED_ENTRY_BYTES,
-    };
-    // A struct has its full size however few fields the text has. Jobs are collected twice.
-    let typed = resource.rust_type.element_bytes.saturating_sub(ELEMENT_BYTES) as u64;
-    let per_element = per_element + if resource.kind == Kind::Queue { 2 * typed } else { typed };
     let shape = Shape::of(text);
-    // The figure of an entry includes its object, its key and its value.
-    let nested = shape.allocations.saturating_sub(3 * count);
-    let nested = if resource.has_documents() { 0 } else { nested };
     let copies = if arguments.is_dry_run() { COPIES / 2 } else { COPIES };
-    copies * shape.bytes + count * per_element + nested * ALLOCATION_BYTES
+    let elements = if count == 0 { 0 } else { count * of_element(resource, &arguments, text) };
+    if resource.has_documents() {
+        return copies * shape.bytes + elements;
+    }
+    // The figure of an entry includes its object, its key and its value.
+    let nested = shape.allocations.saturating_sub(3 * count) * ALLOCATION_BYTES;
+    let bytes = shape.bytes.max(shape.commas * NUMBER_BYTES);
+    copies * bytes + elements + nested + shape.map_entries * MAP_ENTRY_BYTES
+}
+
+fn of_element(resource: &Resource, arguments: &Arguments<'_>, text: &str) -> u64 {
+    // A struct has its full size however few fields the text has.
+    let typed = resource.rust_type.element_bytes.saturating_sub(ELEMENT_BYTES) as u64;
+    let timer = || if may_have_timers(text) { TIMER_BYTES } else { 0 };
+    typed
+        + match resource.kind {
+            // Jobs are collected twice, and each has a copy of the order key.
+            Kind::Queue => {
+                let key = arguments.text("order_key").map_or(0, str::len) as u64;
+                JOB_BYTES + timer() + typed + COPIES * key
+            }
+            Kind::Stream => UNSTORED_BYTES,
+            _ if arguments.is_dry_run() => 2 * UNSTORED_BYTES,
+            Kind::Vec | Kind::Log => VALUE_BYTES,
+            _ => KEYED_ENTRY_BYTES + timer(),
+        }
+}
+
+/// Returns true if a field may be a TTL or a delay. An escape can spell any letter of its name.
+fn may_have_timers(json: &str) -> bool {
+    ["\"ttl_ms\"", "\"delay_ms\"", "\\u005", "\\u006", "\\u007"].iter().any(|it| json.contains(it))
 }
 
 /// What valid JSON consists of.
@@ -45,17 +72,35 @@ struct Shape {
     bytes: u64,
     /// Its arrays, objects and strings, without the names of fields.
     allocations: u64,
+    commas: u64,
+    /// The fields of its objects beyond the first [`STRUCT_FIELDS`] of each.
+    map_entries: u64,
 }
 
 impl Shape {
     fn of(json: &str) -> Self {
-        let mut shape = Self { bytes: json.len() as u64, allocations: 0 };
+        let mut shape = Self { bytes: json.len() as u64, ..Self::default() };
+        // The fields so far of each open object. Deeper ones are refused (JSON-03).
+        let mut fields = [0; 128];
+        let mut depth = 0;
         let mut bytes = json.bytes();
         while let Some(byte) = bytes.next() {
             match byte {
                 b' ' | b'\t' | b'\n' | b'\r' => shape.bytes -= 1,
-                b'[' | b'{' => shape.allocations += 1,
-                b':' => shape.allocations -= 1,
+                b',' => shape.commas += 1,
+                b'[' => shape.allocations += 1,
+                b'{' => {
+                    shape.allocations += 1;
+                    depth += 1;
+                    fields[depth % fields.len()] = 0;
+                }
+                b'}' => depth -= 1,
+                b':' => {
+                    shape.allocations -= 1;
+                    let count = &mut fields[depth % fields.len()];
+                    *count += 1;
+                    shape.map_entries += u64::from(*count > STRUCT_FIELDS);
+                }
                 b'"' => shape.add_string(&mut bytes),
                 _ => {}
             }
@@ -83,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_shape_ignores_white_space_and_what_strings_contain() {
-        assert_eq!(Shape::of(r#"{ "a": ["[\": ", 1] }"#), Shape { bytes: 17, allocations: 3 });
+        let expected = Shape { bytes: 17, allocations: 3, commas: 1, ..Shape::default() };
+        assert_eq!(Shape::of(r#"{ "a": ["[\": ", 1] }"#), expected);
         assert_eq!(Shape::of("\"\u{7f}\u{80}§\"").bytes, 16);
     }
 }

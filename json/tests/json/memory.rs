@@ -1,6 +1,8 @@
 //! Requests and responses on a node with a memory limit. The simulator estimates the use from the
 //! content and the charges.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt, future::join_all};
 use mosaik::{
     collections::{Map, Store, eventual},
@@ -75,9 +77,10 @@ fn mem_31_a_request_is_refused_before_it_is_converted() {
         client.request_one("queue", "push", &digits(1_000)).await.unwrap();
         // Its first element would be `invalid`.
         let large = digits(50_000).replacen('1', "true", 1);
-        let client = client.with_timeout(SECOND / 2);
+        let start = tool.now();
         let error = client.request_one("queue", "push", &large).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+        assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
+        assert!(tool.now() - start < SECOND / 4, "a request that can never fit was repeated");
         assert!(error.message().contains(&service.network.local().id().to_string()), "{error}");
         let ordered = large.replacen('{', &format!(r#"{{"order_key":"{}","#, "k".repeat(200)), 1);
         script(&client, &format!("queue push {ordered} => TooLarge")).await;
@@ -101,20 +104,23 @@ fn mem_31_requests_that_fit_one_at_a_time_all_succeed() {
 fn mem_31_a_large_body_waits_for_another_and_a_small_one_does_not() {
     limited([32, 32], |[service, _]| async move {
         let forwarder = forwarder(&service);
-        let first = forwarder.admit(8_000_000, SECOND).await.unwrap();
-        forwarder.admit(8_000_000, SECOND).await.unwrap_err();
+        let error = forwarder.admit(8_000_000, SECOND).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
+        let first = forwarder.admit(5_000_000, SECOND).await.unwrap();
+        let error = forwarder.admit(5_000_000, SECOND).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         forwarder.admit(100_000, SECOND).await.unwrap();
-        futures::join!(forwarder.admit(8_000_000, SECOND), async { drop(first) }).0.unwrap();
+        futures::join!(forwarder.admit(5_000_000, SECOND), async { drop(first) }).0.unwrap();
     });
 }
 
 #[test]
 fn mem_31_a_reservation_holds_up_other_steps_until_it_is_allocated() {
-    limited([24, 24], |[service, _]| async move {
+    limited([256, 256], |[service, _]| async move {
         served_map(&service, 0).await;
         let client = service.client().with_timeout(SECOND / 4);
-        let put = format!(r#"{{"key":1,"value":"{}"}}"#, "x".repeat(400_000));
-        let mut body = forwarder(&service).admit(8_000_000, SECOND).await.unwrap();
+        let put = format!(r#"{{"key":1,"value":"{}"}}"#, "x".repeat(7_500_000));
+        let mut body = forwarder(&service).admit(75_000_000, SECOND).await.unwrap();
         let error = client.request_one("map", "put", &put).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         body.on_received();
@@ -124,14 +130,14 @@ fn mem_31_a_reservation_holds_up_other_steps_until_it_is_allocated() {
 
 #[test]
 fn mem_31_a_body_does_not_pass_one_that_waits_but_passes_a_running_call() {
-    limited([32, 32], |[service, _]| async move {
+    limited([256, 256], |[service, _]| async move {
         let forwarder = forwarder(&service);
-        let mut call = forwarder.admit(1_000_000, SECOND).await.unwrap();
+        let mut call = forwarder.admit(6_000_000, SECOND).await.unwrap();
         let later = async {
             forwarder.admit(1_000_000, SECOND / 2).await.unwrap_err();
             call.on_passed_on();
         };
-        futures::join!(forwarder.admit(8_000_000, SECOND), later).0.unwrap();
+        futures::join!(forwarder.admit(70_000_000, SECOND), later).0.unwrap();
     });
 }
 
@@ -143,7 +149,34 @@ fn mem_31_an_element_is_charged_at_the_size_of_its_type() {
         let client = service.client().with_timeout(SECOND);
         let nulls = |count| digits(count).replace('1', "null");
         service.client().request_one("vec", "push", &nulls(100)).await.unwrap();
-        script(&client, &format!("vec push {} => Unavailable", nulls(10_000))).await;
+        script(&client, &format!("vec push {} => TooLarge", nulls(10_000))).await;
+    });
+}
+
+#[test]
+fn mem_31_a_request_is_charged_for_its_shape_and_not_only_for_its_size() {
+    limited([16, 16], |[service, _]| async move {
+        let store = <Store>::new(&service.network, "shop");
+        let api = service.api().with("map", store.map::<u32, u8>("map"));
+        let api = api.with("floats", store.cell::<Vec<f64>>("floats"));
+        let api = api.with("table", store.cell::<BTreeMap<u32, u8>>("table"));
+        service.serve(api.with("jobs", store.queue::<u8>("jobs").await.unwrap()));
+        let list =
+            |count: u32, item: fn(u32) -> String| Vec::from_iter((0..count).map(item)).join(",");
+        let entries = list(10_000, |key| format!(r#"{{"key":{key},"value":0}}"#));
+        let jobs = list(8_000, |_| "0".into());
+        let steps = format!(
+            r#"map put {{"dry_run":true,"entries":[{entries}]}} => {{}}
+            map put {{"ttl_ms":1,"entries":[{entries}]}} => TooLarge
+            map put {{"\u0074tl_ms":1,"entries":[{entries}]}} => TooLarge
+            jobs push {{"dry_run":true,"values":[{jobs}]}} => {{}}
+            jobs push {{"delay_ms":1,"values":[{jobs}]}} => TooLarge
+            floats put {{"value":[{}]}} => TooLarge
+            table put {{"value":{{{}}}}} => TooLarge"#,
+            list(200_000, |_| "0".into()),
+            list(30_000, |key| format!(r#""{key}":0"#)),
+        );
+        script(&service.client(), &steps).await;
     });
 }
 

@@ -48,6 +48,8 @@ pub(super) struct Budget {
     pub(super) rewrites: u64,
     /// The room with the whole margin.
     pub(super) free: u64,
+    /// The limit less the largest margin, which no removal raises.
+    pub(super) ceiling: u64,
 }
 
 /// The memory up to the limit, which a request may use for a moment (MEM-31).
@@ -59,6 +61,8 @@ pub struct Headroom {
     pub of_readers: u64,
     /// What requests under way are about to take of both.
     pub reserved: u64,
+    /// The most that one request may need, even on an empty node.
+    pub ceiling: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -109,9 +113,10 @@ impl Charges {
     /// Returns `None` without a memory limit.
     #[must_use]
     pub fn headroom(&self) -> Option<Headroom> {
-        let left = self.budget?.free.saturating_sub(self.held(Purpose::Buffer));
+        let Budget { free, ceiling, .. } = self.budget?;
+        let left = free.saturating_sub(self.held(Purpose::Buffer));
         let of_readers = self.held(Purpose::Reader).min(left);
-        Some(Headroom { free: left - of_readers, of_readers, reserved: self.reserved })
+        Some(Headroom { free: left - of_readers, of_readers, reserved: self.reserved, ceiling })
     }
 
     /// MEM-26: returns the charges of a purpose that have to shrink, and the bytes that each may keep.
@@ -190,7 +195,8 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn with_room(mib: u64) -> Charges {
-        let budget = Some(Budget { growth: mib * MIB, rewrites: mib * MIB, free: mib * MIB });
+        let room = mib * MIB;
+        let budget = Some(Budget { growth: room, rewrites: room, free: room, ceiling: room });
         Charges { budget, ..Charges::default() }
     }
 

@@ -169,7 +169,7 @@ impl Memory {
             None => content + 2 * self.held.snapshot,
         };
         let free = i128::from(usage.limit) - i128::from(needed);
-        let full_margin = (MARGIN_BYTES + usage.limit / MARGIN_SHARE).min(usage.limit / 2);
+        let full_margin = usage.full_margin();
         // The peaks depend on the content, however much the rest of the program uses.
         let data_margin = MARGIN_BYTES + (self.peak.max(content) + 2 * self.held.snapshot) / 8;
         let margin = full_margin.min(data_margin).min(2 * content);
@@ -206,6 +206,7 @@ impl Memory {
             growth: room(charged, margin),
             rewrites: room(charged, margin / 2),
             free: room(charged, 0),
+            ceiling: usage.limit - usage.full_margin(),
         };
         self.charges.set_budget(Some(budget));
         // Charges within their budget are at most this. The bound keeps the content out of the margin
@@ -228,6 +229,13 @@ impl Memory {
         self.released = released.map(|(bytes, until)| (bytes.saturating_sub(returned), until));
         let allocated = self.staged.max(self.released.map_or(0, |(bytes, _)| bytes));
         self.held.snapshot.saturating_sub(allocated)
+    }
+}
+
+impl Usage {
+    /// Returns the margin of a large content.
+    fn full_margin(self) -> u64 {
+        (MARGIN_BYTES + self.limit / MARGIN_SHARE).min(self.limit / 2)
     }
 }
 
