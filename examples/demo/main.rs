@@ -1,7 +1,7 @@
 //! Runs an exchange as seven processes, kills its leader, and checks that no order is lost.
 //!
 //! ```sh
-//! cargo run --bin demo    # about 10 s, on loopback only
+//! cargo run --bin demo    # about 5 s, on loopback only
 //! ```
 //!
 //! ```text
@@ -148,7 +148,7 @@ async fn kill_leader(cluster: &mut Cluster) -> Result<&'static str> {
     let pause = resumed_at.duration_since(killed_at).unwrap_or_default().as_secs_f64();
     cluster.say(format!("new orders are committed again: writes paused for {pause:.2} s"))?;
 
-    cluster.say(format!("orders sent to {leader} wait until its connections time out"))?;
+    cluster.say(format!("orders sent to {leader} move once it has been silent for 0.5 s"))?;
     await_orders(cluster).await?;
     let delayed = cluster.receipts().filter(|it| it.sent + it.waited > killed_at);
     let longest = delayed.map(|it| it.waited).max().unwrap_or_default().as_secs_f64();

@@ -33,6 +33,8 @@ pub const FILLS_KEPT: u64 = 10_000;
 pub const BACKLOG_MAX: u64 = 1_000_000;
 /// The leader's replay buffer. A subscriber may fall behind by half of it before others wait.
 const REPLAY_BYTES: u64 = 128 << 20;
+/// How long a leader may confirm none of its orders before they go to the next one.
+const LEADER_SILENCE: Duration = Duration::from_millis(500);
 const CURSOR_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The replicated state.
@@ -138,7 +140,7 @@ impl SnapshotMachine for Exchange {
 /// Opens a trader's stream, which keeps each order until a matcher confirms it, however late.
 pub fn trade(network: &Network) -> Result<Producer<Order>, producer::BuilderError<Order>> {
     let orders = network.streams().producer().require(|peer| peer.has_tag("matcher"));
-    orders.disconnect_lagging(false).build()
+    orders.disconnect_lagging(false).with_repeatable_jobs(LEADER_SILENCE).build()
 }
 
 /// Joins the matchers. Two founders are a majority of three.

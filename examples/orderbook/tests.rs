@@ -218,11 +218,15 @@ fn fail_over(outage: fn(&mut Market, HostId)) {
 }
 
 #[test]
-fn the_leader_crashes() {
+fn the_leader_crashes_and_its_orders_are_confirmed_within_a_second_and_a_half() {
     fail_over(|market, leader| {
+        let start = market.cluster.now();
         market.cluster.crash(leader);
         market.send_burst();
         market.flush();
+        let time = market.cluster.now().since(start);
+        println!("all orders are confirmed after {time:?}");
+        assert!(time < 1_500 * MS, "{time:?}");
         market.cluster.start(leader);
     });
 }
@@ -329,7 +333,7 @@ fn an_order_that_is_too_large_for_a_command_blocks_no_other() {
 }
 
 #[test]
-fn after_a_crash_only_the_orders_at_the_old_leader_wait_for_its_timeout() {
+fn after_a_crash_no_order_waits_for_the_timeout_of_the_link() {
     for seed in seeds::sweep(0..3, 20) {
         let mut market = Market::new(seed);
         market.cluster.crash(market.leader());
@@ -345,7 +349,7 @@ fn after_a_crash_only_the_orders_at_the_old_leader_wait_for_its_timeout() {
         market.flush();
         let slowest = market.cluster.now().since(crashed);
         println!("new orders resumed after {resumed:?}, and the slowest took {slowest:?}");
-        assert!(resumed < SECOND && slowest < 6 * SECOND);
+        assert!(resumed < SECOND && slowest < 1_500 * MS);
     }
 }
 

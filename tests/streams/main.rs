@@ -21,6 +21,7 @@ mod local_producers;
 mod losses;
 mod lossy;
 mod many_streams;
+mod repeatable_jobs;
 mod replay;
 mod short_lived;
 mod shutdown;

@@ -231,12 +231,19 @@ impl JobQueue {
             return arrived.extra.timed.remove(&claim);
         }
         let requested = |job: &&mut Prefetched| job.claim == claim && job.gate == Gate::Requested;
-        let Some(first) = arrived.items.front_mut().filter(requested) else { return false };
-        if status == JobStatus::Granted {
-            first.gate = Gate::Open;
-        } else {
-            arrived.items.pop_front();
-            arrived.extra.repeated -= usize::from(claim.deliveries > 1);
+        match (arrived.items.front_mut().filter(requested), status) {
+            (Some(first), JobStatus::Granted) => first.gate = Gate::Open,
+            (Some(_), _) => {
+                arrived.items.pop_front();
+                arrived.extra.repeated -= usize::from(claim.deliveries > 1);
+            }
+            // STR-70: a repeatable job is granted unasked, right after it has arrived.
+            (None, JobStatus::Granted) => {
+                let job = arrived.items.iter_mut().rfind(|job| job.claim == claim);
+                let Some(job) = job else { return false };
+                job.gate = Gate::Open;
+            }
+            (None, _) => return false,
         }
         drop(arrived);
         self.arrived.wake();

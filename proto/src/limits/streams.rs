@@ -49,6 +49,8 @@ pub const JOB_AGAIN_MIN: Duration = Duration::from_millis(50);
 pub const JOB_AGAIN_MAX: Duration = Duration::from_secs(10);
 /// Time without an acknowledgement after which a worker is asked to release the jobs that it has not started.
 pub const JOB_RECALL: Duration = Duration::from_secs(5);
+/// The shortest silence after which a worker loses its repeatable jobs.
+pub const JOB_SILENCE_MIN: Duration = Duration::from_millis(100);
 /// The minimum interval between checks for stalled workers. A check visits every worker of a
 /// consumer group.
 pub const JOB_CHECK: Duration = Duration::from_secs(1);

@@ -8,14 +8,17 @@
 //!
 //! An item that was assigned and not yet confirmed is a *job*. Jobs are stored here, outside the
 //! log, so that a long job does not keep the log from being trimmed. [`redelivery`] handles failed jobs,
-//! and [`stalled_workers`] takes unstarted jobs back from stalled workers.
+//! [`stalled_workers`] takes unstarted jobs back from stalled workers, and [`silent_workers`] finds
+//! those that lose their repeatable jobs.
 
 mod exclusion;
 mod invariants;
 mod redelivery;
+mod silent_workers;
 mod stalled_workers;
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -68,6 +71,9 @@ pub(super) struct ConsumerGroup {
     isolating: SortedMap<PeerId, (u64, Instant)>,
     /// When to look for stalled workers, expired isolations and undecodable jobs.
     pub(super) check_at: Option<Instant>,
+    /// How long a worker may be silent if jobs are repeatable, and when to look for one that was.
+    silence: Option<Duration>,
+    pub(super) silence_check_at: Option<Instant>,
     /// The delivery limit. Without one, no job is dead-lettered.
     max_deliveries: Option<u32>,
     /// The jobs that were dead-lettered in the current step.
@@ -122,6 +128,8 @@ struct Worker {
     turn: u64,
     /// When the worker joined or last got a job.
     served_at: Instant,
+    /// When the worker last finished or returned a job, or got one while it had none.
+    busy_since: Instant,
     /// True while the worker's channel is full.
     blocked: bool,
     ready_key: Option<ReadyKey>,
@@ -151,6 +159,8 @@ pub(super) struct Assignment {
     pub(super) items: Slice,
     /// True if the items come from the log. A released job is not fresh, but has one delivery.
     pub(super) fresh: bool,
+    /// True if the worker is told at once that it may start the job.
+    pub(super) proceeds: bool,
     /// The range of preceding items that were evicted while the group had no workers. It is
     /// repeated with every delivery, because the worker may not have learned of it.
     pub(super) gap: Option<(u64, u64)>,
@@ -158,7 +168,11 @@ pub(super) struct Assignment {
 
 impl ConsumerGroup {
     /// Creates an empty consumer group that starts at `cursor`.
-    pub(super) const fn new(cursor: Cursor, max_deliveries: Option<u32>) -> Self {
+    pub(super) const fn new(
+        cursor: Cursor,
+        max_deliveries: Option<u32>,
+        silence: Option<Duration>,
+    ) -> Self {
         Self {
             cursor,
             lost_from: None,
@@ -173,6 +187,8 @@ impl ConsumerGroup {
             next_position: 0,
             isolating: SortedMap::new(),
             check_at: None,
+            silence,
+            silence_check_at: None,
             max_deliveries,
             dead: Vec::new(),
             dead_letters: 0,
@@ -199,6 +215,7 @@ impl ConsumerGroup {
             bytes: 0,
             turn: self.turns,
             served_at: now,
+            busy_since: now,
             blocked: false,
             ready_key: None,
             position: 0,
@@ -276,6 +293,7 @@ impl ConsumerGroup {
             return false;
         }
         worker.bytes -= u64::from(job.payload);
+        worker.busy_since = now;
         if let Some(activity) = &mut worker.activity {
             activity.on_progress(now, worker.jobs.is_empty());
         }
@@ -338,7 +356,7 @@ impl ConsumerGroup {
         if let Some(job) = gap.and_then(|_| self.jobs.get_mut(&items.first)) {
             job.skipped = items.first - asked;
         }
-        Some(Assignment { to: first, deliveries: 1, items, gap, fresh: true })
+        Some(Assignment { to: first, deliveries: 1, items, gap, fresh: true, proceeds: false })
     }
 
     /// Redelivers a job to a worker.
@@ -352,9 +370,10 @@ impl ConsumerGroup {
             (job.deliveries, u64::from(job.payload), job.item.clone());
         let items = Slice { first: number, items: 1, payload, data };
         let gap = (job.skipped > 0).then(|| (number - job.skipped, number - 1));
+        let proceeds = job.gated && self.proceeds_unasked(deliveries);
         self.assign_to(to, &items, now);
         self.begin_isolation(to, number, now);
-        Assignment { to, deliveries, items, gap, fresh: false }
+        Assignment { to, deliveries, items, gap, fresh: false, proceeds }
     }
 
     /// Stores newly assigned items as unconfirmed jobs.
@@ -390,6 +409,11 @@ impl ConsumerGroup {
     fn assign_to(&mut self, to: SubscriptionId, items: &Slice, now: Instant) {
         self.turns += 1;
         if let Some(worker) = self.workers.get_mut(&to) {
+            if worker.jobs.is_empty() {
+                worker.busy_since = now;
+                let deadline = self.silence.map(|silence| now + silence);
+                self.silence_check_at = self.silence_check_at.or(deadline);
+            }
             worker.jobs.extend(items.first..items.first + u64::from(items.items));
             worker.bytes += items.payload;
             (worker.turn, worker.served_at) = (self.turns, now);

@@ -71,6 +71,8 @@ pub struct ProducerConfig {
     pub tail_bytes: u64,
     /// Whether to return unacknowledged items to the host ([`Output::Undelivered`]).
     pub undelivered: bool,
+    /// If jobs are repeatable, the silence of a worker after which others get its jobs (STR-70).
+    pub job_silence: Option<Duration>,
 }
 
 impl ProducerConfig {
@@ -90,6 +92,7 @@ impl ProducerConfig {
             tail_items: limits::TAIL_ITEMS,
             tail_bytes: limits::TAIL_BYTES,
             undelivered: false,
+            job_silence: None,
         }
     }
 }

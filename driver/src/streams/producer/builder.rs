@@ -1,6 +1,6 @@
 //! The builder that configures a producer.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -199,6 +199,19 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
+    /// Declares that the jobs of a [shared](crate::streams::consumer::Builder::shared) stream are safe
+    /// to repeat, **even while an earlier delivery still runs**. Those of a worker that has settled
+    /// none for `silence`, at least 100 ms, then go to other workers. By default they wait until the
+    /// link to a dead worker times out, which takes about 5 s.
+    ///
+    /// Choose more than a job takes. The silent worker is disconnected as too slow, and subscribes
+    /// again if it is alive. It keeps its jobs while no other worker could take them. A job's second
+    /// delivery counts like its first, even if the worker dies before it starts the job.
+    pub fn with_repeatable_jobs(mut self, silence: Duration) -> Self {
+        self.settings.config.job_silence = Some(silence.max(limits::JOB_SILENCE_MIN));
+        self
+    }
+
     /// Sets a callback that receives every job that reaches the [delivery
     /// limit](Self::with_max_deliveries).
     ///
@@ -220,7 +233,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     }
 
     /// Sets how long a consumer's window may stay full before the consumer is disconnected.
-    pub const fn with_lag_timeout(mut self, timeout: std::time::Duration) -> Self {
+    pub const fn with_lag_timeout(mut self, timeout: Duration) -> Self {
         self.settings.config.lag_timeout = timeout;
         self
     }

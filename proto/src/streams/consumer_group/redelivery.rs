@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{ConsumerGroup, DeadLetter, Worker};
+use super::{ConsumerGroup, DeadLetter, Job, Worker};
 use crate::{
     ids::{PeerId, SubscriptionId},
     limits,
@@ -94,9 +94,11 @@ impl ConsumerGroup {
 
     /// STR-37: handles a job whose worker is gone.
     pub(super) fn on_lost(&mut self, number: u64, now: Instant) {
+        let is_unstarted = |job: &Job| job.gated && !self.proceeds_unasked(job.deliveries);
+        let is_unstarted = self.jobs.get(&number).is_some_and(is_unstarted);
         let Some(job) = self.jobs.get_mut(&number) else { return };
         let history = &mut job.history;
-        if job.gated {
+        if is_unstarted {
             self.on_unstarted(number);
         } else if history.alone || history.losses >= limits::JOB_LOSSES_MAX {
             // The job is the likely cause of the earlier losses too.

@@ -1,6 +1,7 @@
 //! A producer's consumer groups: opening and removing them, and assigning each item to one worker.
 
 use alloc::{sync::Arc, vec::Vec};
+use core::time::Duration;
 
 use super::{
     Consumers, eviction::EvictedGroups, report_gap, retention::Retention, start::Start,
@@ -39,6 +40,7 @@ pub(super) struct ConsumerGroups {
     /// True if the jobs of a removed group return to the host (STR-20).
     returns_jobs: bool,
     disconnects_lagging: bool,
+    job_silence: Option<Duration>,
     /// The job counts that were last reported to the host.
     work: Work,
     /// The total number of redeliveries.
@@ -58,6 +60,7 @@ impl ConsumerGroups {
             ended: Vec::new(),
             returns_jobs: config.undelivered,
             disconnects_lagging: config.disconnect_lagging,
+            job_silence: config.job_silence,
             work: Work::default(),
             repeats: 0,
             undone_from: u64::MAX,
@@ -125,7 +128,7 @@ impl ConsumerGroups {
         let (retains, next) = (retention.is_some(), log.next());
         let newcomer = || retention.map_or(next, |it| it.start_for_newcomer(cx.now()));
         let first = start.map_or_else(newcomer, |it| it.first);
-        let mut group = ConsumerGroup::new(log.seek(first), max_deliveries);
+        let mut group = ConsumerGroup::new(log.seek(first), max_deliveries, self.job_silence);
         group.withheld.insert(group.cursor.seq..first);
         group.lost_from = lost_from;
         if lost_from.is_none() {
@@ -189,7 +192,8 @@ impl ConsumerGroups {
                     announce_skipped(producer, to, gap, consumers, cx);
                 }
                 let Some(assignment) = group.assign(log, cx.now()) else { break };
-                let Assignment { to: subscription, deliveries, items, fresh, gap } = assignment;
+                let Assignment { to: subscription, deliveries, items, fresh, proceeds, gap } =
+                    assignment;
                 let Some(worker) = consumers.get_mut(&subscription) else { break };
                 if let Some((first, last)) = gap {
                     if fresh {
@@ -210,6 +214,9 @@ impl ConsumerGroups {
                 worker.sent.items += u64::from(items.items);
                 worker.sent.bytes += items.payload;
                 cx.write(worker.channel, head, items.data);
+                if proceeds {
+                    order(worker, Order::Proceed(items.first), cx);
+                }
                 let (count, bytes) = (items.items, items.payload as u32);
                 cx.out.push(Output::Count(Counter::Sent { stream, items: count, bytes }));
                 // A worker never lags, because items that it has no room for go to other workers.
@@ -245,6 +252,11 @@ impl ConsumerGroups {
         }
     }
 
+    /// STR-70: returns the workers that must be disconnected for their silence.
+    pub(super) fn silent_workers(&mut self, now: Instant) -> Vec<SubscriptionId> {
+        self.groups.values_mut().flat_map(|group| group.check_silence(now)).collect()
+    }
+
     /// Returns `true` if [`settle`](Self::settle) has anything to do.
     pub(super) const fn are_active(&self) -> bool {
         !self.groups.is_empty() || self.work.unconfirmed > 0
@@ -271,7 +283,9 @@ impl ConsumerGroups {
         }
         let now = cx.now();
         let due = self.groups.values().filter(|group| !group.is_empty());
-        let due = due.flat_map(|group| [group.next_due(now), group.check_at]).flatten();
+        let due = due
+            .flat_map(|group| [group.next_due(now), group.check_at, group.silence_check_at])
+            .flatten();
         let over = self.groups.values().filter_map(|group| patience.deadline(group));
         let (timer, next) = (Timer::ConsumerGroups(self.producer), due.chain(over).min());
         if cx.shared.timers.at(&timer) != next {
@@ -395,7 +409,7 @@ pub(super) fn vacancy(first: u64, cause: VacancyCause, retains: bool) -> Option<
     (!retains).then_some(Vacancy { first, cause })
 }
 
-/// Sends an `ORDER` frame to a tracked worker. There are at most two per delivery, so unsent bytes
+/// Sends an `ORDER` frame to a tracked worker. There are at most three per delivery, so unsent bytes
 /// stay bounded.
 pub(super) fn order(worker: &mut Outgoing, order: Order, cx: &mut Cx<'_>) {
     let (head, body) = frames::message(frames::ORDER, &order);

@@ -172,6 +172,9 @@ impl Producer {
     }
 
     pub(in crate::streams) fn on_groups_timer(&mut self, cx: &mut Cx<'_>) {
+        for worker in self.groups.silent_workers(cx.now()) {
+            self.end(worker, End::Close(CloseCode::STREAM_TOO_SLOW), cx);
+        }
         self.groups.on_timer(self.patience(), &self.log, &mut self.consumers, cx);
         // Jobs may be due again, and a group that is no longer waited for frees the window.
         self.assign_jobs(cx);
