@@ -1,11 +1,9 @@
-//! Collections on nodes in one process that use loopback, compared with the types of `std`.
+//! Replicated collections on nodes in one process that use loopback. `breadth` times single operations.
 //!
 //! `cargo bench --bench collections [-- [--runtime tokio|tokio1|smol|smol1] [--rounds N] [--seconds S] FILTER…]`
 //!
 //! | row | what is measured |
 //! |---|---|
-//! | `map/get/N`, `map/get-str/N`, `map/get-u64/N` | a lookup among N keys in random order, by `&String`, `&str` and `u64` |
-//! | `map/iter/N`, `set/contains/N`, `vec/get/N` | the time per element |
 //! | `map/insert/W/K` | inserts per second of `K` tasks. `W` is `1w2r` (one writer, two readers), or the leader (`3w-leader`) or a follower (`3w-follower`) of three writers |
 //! | `map/extend/100k` | the time to commit 100 batches of 1,000 new keys |
 //! | `map/load/{batch,dropped}` | the rate of 300,000 inserts by one task, with a `WriteBatch` and with dropped futures |
@@ -13,13 +11,9 @@
 //! | `map/online` | the time until a new reader of an empty map is online, for the slowest of 50 |
 //! | `eventual/insert/3/K` | inserts per second of `K` tasks into an eventual map, counted when all three members have them |
 //! | `eventual/join/N` | the time until a new member of an eventual map has all N keys |
-//! | `table/apply`, `/freeze`, `/restore` | the state machine alone: applying one insert, and writing and restoring one element of a snapshot |
 //! | `map/memory`, `set/memory` | resident bytes per element, including the log and the snapshot |
-//!
-//! criterion times the local reads and the state machine.
 
 mod eventual;
-mod local;
 mod memory;
 mod replicated;
 
@@ -38,11 +32,9 @@ fn main() {
     let Some(options) = options::parse::<Options>() else { return };
     let kind = options.runtimes.first().copied().unwrap_or(RuntimeKind::Tokio);
     println!("# nodes on {kind}, {} rounds of {:?}", options.rounds, options.time);
-    local::table(&options);
     memory::rows(&options);
     kind.block_on(async {
         let runtime = NodeRuntime::new(kind);
-        local::reads(&options, &runtime).await;
         replicated::inserts(&options, &runtime).await;
         replicated::extend(&options, &runtime).await;
         replicated::load(&options, &runtime).await;

@@ -12,7 +12,6 @@
 //!
 //! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
 
-mod connection;
 mod member;
 mod members;
 mod outage;
@@ -25,7 +24,7 @@ use std::{
     env, fs,
     io::{BufRead, BufReader},
     net::SocketAddr,
-    path::{Path, PathBuf},
+    path::Path,
     process::{self, Command, Stdio},
     time::Duration,
 };
@@ -35,12 +34,13 @@ use clap::{Parser, Subcommand};
 use members::Members;
 use mosaik_bench_support::{
     cluster::Cluster,
+    connection,
     etcd_cluster::Etcd,
+    program::program,
     report::{comparison, median, percentile, result},
 };
 use mosaik_testkit::ChildGuard;
 use outage::Run;
-use serde_json::Value;
 use system::System;
 
 #[derive(Parser)]
@@ -85,21 +85,6 @@ fn main() -> Result<()> {
     };
     fs::remove_dir_all(&dir)?;
     outcome
-}
-
-/// Returns the path of the `mosaik` program, after building it if necessary.
-fn program() -> Result<PathBuf> {
-    if let Some(path) = env::var_os("MOSAIK_BIN") {
-        return Ok(path.into());
-    }
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["build", "-p", "mosaik-cli", "--message-format=json-render-diagnostics"]);
-    cargo.args(["--profile", if cfg!(debug_assertions) { "dev" } else { "bench" }]);
-    let output = cargo.stderr(Stdio::inherit()).output()?;
-    ensure!(output.status.success(), "cannot build `mosaik`; set MOSAIK_BIN to its path");
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-    let mut paths = messages.flatten().filter_map(|it| it["executable"].as_str().map(Into::into));
-    paths.next().context("cargo built no program")
 }
 
 #[tokio::main(flavor = "current_thread")]

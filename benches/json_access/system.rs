@@ -126,7 +126,10 @@ impl System {
             Self::Etcd(_) => ("/v3/kv/put", VALUE_BYTES / 3 * 4),
         };
         let value = mark(number);
-        socket.post(path, &format!(r#"{{"key":"{key}","value":"{value:x<characters$}"}}"#)).await
+        socket
+            .post(path, &format!(r#"{{"key":"{key}","value":"{value:x<characters$}"}}"#))
+            .await
+            .map(drop)
     }
 
     const fn key(self) -> &'static str {

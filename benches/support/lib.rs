@@ -6,6 +6,8 @@
 pub mod allocations;
 #[cfg(feature = "nodes")]
 pub mod cluster;
+#[cfg(feature = "nodes")]
+pub mod connection;
 #[cfg(feature = "counter")]
 pub mod counter;
 #[cfg(feature = "nodes")]
@@ -17,6 +19,8 @@ pub mod load;
 #[cfg(feature = "nodes")]
 pub mod options;
 pub mod process;
+#[cfg(feature = "nodes")]
+pub mod program;
 #[cfg(feature = "timing")]
 pub mod raft_cluster;
 #[cfg(feature = "timing")]

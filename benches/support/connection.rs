@@ -9,10 +9,10 @@ use tokio::{
 };
 
 /// The bearer token of `mosaik http`.
-pub(crate) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+pub const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 /// A keep-alive connection.
-pub(crate) struct Connection {
+pub struct Connection {
     socket: BufReader<TcpStream>,
     headers: String,
     /// The part of a streamed response that has arrived but was not returned yet.
@@ -20,7 +20,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(addr: SocketAddr, token: Option<&str>) -> Result<Self> {
+    /// Connects to a server, to which each request shows `token`.
+    pub async fn open(addr: SocketAddr, token: Option<&str>) -> Result<Self> {
         let socket = TcpStream::connect(addr).await?;
         socket.set_nodelay(true)?;
         let mut headers = format!("Host: {addr}\r\nContent-Type: application/json\r\n");
@@ -28,18 +29,17 @@ impl Connection {
         Ok(Self { socket: BufReader::new(socket), headers, received: Vec::new() })
     }
 
-    /// Sends a request, and reads the whole response. Any status but 200 is an error.
-    pub(crate) async fn post(&mut self, path: &str, body: &str) -> Result<()> {
+    /// Sends a request, and returns the whole response. Any status but 200 is an error.
+    pub async fn post(&mut self, path: &str, body: &str) -> Result<String> {
         match self.start(path, body).await? {
             Some(length) => self.receive(length).await?,
             None => while self.receive_chunk().await? > 0 {},
         }
-        self.received.clear();
-        Ok(())
+        Ok(String::from_utf8(std::mem::take(&mut self.received))?)
     }
 
     /// Sends a request, and reads the head of the response. Returns its length unless it is chunked.
-    pub(crate) async fn start(&mut self, path: &str, body: &str) -> Result<Option<usize>> {
+    pub async fn start(&mut self, path: &str, body: &str) -> Result<Option<usize>> {
         let length = body.len();
         let headers = &self.headers;
         let request =
@@ -59,13 +59,13 @@ impl Connection {
     }
 
     /// Reads a chunked response up to the end of the first line that contains `text`.
-    pub(crate) async fn wait_for(&mut self, text: &str) -> Result<()> {
+    pub async fn wait_for(&mut self, text: &str) -> Result<()> {
         while !self.line().await?.contains(text) {}
         Ok(())
     }
 
     /// Reads the next line of a chunked response.
-    pub(crate) async fn line(&mut self) -> Result<String> {
+    pub async fn line(&mut self) -> Result<String> {
         loop {
             match self.received.iter().position(|byte| *byte == b'\n') {
                 Some(end) => return Ok(String::from_utf8(self.received.drain(..=end).collect())?),
