@@ -37,16 +37,16 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
             value = Some(serde_path_to_error::deserialize(json)?);
             Ok(())
         })?;
-        let value = value.expect("it was read");
-        // A number that is too large for an `f32` has become infinite.
-        serde_path_to_error::serialize(&value, Finite).map_err(|error| invalid(at(), &error))?;
-        value
+        value.expect("it was read")
     };
     if may_lose(text, is_document)
         && let Ok(output) = encode(&value)
     {
         let convert = |text: &str| encode(&serde_json::from_str::<T>(text).ok()?).ok();
         check_kept(text, &output, &convert, at)?;
+    } else if !is_document {
+        // A number that is too large for an `f32` has become infinite, which `encode` refuses too.
+        serde_path_to_error::serialize(&value, Finite).map_err(|error| invalid(at(), &error))?;
     }
     Ok(value)
 }
@@ -61,7 +61,8 @@ type Read<'a> = dyn FnMut(
 /// Calls `read`, and refuses repeated keys, unknown fields and trailing text.
 fn read_strictly(text: &str, at: &dyn Fn() -> String, read: &mut Read<'_>) -> Result<()> {
     let invalid = |error| invalid(at(), &error);
-    if text.contains('{') {
+    // Only an error needs its path, which costs a copy of each key.
+    if text.contains('{') && serde_json::from_str::<UniqueKeys>(text).is_err() {
         let mut json = serde_json::Deserializer::from_str(text);
         serde_path_to_error::deserialize::<_, UniqueKeys>(&mut json).map_err(invalid)?;
     }
