@@ -89,7 +89,7 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns the number of callers that wait for the lock according to the local replica.
     #[must_use]
     pub fn waiters(&self) -> usize {
-        self.0.read(|content| content.claims().saturating_sub(1))
+        self.0.read(|content| content.order.claims().saturating_sub(1))
     }
 }
 

@@ -1,7 +1,8 @@
-//! Wakes only the tasks that wait on the collection that a write concerns (COL-48).
+//! Wakes only the tasks that a write concerns (COL-48).
 
 use std::{
     collections::HashMap,
+    hash::Hash,
     sync::{Arc, Mutex, Weak},
 };
 
@@ -13,11 +14,11 @@ use mosaik_proto::ids::StoreId;
 
 use crate::{catalog, part_id::Part, pruning::prune};
 
-/// The events for which the tasks of one node wait in a store. Each fires once.
-#[derive(Debug, Default)]
-pub(crate) struct Waiters(Mutex<HashMap<Subject, Weak<Watched<()>>>>);
+/// The events for which the tasks of one node wait, by their subjects. Each fires once.
+#[derive(Debug)]
+pub(crate) struct Waiters<S = Subject>(Mutex<HashMap<S, Weak<Watched<()>>>>);
 
-/// What a task waits for.
+/// What a task waits for in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     /// A write to this content.
@@ -26,9 +27,15 @@ pub(crate) enum Subject {
     Name(StoreId),
 }
 
-impl Waiters {
+impl<S> Default for Waiters<S> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<S: Eq + Hash> Waiters<S> {
     /// Resolves at the first [`wake`](Self::wake) after this call.
-    pub(crate) fn listen(&self, subject: Subject) -> GroupFuture<()> {
+    pub(crate) fn listen(&self, subject: S) -> GroupFuture<()> {
         let events = &mut *lock(&self.0);
         let event = events.get(&subject).and_then(Weak::upgrade).unwrap_or_else(|| {
             let event = Arc::default();
@@ -43,17 +50,19 @@ impl Waiters {
         })
     }
 
+    pub(crate) fn wake(&self, subject: S) {
+        let event = lock(&self.0).remove(&subject);
+        if let Some(event) = event.and_then(|it| it.upgrade()) {
+            event.change(|()| ());
+        }
+    }
+}
+
+impl Waiters {
     /// Wakes those that wait for the name that a key of the catalog begins with.
     pub(crate) fn wake_name(&self, key: &[u8]) {
         if let Some(name) = catalog::name_id(key) {
             self.wake(Subject::Name(name));
-        }
-    }
-
-    pub(crate) fn wake(&self, subject: Subject) {
-        let event = lock(&self.0).remove(&subject);
-        if let Some(event) = event.and_then(|it| it.upgrade()) {
-            event.change(|()| ());
         }
     }
 }

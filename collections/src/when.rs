@@ -62,6 +62,14 @@ impl When {
         self.binding().map_or_else(|| self.0.committed().changed(), |it| it.redefined())
     }
 
+    /// Resolves once the content may have been replaced or deleted after this call, which no command
+    /// of its own reports. A task that waits for particular commands has to wait for this too.
+    pub(crate) fn replaced(&self) -> GroupFuture<()> {
+        let Some(binding) = self.binding() else { return self.0.jumped() };
+        let redefined = binding.redefined();
+        Box::pin(async move { _ = redefined.await })
+    }
+
     /// Waits for `ready`, then stays pending forever if the collection is [blocked](Self::blocked).
     fn if_compatible(&self, ready: GroupFuture<()>) -> GroupFuture<()> {
         let this = self.clone();

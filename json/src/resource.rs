@@ -106,6 +106,8 @@ pub(crate) struct Request<'a> {
     pub(crate) batch: Option<BatchHeader>,
     pub(crate) id: Option<WriteId>,
     pub(crate) stage: Option<Stage>,
+    /// The tokens of further claims that a `renew` renews.
+    pub(crate) waiters: Vec<u64>,
     /// The name of the HTTP token to which its idempotency key belongs.
     pub(crate) token: Option<String>,
     pub(crate) context: &'a Context,

@@ -326,6 +326,7 @@ impl Server {
             batch,
             stage: header.as_ref().and_then(|header| header.stage),
             token: header.as_ref().and_then(|header| header.token.clone()),
+            waiters: header.as_ref().map(|header| header.waiters.clone()).unwrap_or_default(),
             id: header.and_then(|header| header.id),
             context: &self.context,
             marker: None,

@@ -109,7 +109,7 @@ pub(crate) struct BatchHeader {
 
 /// What a write has besides its arguments. Like a [`BatchHeader`], it takes the place of the operation,
 /// so that no node ignores it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct WriteHeader {
     pub(crate) operation: String,
     pub(crate) id: Option<WriteId>,
@@ -117,6 +117,9 @@ pub(crate) struct WriteHeader {
     /// The name of the HTTP token whose key this write has (JSON-44).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
+    /// The tokens of further claims that a `renew` renews (LOCK-13).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) waiters: Vec<u64>,
 }
 
 /// Until when a write may be accepted. It is sent as the cursor.

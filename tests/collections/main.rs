@@ -50,6 +50,7 @@ mod tickets;
 mod total_loss;
 mod type_changes;
 mod undecodable;
+mod wake_ups;
 mod watch_backlog;
 mod watching;
 mod write_batches;

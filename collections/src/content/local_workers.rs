@@ -19,6 +19,7 @@ use mosaik_proto::{
 };
 
 use super::SessionNumber;
+use crate::store_waiters::Waiters;
 
 /// The most jobs whose refused confirmations are counted. Further ones get their longest backoff.
 const REFUSED_JOBS: usize = 1_024;
@@ -29,7 +30,11 @@ const REFUSED_JOBS: usize = 1_024;
 /// Workers join, leave and return jobs where nobody can await a write. Such a command is repeated
 /// until the replica shows its effect, so that a loss of quorum strands no job (QUE-12).
 #[derive(Debug, Default)]
-pub(crate) struct LocalWorkers(Mutex<State>);
+pub(crate) struct LocalWorkers {
+    state: Mutex<State>,
+    /// The workers that wait for a job.
+    pub(crate) idle: Waiters<WorkerId>,
+}
 
 #[derive(Debug)]
 enum Drops {
@@ -192,7 +197,7 @@ impl LocalWorkers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The replicated state of a lock: a table with one entry for each claim. See ADR 0034.
 
 pub(crate) mod holder;
+mod order;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -27,9 +28,9 @@ use mosaik_proto::{
     time::{Instant, earliest},
 };
 
-use self::holder::Holder;
+use self::{holder::Holder, order::Order};
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
-use crate::{Undecodable, types::Types};
+use crate::{Undecodable, store_waiters::Waiters, types::Types};
 
 /// LOCK-06: the suffixes of the two keys of a client's claim. They share a lease index at first, and the
 /// lower key then counts as the older one.
@@ -46,7 +47,10 @@ pub(crate) struct LockContent {
     pub(crate) table: Table,
     /// LOCK-01: the claim that holds the lock.
     pub(crate) first: Option<(Blob, Leased)>,
+    pub(crate) order: Order,
     pub(crate) local: SharedClaims,
+    /// The tasks that wait for a claim to become the first, or to be removed.
+    pub(crate) waiters: Arc<Waiters<Blob>>,
     leases: Leases,
     next_sweep: Instant,
 }
@@ -67,19 +71,6 @@ impl LockContent {
         self.leases.session()
     }
 
-    /// Returns the number of claims, including the holder's.
-    pub(crate) fn claims(&self) -> usize {
-        self.table.iter().filter(|(key, _)| key.get(ID_BYTES) != Some(&TIMER)).count()
-    }
-
-    /// Returns the keys of the clients' claims whose timers have expired.
-    pub(crate) fn expired(&self) -> impl Iterator<Item = Blob> {
-        let has_expired = |key: &&Blob| {
-            ClientKeys::of_claim(key).is_some_and(|keys| self.table.get(&keys.timer).is_none())
-        };
-        self.table.iter().map(|(key, _)| key).filter(has_expired).cloned()
-    }
-
     /// Removes the claims that this process gave up, in case their release was lost (LOCK-03), and
     /// those of clients that have stopped renewing (LOCK-07).
     fn sweep(&self, here: &Here<'_>) -> Option<Command> {
@@ -91,7 +82,7 @@ impl LockContent {
         let mut keys: Vec<_> = abandoned.map(|(key, _)| key.clone()).collect();
         // Any other member may be a reader, which cannot write.
         if here.can_vote() || !local.wanted.is_empty() {
-            keys.extend(self.expired());
+            keys.extend(self.order.expired());
         }
         (!keys.is_empty()).then_some(Command::Remove(keys))
     }
@@ -123,7 +114,9 @@ impl Content for LockContent {
         Self {
             table: Table::default(),
             first: None,
+            order: Order::default(),
             local: SharedClaims::default(),
+            waiters: Arc::default(),
             leases: Leases::new(Session::working_number(session)),
             next_sweep: Instant::ZERO,
         }
@@ -141,13 +134,23 @@ impl Content for LockContent {
     ) -> Option<Exchanged> {
         let conditional = matches!(command, Command::Transact { .. });
         self.leases.note(&command);
+        let mut changed = Vec::new();
         let exchanged = self.table.apply_v2(command, at, |change| {
             if change.ended && change.at.get(ID_BYTES) == Some(&TIMER) {
                 self.next_sweep = Instant::ZERO;
             }
+            changed.push(change.at);
         });
+        for key in changed {
+            self.order.update(&self.table, &key);
+            self.waiters.wake(key);
+        }
         if self.first.as_ref().is_none_or(|(key, _)| self.table.get(key).is_none()) {
-            self.first = oldest(&self.table);
+            let key = self.order.first_from(Index::ZERO).map(|(_, key)| key.clone());
+            self.first = key.and_then(|key| Some((key.clone(), *self.table.leased(&key)?)));
+            if let Some((key, _)) = &self.first {
+                self.waiters.wake(key.clone());
+            }
         }
         conditional.then_some(exchanged)
     }
@@ -159,8 +162,10 @@ impl Content for LockContent {
     fn with_state(&self, table: Table) -> Self {
         Self {
             first: oldest(&table),
+            order: Order::of(&table),
             table,
             local: self.local.clone(),
+            waiters: Arc::clone(&self.waiters),
             leases: self.leases.restored(),
             next_sweep: Instant::ZERO,
         }
@@ -190,6 +195,7 @@ impl Content for LockContent {
     fn check_invariants(&self, check: &Check) {
         self.table.check_invariants(check);
         self.leases.expiry.check_invariants(&self.table, check);
+        assert_eq!(self.order, Order::of(&self.table), "the order of the claims");
         match &self.first {
             Some((key, _)) => assert!(self.table.get(key).is_some(), "the holder has a claim"),
             None => assert!(!self.table.has_leases(), "a lock with claims has a holder"),

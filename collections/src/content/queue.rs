@@ -61,7 +61,7 @@ impl<T> Jobs<T> {
         report.backlog = counts.ready + counts.blocked;
         report.unacknowledged = counts.running;
         report.oldest_ms = counts.oldest.and_then(|due| now.0.checked_sub(due.0));
-        report.workers = self.queue.workers().count() as u64;
+        report.workers = self.queue.worker_count();
         report.dead_letters = counts.dead;
         report
     }
@@ -184,7 +184,11 @@ impl<T: Value> Content for Jobs<T> {
         at: Index,
         _: impl FnMut(RawChange<Self>),
     ) -> Option<Answer> {
-        Some(self.queue.apply(command, at, &mut self.leases.expiry))
+        let answer = self.queue.apply(command, at, &mut self.leases.expiry);
+        for worker in self.queue.changed_workers() {
+            self.local.idle.wake(*worker);
+        }
+        Some(answer)
     }
 
     fn highest_id(&self) -> u64 {

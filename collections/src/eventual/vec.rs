@@ -233,7 +233,7 @@ impl<T: Value> Vec<T, true> {
     /// # Errors
     /// [`Error::OutOfRange`](crate::Error::OutOfRange) if `index` is greater than the length when
     /// the write is applied. [`Error::Full`](crate::Error::Full) if the collection is full, or if
-    /// the position would exceed 8 KiB, which takes thousands of inserts that each go between the
+    /// the position would exceed 8 KiB, which takes about 1,400 inserts that each go between the
     /// two before. [`Error`](crate::Error) if the write fails otherwise, for example because the
     /// disk has failed; [`WriteFuture`] lists the causes. The error contains the value.
     pub fn insert(&self, index: u64, value: T) -> WriteFuture<T> {

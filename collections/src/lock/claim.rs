@@ -4,7 +4,7 @@ use std::{pin::pin, sync::Arc, time::Duration, vec::Vec};
 
 use futures_util::{
     FutureExt,
-    future::{Either, select},
+    future::{Either, select, select_all},
 };
 use mosaik_driver::internal::{AdminDeletedLocks, AdminSessions, OpenClaim, SessionHold};
 use mosaik_proto::collections::{
@@ -90,7 +90,7 @@ impl Claim {
         let admin = self.lock.admin();
         let when = admin.when();
         loop {
-            let changed = select(self.lock.when().changed(), admin.deleted_leases_changed());
+            let changed = self.lock.moved(&self.key);
             let is_recent = admin.is_session_confirmed();
             match self.turn() {
                 _ if self.open.is_ending() => return Err(self.error()),
@@ -137,11 +137,18 @@ impl Claim {
         let when = self.lock.group_when();
         let Some(hold) = &self.hold else { return };
         loop {
-            let event = select(hold.tick(), select(self.lock.when().changed(), when.closed()));
-            if self.is_lost() {
-                return;
+            let ending = pin!(self.open.ending());
+            let mut event = select(self.lock.moved(&self.key), select(when.closed(), ending));
+            // Ticks are frequent, so the other listeners outlast them.
+            loop {
+                let tick = hold.tick();
+                if self.is_lost() {
+                    return;
+                }
+                if let Either::Right(_) = select(tick, &mut event).await {
+                    break;
+                }
             }
-            select(event, pin!(self.open.ending())).await;
         }
     }
 
@@ -197,6 +204,16 @@ impl Claim {
             _ if content.table.get(&self.key).is_some() => Place::Waiting,
             _ => Place::Gone,
         })
+    }
+}
+
+impl Handle<LockContent> {
+    /// Resolves once the claim with this key may have got the lock, or been removed, after this call.
+    pub(super) fn moved(&self, key: &Blob) -> impl Future<Output = ()> + Unpin + use<> {
+        // First, so that it covers a content that replaces the one that is read.
+        let replaced = self.when().replaced();
+        let moved = self.read(|content| content.waiters.listen(key.clone()));
+        select_all([moved, replaced, self.admin().deleted_leases_changed()]).map(drop)
     }
 }
 

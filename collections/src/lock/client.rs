@@ -5,7 +5,7 @@
 use std::{fmt, time::Duration, vec::Vec};
 
 use futures_util::future::select;
-use mosaik_driver::internal::AdminDeletedLocks;
+use mosaik_driver::{groups::Index, internal::AdminDeletedLocks};
 use mosaik_proto::{
     PeerId,
     collections::{
@@ -99,8 +99,8 @@ impl ClientClaims {
     #[must_use]
     pub fn find(&self, token: u64) -> Option<ClientClaim> {
         let keys = self.0.0.read(|content| {
-            let mut leases = content.table.leases().filter(|(_, leased)| leased.since.0 == token);
-            leases.find_map(|(key, _)| ClientKeys::of_claim(key))
+            let (since, key) = content.order.first_from(Index(token))?;
+            ClientKeys::of_claim(key).filter(|_| since.0 == token)
         })?;
         Some(ClientClaim { lock: self.0.0.clone(), keys, token })
     }
@@ -135,6 +135,17 @@ impl ClientClaim {
         }) && self.lock.deleted_lease().is_none()
     }
 
+    /// Resolves once the claim may have got the lock, or ended, after this call.
+    pub fn moved(&self) -> impl Future<Output = ()> + Unpin + use<> {
+        self.lock.moved(&self.keys.claim)
+    }
+
+    /// Returns true if the claim has not ended, and does not hold the lock.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        self.lock.read(|content| content.table.get(&self.keys.timer).is_some()) && !self.is_first()
+    }
+
     /// Returns the fencing token.
     #[must_use]
     pub const fn token(&self) -> u64 {
@@ -153,10 +164,10 @@ impl ClientClaim {
         self.write_if(is_provisional, vec![Step::Remove(claim), Step::Remove(timer)])
     }
 
-    /// Restarts the TTL, unless the claim has ended.
-    pub fn renew(&self) -> WriteFuture<(), Exchange> {
+    /// Restarts the TTL, and those of `others`, unless this claim has ended.
+    pub fn renew(&self, others: &[Self]) -> WriteFuture<(), Exchange> {
         let mut steps = remove_expired(&self.lock);
-        steps.push(Step::Renew(self.keys.timer.clone()));
+        steps.extend(others.iter().chain([self]).map(|it| Step::Renew(it.keys.timer.clone())));
         self.unless_ended(steps)
     }
 
@@ -189,5 +200,5 @@ impl fmt::Debug for ClientClaim {
 
 /// In a store, no voter may have opened the lock, so that none removes these in its upkeep.
 fn remove_expired(lock: &Handle<LockContent>) -> Vec<Step> {
-    lock.read(|content| content.expired().map(Step::Remove).collect())
+    lock.read(|content| content.order.expired().map(Step::Remove).collect())
 }

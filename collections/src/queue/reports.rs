@@ -42,7 +42,7 @@ impl QueueStats {
         let age = oldest.and_then(|due| now.0.checked_sub(due.0));
         // The producer's clock may be ahead of this one.
         let oldest = age.or_else(|| (ready + running > 0).then_some(0)).map(Duration::from_millis);
-        let workers = queue.workers().count() as u64;
+        let workers = queue.worker_count();
         Self { ready, delayed, blocked, running, dead, bytes, workers, oldest }
     }
 }

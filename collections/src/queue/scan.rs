@@ -54,25 +54,7 @@ fn piece(
     state: Option<JobState>,
     after: JobId,
 ) -> (Vec<Listed>, Option<JobId>) {
-    let counts = queue.counts();
-    let count = match state {
-        Some(JobState::Ready) => counts.ready,
-        Some(JobState::Delayed) => counts.delayed,
-        Some(JobState::Blocked) => counts.blocked,
-        Some(JobState::Running) => counts.running,
-        Some(JobState::Dead) => counts.dead,
-        _ => u64::MAX,
-    };
-    if count == 0 {
-        return (Vec::new(), None);
-    }
-    // Only the dead letters have an index.
-    if state == Some(JobState::Dead) && count <= PIECE as u64 {
-        let ids = queue.dead_letters().map(|(last, _)| last.receipt.id).filter(|id| *id > after);
-        return (ids.filter_map(|id| queue.list(None, JobId(id.0 - 1)).next()).collect(), None);
-    }
-    let mut jobs: Vec<_> = queue.list(None, after).take(PIECE).collect();
+    let jobs: Vec<_> = queue.list(state, after).take(PIECE).collect();
     let last = jobs.get(PIECE - 1).map(|job| job.last.receipt.id);
-    jobs.retain(|job| state.is_none_or(|state| job.state == state));
     (jobs, last)
 }

@@ -35,7 +35,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, stream::FusedStream};
+use futures_util::{Stream, future::select, stream::FusedStream};
 use mosaik_driver::{
     groups::{Admin, GroupFuture},
     internal::{AdminSessions, Budget, WriteScope},
@@ -147,6 +147,8 @@ enum Found<T: Value> {
     Command(Command),
     /// The node shuts down or retires. A retirement can fail, and the worker then resumes.
     Stopping,
+    /// The worker is active and has no job. This resolves when a command changes that.
+    Idle(GroupFuture<()>),
     /// Nothing can be done until the replica changes.
     Nothing,
 }
@@ -259,6 +261,7 @@ impl<T: Value> Worker<T> {
                     Some(changed)
                 }
                 Found::Stopping => Some(self.admin.resumed()),
+                Found::Idle(concerned) => Some(concerned),
                 Found::Nothing => Some(changed),
             };
         }
@@ -322,7 +325,9 @@ impl<T: Value> Worker<T> {
             );
         }
         if is_active {
-            return Found::Nothing;
+            // No command or snapshot is applied during this read, so neither listener is late.
+            let event = select(worker.local.idle.listen(worker.id), self.handle.when().replaced());
+            return Found::Idle(Box::pin(async move { _ = event.await }));
         }
         self.join()
     }

@@ -1,10 +1,20 @@
 //! Takes, renews and releases a lock (JSON-23).
 
-use std::{fmt, future::pending, pin::pin, sync::Mutex, time::Duration};
+mod waiters;
+
+use std::{
+    fmt,
+    future::pending,
+    pin::pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use futures::{FutureExt, StreamExt, future::maybe_done, stream::FuturesUnordered};
 use serde::Deserialize;
 
+use self::waiters::Waiter;
+pub(super) use self::waiters::Waiters;
 use super::{Client, lines, new_request, parse, write::Write};
 use crate::{
     arguments::Arguments,
@@ -45,9 +55,11 @@ pub struct Lock {
 pub struct Lease {
     lock: Lock,
     token: u64,
-    /// The uptime of this node before which the claim cannot expire. `None` once it is released or lost.
-    until: Mutex<Option<Duration>>,
+    until: Until,
 }
+
+/// The uptime of this node before which a claim cannot expire. `None` once it is released or lost.
+type Until = Arc<Mutex<Option<Duration>>>;
 
 /// Where a claim is in the queue of its lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +76,9 @@ struct Claimed {
     token: u64,
     #[serde(default)]
     waiting: bool,
+    /// The other claims that were renewed, and still wait.
+    #[serde(default)]
+    renewed: Vec<u64>,
 }
 
 impl Client {
@@ -215,7 +230,7 @@ impl Lock {
         let lease = Lease {
             lock: self.clone().with_ttl(ttl),
             token: claimed.token,
-            until: Mutex::new(Some(until)),
+            until: Arc::new(Mutex::new(Some(until))),
         };
         Ok(Some((lease, claimed.place())))
     }
@@ -228,7 +243,7 @@ impl Lock {
         lease.lock.ttl = self.ttl;
         let ttl_ms = self.ttl.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX);
         let timeout = self.client.router.clock.sleep(self.client.timeout);
-        let place = lease.renew(Some(Stage::Grant { ttl_ms }), timeout).await;
+        let place = lease.renew(Some(Stage::Grant { ttl_ms }), None, timeout).await;
         if matches!(place, Ok(Place::Holding)) {
             return Ok(Some(lease));
         }
@@ -259,7 +274,7 @@ impl Lease {
         let ttl = self.lock.ttl;
         loop {
             self.until_remaining(ttl * 4 / 5).await;
-            match self.renew(None, self.until_remaining(ttl / 4)).await {
+            match self.renew(None, None, self.until_remaining(ttl / 4)).await {
                 Ok(Place::Holding) => {}
                 Ok(Place::Waiting | Place::Gone) => {
                     *lock(&self.until) = None;
@@ -278,7 +293,7 @@ impl Lease {
     pub async fn release(&self) -> Result<()> {
         *lock(&self.until) = None;
         let timeout = self.lock.client.router.clock.sleep(self.lock.client.timeout);
-        self.send(Verb::Unlock, None, timeout).await.map(drop)
+        self.send(Verb::Unlock, None, &[], timeout).await.map(drop)
     }
 
     /// Removes a claim that the caller was not given. If this fails, the TTL ends it.
@@ -287,7 +302,7 @@ impl Lease {
         // A repetition with the same key may have been granted the lock.
         let stage = client.has_key().then_some(Stage::Withdraw);
         let time = self.remaining().max(RENEWAL_TIMEOUT.min(self.lock.ttl)).min(client.timeout);
-        _ = self.send(Verb::Unlock, stage, client.router.clock.sleep(time)).await;
+        _ = self.send(Verb::Unlock, stage, &[], client.router.clock.sleep(time)).await;
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -312,41 +327,75 @@ impl Lease {
                             clock.sleep(TICK).await;
                         }
                     };
-                    before(self.until_remaining(*ttl * 2 / 3), turn).await;
+                    if let Some(result) = before(turn, self.keep_waiting()).await {
+                        place = result?;
+                        is_renewed = true;
+                        continue;
+                    }
                 }
             }
-            place = self.renew(None, clock.sleep(client.timeout)).await?;
+            place = self.renew(None, None, clock.sleep(client.timeout)).await?;
             is_renewed = true;
         }
     }
 
-    async fn renew(&self, stage: Option<Stage>, limit: impl Future) -> Result<Place> {
-        let (place, sent) = self.send(Verb::Renew, stage, limit).await?;
-        // A release in between is final.
-        if let Some(until) = &mut *lock(&self.until)
-            && place != Place::Gone
-        {
-            *until = sent.saturating_add(self.lock.ttl).max(*until);
+    /// LOCK-13: renews the claim, with the client's others, until a renewal finds that it no longer waits.
+    async fn keep_waiting(&self) -> Result<Place> {
+        let Lock { client, ttl, .. } = &self.lock;
+        let waiter = Waiter::new(self);
+        loop {
+            self.until_remaining(*ttl * 2 / 3).await;
+            let until = *lock(&self.until);
+            // A renewal that hangs must not cost the others their places, or delay their errors.
+            let turn = before(self.until_remaining(*ttl / 2), waiter.turn.lock()).await;
+            if *lock(&self.until) != until {
+                continue;
+            }
+            let timeout = client.router.clock.sleep(client.timeout);
+            match self.renew(None, turn.as_ref().map(|_| &waiter), timeout).await? {
+                Place::Waiting => {}
+                place => return Ok(place),
+            }
         }
-        Ok(place)
+    }
+
+    /// Renews the claim, and with a `waiter` the others too.
+    async fn renew(
+        &self,
+        stage: Option<Stage>,
+        waiter: Option<&Waiter<'_>>,
+        limit: impl Future,
+    ) -> Result<Place> {
+        let others = waiter.map(Waiter::others).unwrap_or_default();
+        let (Some(claimed), sent) = self.send(Verb::Renew, stage, &others, limit).await? else {
+            return Ok(Place::Gone);
+        };
+        extend(&self.until, sent.saturating_add(self.lock.ttl));
+        if let Some(waiter) = waiter {
+            waiter.on_renewed(&claimed.renewed, sent);
+        }
+        Ok(claimed.place())
     }
 
     /// Sends `renew` or `unlock` until one attempt is answered, and returns when that one began. Both can
-    /// be repeated, so no attempt waits for an earlier one, whose node may be lost.
+    /// be repeated, so no attempt waits for an earlier one, whose node may be lost. The answer is `None`
+    /// if the claim has ended.
     async fn send(
         &self,
         verb: Verb,
         stage: Option<Stage>,
+        waiters: &[u64],
         limit: impl Future,
-    ) -> Result<(Place, Duration)> {
+    ) -> Result<(Option<Claimed>, Duration)> {
         let Lock { client, name, ttl } = &self.lock;
         let client = &client.clone().with_timeout(RENEWAL_TIMEOUT);
         let request = &new_request(name, verb.name(), &Object::of("token", &self.token).finish()?)?;
         let attempt = || async move {
             let sent = client.uptime();
-            match Write::new(verb, request).with_stage(stage).send(client, name).await {
-                Ok(line) => Ok((parse::<Claimed>(&line)?.place(), sent)),
-                Err(error) if is_gone(&error) => Ok((Place::Gone, sent)),
+            let write = Write::new(verb, request).with_claims(stage, waiters.to_vec());
+            match write.send(client, name).await {
+                Ok(line) => Ok((Some(parse::<Claimed>(&line)?), sent)),
+                Err(error) if is_gone(&error) => Ok((None, sent)),
                 Err(error) => Err(error),
             }
         };
@@ -403,6 +452,13 @@ impl fmt::Debug for Lease {
             .field("name", &self.lock.name)
             .field("token", &self.token)
             .finish_non_exhaustive()
+    }
+}
+
+fn extend(until: &Until, to: Duration) {
+    // A release in between is final.
+    if let Some(until) = &mut *lock(until) {
+        *until = to.max(*until);
     }
 }
 

@@ -47,6 +47,7 @@ pub(super) struct Router {
     pub(super) scope: Scope,
     pub(super) clock: LocalNode,
     routes: Mutex<BTreeMap<Target, Arc<Route>>>,
+    pub(super) lock_waiters: super::lock::Waiters,
 }
 
 /// The name of a function, and the only node to call it on.
@@ -80,7 +81,12 @@ struct State {
 impl Router {
     pub(super) fn new(scope: Scope) -> Self {
         let clock = scope.network.local().clone();
-        Self { scope, clock, routes: Mutex::default() }
+        Self {
+            scope,
+            clock,
+            routes: Mutex::default(),
+            lock_waiters: super::lock::Waiters::default(),
+        }
     }
 
     /// Returns the route for an attempt, or `None` if no node could have the key `once`.

@@ -94,20 +94,22 @@ impl<'a> Write<'a> {
 
     /// Gives the write an id, so that it can be repeated (JSON-39).
     pub(super) fn with_id(self, id: WriteId) -> Self {
-        self.with_header(Some(id), None)
+        self.with_header(WriteHeader { id: Some(id), ..WriteHeader::default() })
     }
 
-    /// Makes a `renew` or `unlock` that of a provisional claim.
-    pub(super) fn with_stage(self, stage: Option<Stage>) -> Self {
-        if stage.is_some() { self.with_header(None, stage) } else { self }
+    /// Makes a `renew` or `unlock` that of a provisional claim, or of further waiters.
+    pub(super) fn with_claims(self, stage: Option<Stage>, waiters: Vec<u64>) -> Self {
+        if stage.is_none() && waiters.is_empty() {
+            return self;
+        }
+        self.with_header(WriteHeader { stage, waiters, ..WriteHeader::default() })
     }
 
-    fn with_header(self, id: Option<WriteId>, stage: Option<Stage>) -> Self {
+    fn with_header(self, header: WriteHeader) -> Self {
         if self.effect == Effect::None {
             return self;
         }
-        let header =
-            WriteHeader { operation: self.request.operation.clone(), id, stage, token: None };
+        let header = WriteHeader { operation: self.request.operation.clone(), ..header };
         let is_patient = self.request.arguments.len() > QUICK_WRITE_BYTES;
         Self { effect: Effect::Once, is_patient, role: Role::WithHeader(header), ..self }
     }
@@ -135,7 +137,7 @@ impl<'a> Write<'a> {
             } else if self.once.is_some() && client.token().is_some() {
                 let operation = request.operation;
                 let header =
-                    WriteHeader { operation, id: None, stage: None, token: client.token() };
+                    WriteHeader { operation, token: client.token(), ..WriteHeader::default() };
                 request.operation = header.to_operation();
             }
             let request = || self.with_time(request, until.saturating_sub(client.uptime()), tag);

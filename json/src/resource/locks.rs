@@ -75,7 +75,7 @@ fn any_write(claims: ClientClaims, verb: LockWrite, request: &Request<'_>) -> Re
                 Some(Stage::Grant { ttl_ms }) => Some(checked(Duration::from_millis(ttl_ms))?),
                 _ => None,
             };
-            renew(claims, arguments.required("token")?, ttl).boxed()
+            renew(claims, arguments.required("token")?, ttl, request.waiters.clone()).boxed()
         }
         LockWrite::Unlock => unlock(claims, arguments.required("token")?, request.stage).boxed(),
     })
@@ -140,10 +140,20 @@ fn claimed(claim: &ClientClaim, is_waiting: bool) -> Result<String> {
     Object::of("token", &claim.token()).with_some("waiting", is_waiting.then_some(true)).finish()
 }
 
-async fn renew(claims: ClientClaims, token: u64, granted_ttl: Option<Duration>) -> Result<String> {
+async fn renew(
+    claims: ClientClaims,
+    token: u64,
+    granted_ttl: Option<Duration>,
+    waiters: Vec<u64>,
+) -> Result<String> {
     let claim = find(&claims, token).await?;
-    let renewal = granted_ttl.map_or_else(|| claim.renew(), |ttl| claim.grant(ttl));
+    let others = Vec::from_iter(waiters.iter().take(WAITERS).filter_map(|it| claims.find(*it)));
+    let renewal = granted_ttl.map_or_else(|| claim.renew(&others), |ttl| claim.grant(ttl));
     let line = held(renewal.await.map_err(write_error)?)?;
+    // LOCK-13: a claim that is left out sends its own renewal, and so learns what has become of it.
+    let renewed =
+        Vec::from_iter(others.iter().filter(|it| it.is_waiting()).map(ClientClaim::token));
+    let line = line.with_some("renewed", (!renewed.is_empty()).then_some(renewed));
     line.with_some("waiting", (!claim.is_first()).then_some(true)).finish()
 }
 
@@ -182,10 +192,15 @@ fn wait(claims: ClientClaims, token: u64) -> Response {
         let lock = claims.lock();
         loop {
             let updated = claims.changed();
+            let moved = claims.find(token).map(|claim| (claim.moved(), claim));
             if lock.version().0.0 >= token && !claims.is_held_before(token) {
                 return Line(Object::default().finish(), None);
             }
-            updated.await;
+            match moved {
+                // Asked after the listener exists, which a claim that has ended would not wake.
+                Some((moved, claim)) if claim.is_waiting() => moved.await,
+                _ => updated.await,
+            }
         }
     });
     Response::following(None, turn.chain(stream::pending()))

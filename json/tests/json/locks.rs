@@ -52,6 +52,54 @@ async fn keeping<T>(lease: &Lease, work: impl Future<Output = T>) -> T {
     }
 }
 
+#[test]
+fn lock_13_the_waiters_of_a_client_share_their_renewals_and_keep_their_places() {
+    const WAITERS: usize = 50;
+    simulate(|[service, tool]| async move {
+        let own = <Store>::new(&service.network, "shop").lock("lock");
+        service.serve(service.api().with("lock", own.clone()));
+        own.when().online().await;
+        let guard = own.lock().await.unwrap();
+        let lock = tool.client().lock("lock").with_ttl(3 * SECOND);
+        let waiters = try_join_all((0..WAITERS).map(|_| async {
+            let lease = lock.acquire().await?;
+            lease.release().await.map(|()| lease.token())
+        }));
+        let holder = async {
+            tool.host.sleep(5 * SECOND).await;
+            let before = own.version().0.0;
+            tool.host.sleep(20 * SECOND).await;
+            let writes = own.version().0.0 - before;
+            assert!(writes < WAITERS as u64, "{writes} writes in 20 s");
+            assert_eq!(own.waiters(), WAITERS);
+            drop(guard);
+            (before, tool.now())
+        };
+        let (tokens, (before, released)) = join(waiters, holder).await;
+        assert!(tokens.unwrap().iter().all(|token| *token <= before), "a waiter lost its place");
+        assert!(tool.now() - released < SECOND, "a waiter was not woken");
+    });
+}
+
+#[test]
+fn lock_13_a_waiter_that_is_dropped_is_not_renewed_by_the_others() {
+    simulate(|[service, tool]| async move {
+        let own = <Store>::new(&service.network, "shop").lock("lock");
+        service.serve(service.api().with("lock", own.clone()));
+        own.when().online().await;
+        let _guard = own.lock().await.unwrap();
+        let lock = tool.client().lock("lock").with_ttl(3 * SECOND);
+        let dropped = async {
+            drop(select(Box::pin(lock.acquire()), Box::pin(tool.host.sleep(5 * SECOND))).await);
+            assert_eq!(own.waiters(), 2);
+            tool.host.sleep(5 * SECOND).await;
+            assert_eq!(own.waiters(), 1);
+        };
+        let ended = select(Box::pin(dropped), Box::pin(lock.acquire())).await;
+        assert!(matches!(ended, Either::Left(_)));
+    });
+}
+
 /// LOCK-06
 #[test]
 fn json_23_clients_and_members_get_the_lock_in_order_with_rising_tokens() {

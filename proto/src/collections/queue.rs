@@ -135,6 +135,7 @@ impl Queue {
         let step = &mut Step { at, expiry };
         let mut answer = Answer::Done;
         self.is_gated |= command.is_gated();
+        self.workers.changed.clear();
         match command {
             Command::Open(name) => _ = self.name.get_or_insert(name),
             Command::Push { jobs, .. } => {
@@ -204,6 +205,13 @@ impl Queue {
         Some(self.jobs.get(id)?.delivery(id))
     }
 
+    /// Returns the workers that got or lost a job by the last command, or that it has stalled or
+    /// removed. A worker may be listed several times.
+    #[must_use]
+    pub fn changed_workers(&self) -> &[WorkerId] {
+        &self.workers.changed
+    }
+
     /// True if this delivery is in progress.
     #[must_use]
     pub fn is_running(&self, receipt: Receipt) -> bool {
@@ -252,15 +260,18 @@ impl Queue {
 
     /// Returns the deliveries of all workers of a process, including those that are leaving.
     pub fn deliveries_to(&self, session: [u8; 8]) -> impl Iterator<Item = Receipt> {
-        self.deliveries_after(session, 0)
+        let own = self.jobs.holders().filter(move |worker| self.is_of(*worker, session));
+        own.flat_map(|worker| self.jobs.held_by(worker, 0)).map(|(token, id)| Receipt { id, token })
     }
 
-    /// Returns those with a token above `after`.
+    /// Returns those with a token above `after`, in the order of their tokens.
     fn deliveries_after(&self, session: [u8; 8], after: u64) -> impl Iterator<Item = Receipt> {
-        let own =
-            self.workers.iter().filter(move |(_, worker)| worker.session.is_derived_from(session));
-        own.flat_map(move |(worker, _)| self.jobs.held_by(worker, after))
-            .map(|(token, id)| Receipt { id, token })
+        let held = self.jobs.held_after(after);
+        held.filter(move |(worker, _)| self.is_of(*worker, session)).map(|(_, receipt)| receipt)
+    }
+
+    fn is_of(&self, worker: WorkerId, session: [u8; 8]) -> bool {
+        self.workers.get(worker).is_some_and(|worker| worker.session.is_derived_from(session))
     }
 
     /// True if the worker is registered, is not leaving, and has missed no deadline since it joined.

@@ -3,8 +3,9 @@
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
+    vec::Vec,
 };
-use core::ops::Bound;
+use core::{iter::successors, ops::Bound};
 
 use serde::{Deserialize, Serialize};
 
@@ -40,13 +41,16 @@ struct Indexes {
     ready_declined: BTreeMap<Box<[WorkerId]>, BTreeSet<JobId>>,
     /// The jobs of each worker, by token.
     held: BTreeMap<(WorkerId, u64), JobId>,
+    /// The same by their token alone.
+    by_token: BTreeMap<u64, (WorkerId, JobId)>,
     dead: BTreeSet<JobId>,
     /// The jobs that are not dead, by order key and by age.
     ordered: BTreeSet<(Blob, JobId)>,
     by_age: BTreeSet<(UnixMillis, JobId)>,
     by_once: BTreeSet<(OnceHash, JobId)>,
-    delayed: u64,
-    running: u64,
+    delayed: BTreeSet<JobId>,
+    blocked: BTreeSet<JobId>,
+    running: BTreeSet<JobId>,
     bytes: u64,
     checksum: Checksum,
 }
@@ -150,6 +154,7 @@ impl Jobs {
         if let Some(first) = self.index.first_with(key)
             && let Some(job) = self.all.get(&first).filter(|job| job.state == State::Waiting)
         {
+            self.index.blocked.remove(&first);
             self.index.insert_ready(first, job);
         }
     }
@@ -166,10 +171,29 @@ impl Jobs {
         sets.filter_map(|(workers, ids)| Some((*ids.first()?, &**workers)))
     }
 
-    /// Returns the jobs above `after` by ascending id, each with its state.
-    pub(super) fn listed(&self, after: JobId) -> impl Iterator<Item = (JobId, &Job, JobState)> {
-        let jobs = self.all.range(Bound::Excluded(&after), Bound::Unbounded);
-        jobs.map(|(id, job)| {
+    /// Returns the jobs above `after` by ascending id, each with its state: all, or those in one state.
+    pub(super) fn listed(
+        &self,
+        wanted: Option<JobState>,
+        after: JobId,
+    ) -> impl Iterator<Item = (JobId, &Job, JobState)> {
+        let sets = match wanted {
+            Some(JobState::Ready) => Vec::from_iter(self.index.ready_sets()),
+            Some(JobState::Delayed) => Vec::from([&self.index.delayed]),
+            Some(JobState::Running) => Vec::from([&self.index.running]),
+            Some(JobState::Dead) => Vec::from([&self.index.dead]),
+            Some(JobState::Blocked) => Vec::from([&self.index.blocked]),
+            None => Vec::new(),
+        };
+        let all =
+            sets.is_empty().then(|| self.all.range(Bound::Excluded(&after), Bound::Unbounded));
+        let next = move |after: JobId| {
+            let later = (Bound::Excluded(after), Bound::Unbounded);
+            let id = sets.iter().filter_map(|set| set.range(later).next()).min()?;
+            Some((id, self.get(*id)?))
+        };
+        let indexed = successors(next(after), move |(id, _)| next(**id));
+        all.into_iter().flatten().chain(indexed).map(|(id, job)| {
             let state = match job.state {
                 State::Delayed => JobState::Delayed,
                 State::Waiting if self.index.is_ready(*id, job) => JobState::Ready,
@@ -204,6 +228,18 @@ impl Jobs {
         self.index.held.range(range).map(|((_, token), id)| (*token, *id))
     }
 
+    /// Returns the deliveries to workers with a token above `after`, without visiting earlier ones.
+    pub(super) fn held_after(&self, after: u64) -> impl Iterator<Item = (WorkerId, Receipt)> {
+        let held = self.index.by_token.range((Bound::Excluded(after), Bound::Unbounded));
+        held.map(|(&token, &(worker, id))| (worker, Receipt { id, token }))
+    }
+
+    /// Returns the workers that hold a job, without visiting the idle ones.
+    pub(super) fn holders(&self) -> impl Iterator<Item = WorkerId> {
+        let first = |from| self.index.held.range((from, Bound::Unbounded)).next().map(|it| it.0.0);
+        successors(first(Bound::Unbounded), move |last| first(Bound::Excluded((*last, u64::MAX))))
+    }
+
     /// Returns the jobs that were pushed with this key after the queue was gated.
     pub(super) fn with_once(&self, once: OnceHash) -> impl Iterator<Item = JobId> {
         self.index.by_once.range((once, JobId(0))..=(once, JobId(u64::MAX))).map(|(_, id)| *id)
@@ -214,12 +250,13 @@ impl Jobs {
     }
 
     pub(super) fn counts(&self) -> Counts {
-        let Indexes { delayed, running, bytes, .. } = self.index;
+        let delayed = self.index.delayed.len() as u64;
+        let running = self.index.running.len() as u64;
         let ready = self.index.ready_sets().map(|set| set.len() as u64).sum();
         let dead = self.index.dead.len() as u64;
-        let blocked = self.all.len() as u64 - ready - delayed - running - dead;
+        let blocked = self.index.blocked.len() as u64;
         let oldest = self.index.by_age.first().map(|(due, _)| *due);
-        Counts { ready, delayed, blocked, running, dead, bytes, oldest }
+        Counts { ready, delayed, blocked, running, dead, bytes: self.index.bytes, oldest }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -287,15 +324,20 @@ impl Indexes {
     fn enter_state(&mut self, id: JobId, job: &Job) {
         self.checksum.add([&job.progress(id), job.reason()]);
         match job.state {
-            State::Delayed => self.delayed += 1,
+            State::Delayed => _ = self.delayed.insert(id),
             State::Waiting => {
                 if self.is_ready(id, job) {
                     self.insert_ready(id, job);
+                } else {
+                    self.blocked.insert(id);
                 }
             }
             State::Running(worker) => {
-                self.running += 1;
-                self.held.extend(worker.map(|worker| ((worker, job.token), id)));
+                self.running.insert(id);
+                if let Some(worker) = worker {
+                    self.held.insert((worker, job.token), id);
+                    self.by_token.insert(job.token, (worker, id));
+                }
             }
             State::Dead(_) => _ = self.dead.insert(id),
         }
@@ -304,12 +346,17 @@ impl Indexes {
     fn leave_state(&mut self, id: JobId, job: &Job) {
         self.checksum.take([&job.progress(id), job.reason()]);
         match job.state {
-            State::Delayed => self.delayed -= 1,
-            State::Waiting => self.remove_ready(id, job),
+            State::Delayed => _ = self.delayed.remove(&id),
+            State::Waiting => {
+                if !self.blocked.remove(&id) {
+                    self.remove_ready(id, job);
+                }
+            }
             State::Running(worker) => {
-                self.running -= 1;
+                self.running.remove(&id);
                 if let Some(worker) = worker {
                     self.held.remove(&(worker, job.token));
+                    self.by_token.remove(&job.token);
                 }
             }
             State::Dead(_) => _ = self.dead.remove(&id),

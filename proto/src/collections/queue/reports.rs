@@ -12,6 +12,12 @@ impl Queue {
         self.jobs.counts()
     }
 
+    /// Counts the [workers](Self::workers), in constant time.
+    #[must_use]
+    pub const fn worker_count(&self) -> u64 {
+        self.workers.staying()
+    }
+
     /// Returns the dead letters by ascending id, each with its last delivery.
     pub fn dead_letters(&self) -> impl Iterator<Item = (Delivery, &Failure)> {
         self.jobs.dead().filter_map(|(id, job)| match &job.state {
@@ -22,9 +28,7 @@ impl Queue {
 
     /// Returns the jobs with an id above `after`, in ascending order: all, or those in one state.
     pub fn list(&self, state: Option<JobState>, after: JobId) -> impl Iterator<Item = Listed> {
-        let jobs = self.jobs.listed(after);
-        let selected = jobs.filter(move |(.., actual)| state.is_none_or(|state| state == *actual));
-        selected.map(|(id, job, state)| Listed {
+        self.jobs.listed(state, after).map(|(id, job, state)| Listed {
             last: job.delivery(id),
             state,
             due: job.due,

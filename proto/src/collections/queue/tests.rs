@@ -62,6 +62,22 @@ fn join(worker: u64, slots: u32, timeout_ms: Option<u64>) -> Command {
     Command::Join { worker: WorkerId(worker), session, slots, timeout_ms }
 }
 
+#[test]
+fn que_60_listings_and_deliveries_visit_no_backlog_and_no_idle_worker() {
+    let mut member = Member::new();
+    let delayed = Command::Push { jobs: vec![NewJob { delay_ms: 9, ..job() }; 3], max_bytes: !0 };
+    member.write(&[push(2, !0), delayed]).expect("admitted");
+    member.write(&Vec::from_iter((0..50).map(|worker| join(worker, 1, None)))).expect("admitted");
+    member.write(&[Command::SetPaused(true), push(500, !0)]).expect("admitted");
+    let jobs = &member.queue.jobs;
+    let visited = |state| jobs.listed(Some(state), JobId(0)).count();
+    let states = [JobState::Running, JobState::Delayed, JobState::Ready, JobState::Dead];
+    assert_eq!(states.map(visited), [2, 3, 500, 0]);
+    assert_eq!(jobs.holders().count(), 2);
+    assert_eq!(jobs.held_after(member.queue.last_token - 1).count(), 1);
+    assert_eq!(member.queue.worker_count(), 50);
+}
+
 fn random_job(rng: &mut Rng) -> NewJob {
     let mut key = |count| rng.chance(400_000).then(|| Blob::from(vec![rng.below(count) as u8]));
     let order_key = key(3);

@@ -1,5 +1,6 @@
 //! The workers of a queue, and the order in which they get jobs.
 
+use alloc::vec::Vec;
 use core::num::NonZeroU8;
 
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,11 @@ pub(super) struct Workers {
     free: SortedSet<(u32, u64, WorkerId)>,
     /// The processes that hold a suspect job.
     with_suspect: SortedSet<Session>,
+    /// The number of workers that are not leaving.
+    staying: u64,
     checksum: Checksum,
+    /// The workers that the last command has changed or removed. Not part of the state.
+    pub(super) changed: Vec<WorkerId>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -64,11 +69,14 @@ impl Workers {
         if worker.holds_suspect {
             self.with_suspect.insert(worker.session);
         }
+        self.staying += u64::from(worker.phase != Phase::Leaving);
         self.all.insert(id, worker);
     }
 
     pub(super) fn remove(&mut self, id: WorkerId) -> Option<Worker> {
         let worker = self.all.remove(&id)?;
+        self.changed.push(id);
+        self.staying -= u64::from(worker.phase != Phase::Leaving);
         self.checksum.take([&worker.numbers(id)]);
         self.free.remove(&(worker.held, worker.last_token, id));
         if worker.holds_suspect {
@@ -102,6 +110,10 @@ impl Workers {
     /// Returns true if the worker's process holds a suspect job.
     pub(super) fn has_suspect(&self, worker: &Worker) -> bool {
         self.with_suspect.contains(&worker.session)
+    }
+
+    pub(super) const fn staying(&self) -> u64 {
+        self.staying
     }
 
     pub(super) const fn digest(&self) -> u64 {
@@ -177,6 +189,7 @@ impl Invariants for Workers {
             assert!(worker.held <= worker.slots, "{id:?} has too many jobs: {worker:?}");
             expected.insert(id, *worker);
         }
+        assert_eq!(self.staying, expected.staying, "workers that are not leaving");
         assert_eq!(self.free, expected.free, "free workers");
         assert_eq!(self.with_suspect, expected.with_suspect, "processes with a suspect job");
         assert_eq!(self.checksum, expected.checksum, "the checksum of the workers");
