@@ -165,24 +165,25 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Decodes one entry.
     fn decode(at: &Self::At, raw: &Self::Raw) -> Result<(Self::Key, Self::Value), Undecodable>;
 
-    /// Returns true if commands must be [prepared](Self::prepare).
+    /// Returns true if all commands and conditions must be [prepared](Self::prepare).
     fn prepares() -> bool {
         false
     }
 
-    /// Gives the keys of a command their stored spellings, and checks its priorities.
-    fn prepare(&self, _: &mut Self::Command) -> Result<(), EncodeError> {
-        Ok(())
-    }
-
-    /// Returns true if the command is conditional on a stored value, as a compare-and-swap is.
+    /// Returns true if the command is conditional on a stored value, and so must be prepared.
     fn compares(_: &Self::Command) -> bool {
         false
     }
 
-    /// Returns the expected values of a compare-and-swap that differ from the stored bytes.
-    fn differences<'a>(&self, _: &'a mut Self::Command) -> Vec<Difference<'a>> {
-        Vec::new()
+    /// Gives the keys of a command their stored spellings, and checks its priorities. Returns the
+    /// expected values that differ from the stored bytes.
+    fn prepare<'a>(&self, _: &'a mut Self::Command) -> Result<Vec<Difference<'a>>, EncodeError> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`prepare`](Self::prepare), for a condition of a transaction.
+    fn prepare_condition<'a>(&self, _: &'a mut Condition) -> Option<Difference<'a>> {
+        None
     }
 
     /// Returns the memory that an encoded value uses, in bytes.

@@ -6,7 +6,7 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
-    internal::{AdminSessions, WriteScope},
+    internal::{AdminSessions, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     PeerId,
@@ -25,13 +25,15 @@ use crate::{
         map::{Entries, Snapshot},
     },
     delete::{DeleteError, delete_bound},
-    key::{EncodeError, encode_key, encode_value},
+    held::Held,
+    key::{Difference, EncodeError, encode_key, encode_value},
     key_order::Order,
     origin::Origin,
     replica::Replica,
-    store_binding::Binding,
+    store_binding::{Binding, Refusal},
     store_machine::StoreMachine,
     store_reader::PartReader,
+    store_typed::Typed,
     write::{Pending, WriteFuture, call, execute, finished, options, unsent, with_input},
 };
 
@@ -172,7 +174,7 @@ impl<C: Content> Handle<C> {
         let binding = Binding::new(
             (group.clone(), origin.writes),
             binding.name(),
-            C::KIND,
+            Typed::of::<C>(),
             origin.types::<C>(),
         );
         let handle = Self::in_store(origin, &group, Arc::new(binding));
@@ -183,7 +185,7 @@ impl<C: Content> Handle<C> {
     /// Opens another collection of a store that is open.
     pub(crate) fn sibling(origin: &Arc<Origin>, group: &Group<StoreMachine>, name: &str) -> Self {
         let store = (group.clone(), origin.writes);
-        let binding = Binding::new(store, StoreId::named(name), C::KIND, C::types());
+        let binding = Binding::new(store, StoreId::named(name), Typed::of::<C>(), C::types());
         Self::in_store(Arc::clone(origin), group, Arc::new(binding))
     }
 
@@ -329,27 +331,59 @@ impl<C: Content> Handle<C> {
         with_input(self.send(command), input, |version, _| Ok(version))
     }
 
-    /// Passes a command through [`Content::prepare`], if its types need that.
+    /// Passes a command through [`Content::prepare`] if it needs that. Returns true instead if the
+    /// write has to be [held](crate::held).
     #[inline]
-    pub(crate) fn prepared(
-        &self,
-        command: Result<C::Command, EncodeError>,
-    ) -> Result<C::Command, EncodeError> {
-        if !C::prepares() {
-            return command;
+    fn prepare_now(&self, command: &mut Result<C::Command, EncodeError>) -> bool {
+        let Ok(unprepared) = command else { return false };
+        let needs_replica = C::prepares() || C::compares(unprepared);
+        let is_held = match &self.location {
+            Location::Standalone(group) => needs_replica && group.must_hold(),
+            Location::Store(group, part, _) => {
+                (needs_replica || !part.is_declared()) && group.must_hold()
+            }
+        };
+        if needs_replica
+            && !is_held
+            && let Err(error) = self.prepare(unprepared)
+        {
+            *command = Err(error);
         }
-        let mut command = command?;
-        self.read(|content| content.prepare(&mut command)).map(|()| command)
+        is_held
     }
 
-    fn send(&self, command: Result<C::Command, EncodeError>) -> impl Pending<Version> + use<C> {
-        let command = self.prepared(command);
+    fn prepare(&self, command: &mut C::Command) -> Result<(), EncodeError> {
+        self.read(|content| content.prepare(command))?.into_iter().for_each(Difference::resolve);
+        Ok(())
+    }
+
+    /// Returns the options for a write to a standalone collection.
+    #[inline]
+    fn options(
+        &self,
+        command: &Result<C::Command, EncodeError>,
+        is_held: bool,
+    ) -> (WriteOptions, Held) {
+        let mut options = options::<C>(command);
+        let Some(command) = command.as_ref().ok().filter(|_| is_held) else {
+            return (options, Held::default());
+        };
+        let this = self.clone();
+        let held =
+            Held::new(command, &mut options, move |it| this.prepare(it).map_err(Refusal::Encoding));
+        (options, held)
+    }
+
+    fn send(&self, mut command: Result<C::Command, EncodeError>) -> impl Pending<Version> + use<C> {
+        let is_held = self.prepare_now(&mut command);
         match &self.location {
             Location::Standalone(group) => {
-                let options = options::<C>(&command);
-                Either::Left(execute(group, self.scope(), command, options))
+                let (options, held) = self.options(&command, is_held);
+                Either::Left(held.explain(execute(group, self.scope(), command, options)))
             }
-            Location::Store(_, part, _) => Either::Right(part.execute::<C>(self.scope(), command)),
+            Location::Store(_, part, _) => {
+                Either::Right(part.execute::<C>(self.scope(), command, is_held))
+            }
         }
     }
 
@@ -420,18 +454,16 @@ impl<C: Content> Handle<C> {
     fn send_call(
         &self,
         scope: &WriteScope,
-        command: Result<C::Command, EncodeError>,
+        mut command: Result<C::Command, EncodeError>,
     ) -> impl Pending<(Version, C::Answer)> + use<C> {
-        let mut command = self.prepared(command);
-        if let Some(command) = command.as_mut().ok().filter(|command| C::compares(command)) {
-            for difference in self.read(|content| content.differences(command)) {
-                difference.resolve();
-            }
-        }
+        let is_held = self.prepare_now(&mut command);
         match &self.location {
-            Location::Standalone(group) => Either::Left(call(group, scope, command)),
+            Location::Standalone(group) => {
+                let (options, held) = self.options(&command, is_held);
+                Either::Left(held.explain(call(group, scope, command, options)))
+            }
             Location::Store(_, part, _) => {
-                Either::Right(part.call::<C>(scope, command).map(|sent| {
+                Either::Right(part.call::<C>(scope, command, is_held).map(|sent| {
                     let (version, answer) = sent?;
                     match answer.as_deref().and_then(C::Answer::decode_or_none) {
                         Some(answer) => Ok((version, answer)),

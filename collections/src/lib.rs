@@ -39,6 +39,7 @@ mod error;
 pub mod eventual;
 mod feed;
 mod handle;
+mod held;
 #[doc(hidden)]
 pub mod internal;
 mod key;
@@ -68,6 +69,7 @@ mod store_handles;
 mod store_machine;
 mod store_reader;
 mod store_transaction;
+mod store_typed;
 mod store_waiters;
 mod subscriptions;
 mod transaction;

@@ -50,13 +50,8 @@ impl RawMap {
 
     /// Returns the bytes with which a value is stored.
     pub fn get(&self, key: &Blob) -> Option<Blob> {
-        let key = self.stored_key(key.clone());
+        let key = self.0.stored_key(key.clone());
         self.0.read_table(|table| table.get(&key).cloned())
-    }
-
-    /// Returns the spelling with which the entry of a key is stored.
-    pub fn stored_key(&self, key: Blob) -> Blob {
-        self.0.stored_key(key)
     }
 
     /// Returns true if the local replica tracks the versions of entries.
@@ -89,7 +84,7 @@ impl RawMap {
         ticks: Ticks,
     ) -> Feed<K, V> {
         let selection = match selection {
-            KeySelection::Key(key) => KeySelection::Key(self.stored_key(key)),
+            KeySelection::Key(key) => KeySelection::Key(self.0.stored_key(key)),
             prefix => prefix,
         };
         let map = self.0.with_scope(self.0.scope().share());

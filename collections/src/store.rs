@@ -28,6 +28,7 @@ use crate::{
     pruning::prune,
     store_binding::Binding,
     store_machine::StoreMachine,
+    store_typed::Typed,
 };
 
 /// Several named collections that share one Raft group.
@@ -256,7 +257,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
                 Arc::strong_count(it) + Arc::weak_count(it) > 1 || it.has_data()
             });
             let (types, group) = (self.origin.types::<C>(), self.group.clone());
-            let binding = Arc::new(Binding::new((group, IS_WRITER), name, C::KIND, types));
+            let binding = Arc::new(Binding::new((group, IS_WRITER), name, Typed::of::<C>(), types));
             bindings.insert(key, Arc::clone(&binding));
             binding
         });

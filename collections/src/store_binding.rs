@@ -25,6 +25,7 @@ use crate::{
     part_id::Part,
     store_handles::{Generation, StoreHandles},
     store_machine::{Command, StoreMachine},
+    store_typed::Typed,
     store_waiters::Subject,
     types::Types,
 };
@@ -40,6 +41,7 @@ pub(crate) struct Binding {
     /// The name for logs.
     label: String,
     types: Types,
+    pub(crate) typed: Typed,
     declaration: Declaration,
     can_change: bool,
     /// The ids under which the collection may be stored without a declaration, most recent types first.
@@ -61,10 +63,10 @@ impl Binding {
     pub(crate) fn new(
         (group, writes): (Group<StoreMachine>, bool),
         (name, label): (StoreId, Option<String>),
-        kind: Kind,
+        typed: Typed,
         types: Types,
     ) -> Self {
-        let part = Part::new(kind, name, types.signature());
+        let part = Part::new(typed.kind, name, types.signature());
         let declaration = Declaration::new(name, &types, part);
         let (handles, generation) = group.read(|machine| {
             (Arc::clone(machine.handles()), machine.handles().generation(declaration.family()))
@@ -83,6 +85,7 @@ impl Binding {
             declaration,
             can_change: types.can_change(),
             types,
+            typed,
             candidates: OnceLock::new(),
             guess: Mutex::new(part),
             bound: OnceLock::new(),
@@ -201,11 +204,8 @@ impl Binding {
     pub(crate) fn write<C: Datum>(&self, command: &C) -> Result<Command, Refusal> {
         let since = self.last_deletion();
         let command = outlined::encode(command).map_err(|error| Refusal::Encoding(error.into()))?;
-        Ok(match self.target()? {
-            (part, None) => Command::Write(part, command),
-            (part, Some(declaration)) => Command::declaring(declaration, part, command),
-        }
-        .since(since))
+        let (part, declaration) = self.target()?;
+        Ok(Command::write(part, declaration, command).since(since))
     }
 
     /// Returns the id to write to, and the type declaration that must accompany the write, if any.
@@ -339,5 +339,6 @@ impl fmt::Debug for Binding {
 pub(crate) enum Refusal {
     Encoding(EncodeError),
     Mismatch(String),
+    TooLarge(usize),
     Deleted,
 }

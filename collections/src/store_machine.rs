@@ -93,7 +93,7 @@ impl Kind {
     }
 }
 
-/// The first byte of the response to [`Command::declaring`], and of a refusal. Neither is an [`Exchanged`].
+/// The first byte of the response to [`Command::answering`], and of a refusal. Neither is an [`Exchanged`].
 pub(crate) const DECLARED: u8 = 0xfe;
 const REFUSED: u8 = 0xff;
 
@@ -128,9 +128,14 @@ impl Command {
         Self::Transact { when: Vec::new(), then, or_else: Vec::new() }
     }
 
-    /// Returns a command that declares a collection's types and writes to it.
-    pub(crate) fn declaring(declaration: Bytes, part: Part, command: Bytes) -> Self {
-        Self::answering(vec![(Part::CATALOG, declaration), (part, command)])
+    /// Returns a command that writes to a collection, and first declares its types if necessary.
+    pub(crate) fn write(part: Part, declaration: Option<Bytes>, command: Bytes) -> Self {
+        match declaration {
+            Some(declaration) => {
+                Self::answering(vec![(Part::CATALOG, declaration), (part, command)])
+            }
+            None => Self::Write(part, command),
+        }
     }
 
     /// Returns a transaction with the response of its last step. The empty `or_else` step never runs;

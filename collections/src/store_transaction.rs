@@ -17,13 +17,15 @@ use mosaik_proto::{
 use crate::{
     Cell, ClientClaim, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step,
     Value, Version,
-    content::{Content, Kind, map::Entries},
+    content::{Content, Kind},
     handle::Handle,
+    held::Held,
     key::{EncodeError, encode_command},
     part_id::Part,
     request_ids::Attempt,
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},
+    store_typed::Targets,
     write::{WriteFuture, is_store_refusal, store_result, unsent, with_input},
 };
 
@@ -71,14 +73,7 @@ impl<K: Key, V: Value> Keyed for Map<K, V, true> {
     type Value = V;
 
     fn condition(&self, condition: &Condition<K, V>) -> Encoded<table::Condition> {
-        let mut condition = condition.encoded(&self.0);
-        if let Ok(condition @ table::Condition::Is(_, Some(_))) = &mut condition {
-            let difference = self.0.read(|entries: &Entries<K, V>| entries.difference(condition));
-            if let Some(difference) = difference {
-                difference.resolve();
-            }
-        }
-        address_to(&self.0, condition)
+        address_to(&self.0, condition.encoded())
     }
 }
 
@@ -87,7 +82,7 @@ impl<T: Key> Keyed for Set<T, true> {
     type Value = ();
 
     fn condition(&self, condition: &Condition<T, ()>) -> Encoded<table::Condition> {
-        address_to(&self.0, condition.encoded(&self.0))
+        address_to(&self.0, condition.encoded())
     }
 }
 
@@ -115,7 +110,7 @@ pub(crate) fn encoded<C: Content>(
     handle: &Handle<C>,
     command: Result<C::Command, EncodeError>,
 ) -> Encoded {
-    address_to(handle, encode_command(handle.prepared(command)))
+    address_to(handle, encode_command(command))
 }
 
 impl<K: Key, V: Value> Transactional for Map<K, V, true> {
@@ -213,16 +208,16 @@ impl Inner {
 
     /// Builds the command. Both branches begin with the type declarations that the store still
     /// lacks.
-    fn command(&self) -> Result<Command, Refusal> {
+    fn command(&self, targets: &mut Targets) -> Result<Command, Refusal> {
         if let Some(why) = &self.error {
             return Err(Refusal::Encoding(why.as_str().into()));
         }
         let since = self.bindings().next().map(|it| it.last_deletion()).unwrap_or_default();
         let mut declarations = Vec::new();
-        let when = addressed(&self.when, &mut declarations)?;
-        let mut then = addressed(&self.then, &mut declarations)?;
-        let mut or_else = addressed(&self.or_else, &mut declarations)?;
-        let source_limits = addressed(&self.confirms, &mut declarations)?;
+        let when = addressed(&self.when, &mut declarations, targets)?;
+        let mut then = addressed(&self.then, &mut declarations, targets)?;
+        let mut or_else = addressed(&self.or_else, &mut declarations, targets)?;
+        let source_limits = addressed(&self.confirms, &mut declarations, targets)?;
         // It takes two steps to confirm and to push.
         let queue_steps = then.iter().filter(|(part, _)| part.kind == Kind::Queue).count();
         if !source_limits.is_empty() && queue_steps > 1 {
@@ -232,6 +227,24 @@ impl Inner {
         then.splice(..0, declarations.iter().cloned());
         or_else.splice(..0, declarations);
         Ok(Command::Transact { when, then, or_else }.since(since))
+    }
+
+    /// Returns the command, which is either prepared or held.
+    fn submission(
+        &self,
+        attempt: Option<&Attempt>,
+        options: &mut WriteOptions,
+    ) -> Result<(Command, Held), Refusal> {
+        let mut targets = Targets::default();
+        let mut command = self.command(&mut targets)?;
+        attempt.inspect(|attempt| attempt.record(&mut command));
+        let held = if self.group.must_hold() {
+            targets.hold(&command, options)
+        } else {
+            targets.prepare(&mut command)?;
+            Held::default()
+        };
+        Ok((command, held))
     }
 
     fn bindings(&self) -> impl Iterator<Item = &Arc<Binding>> {
@@ -244,9 +257,11 @@ impl Inner {
 fn addressed<T: Clone>(
     terms: &[(Arc<Binding>, T)],
     declarations: &mut Vec<(Part, Bytes)>,
+    targets: &mut Targets,
 ) -> Result<Vec<(Part, T)>, Refusal> {
     let address = |(binding, term): &(Arc<Binding>, T)| {
         let (part, declaration) = binding.target()?;
+        targets.add(part, binding);
         let declaration = declaration.map(|declaration| (Part::CATALOG, declaration));
         let new = declaration.filter(|declaration| !declarations.contains(declaration));
         declarations.extend(new);
@@ -349,13 +364,8 @@ impl StoreTransaction {
         // There is no response if one of the collections was deleted.
         options.is_refusal = Some(|response| response.is_none() || is_store_refusal(response));
         let attempt = Attempt::of(&self.0.group);
-        let sent = match self.0.command() {
-            Ok(mut command) => {
-                if let Some(attempt) = &attempt {
-                    attempt.record(&mut command);
-                }
-                self.0.group.call_with(&scope, command, options)
-            }
+        let (sent, held) = match self.0.submission(attempt.as_ref(), &mut options) {
+            Ok((command, held)) => (self.0.group.call_with(&scope, command, options), held),
             Err(refusal) => return unsent(&self.0.group.clone(), &scope, refusal.into_error(self)),
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
@@ -364,7 +374,7 @@ impl StoreTransaction {
             attempt.map_or(Ok(()), |attempt| attempt.on_applied())?;
             store_result(sent, deleted)
         });
-        with_input(pending, self, |(version, answer), this| {
+        with_input(held.explain(pending), self, |(version, answer), this| {
             StoreMachine::check_response(&answer).map_err(|error| error.with_input(this))?;
             match Exchanged::decode(&answer) {
                 Ok(exchanged) => Ok(Exchange { version, exchanged }),

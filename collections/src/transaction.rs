@@ -42,12 +42,9 @@ pub enum Step<K, V> {
 }
 
 impl<K: Key, V: Value> Condition<K, V> {
-    pub(crate) fn encoded(
-        &self,
-        map: &Handle<Entries<K, V>>,
-    ) -> Result<table::Condition, EncodeError> {
+    pub(crate) fn encoded(&self) -> Result<table::Condition, EncodeError> {
         let (Self::Is(key, _) | Self::Present(key) | Self::Absent(key)) = self;
-        let key = map.stored_key(encode_key(key)?);
+        let key = encode_key(key)?;
         Ok(match self {
             Self::Is(_, expected) => table::Condition::Is(key, Some(encode_value(expected)?)),
             Self::Present(_) => table::Condition::Present(key),
@@ -144,7 +141,7 @@ impl<K: Key, V: Value> Transaction<K, V> {
                 .0
                 .when
                 .iter()
-                .map(|condition| condition.encoded(&self.0.map))
+                .map(Condition::encoded)
                 .chain(versions)
                 .collect::<Result<_, _>>()?,
             then: self.0.then.iter().map(step).collect::<Result<_, _>>()?,

@@ -145,7 +145,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         if !self.has_versions() {
             return Err(VersionError::NotEnabled.into());
         }
-        let key = self.stored_key(encode_key(key)?);
+        let key = encode_key(key)?;
         Ok(match expected {
             Some(version) => Condition::Version(key, version.0),
             None => Condition::Is(key, None),

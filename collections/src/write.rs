@@ -16,11 +16,14 @@ use mosaik_driver::{
 use crate::{
     Error, Version,
     content::Content,
+    held::Held,
     key::{EncodeError, encode_command},
+    part_id::Part,
     replica::Replica,
     request_ids::Attempt,
     store_binding::{Binding, Refusal},
     store_machine::{self, DECLARED, StoreMachine},
+    store_typed::Targets,
 };
 
 /// A pending write. Resolves when the write is committed and applied on this node, so that local
@@ -122,8 +125,8 @@ pub(crate) fn call<C: Content>(
     group: &Group<Replica<C>>,
     scope: &WriteScope,
     command: Result<C::Command, EncodeError>,
+    options: WriteOptions,
 ) -> impl Pending<(Version, C::Answer)> + use<C> {
-    let options = options::<C>(&command);
     let sent = match command {
         Ok(command) => group.call_with(scope, command, options),
         Err(why) => return Either::Right(Refusal::Encoding(why).fail(group, scope)),
@@ -155,12 +158,14 @@ impl Binding {
         self: &Arc<Self>,
         scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
+        is_held: bool,
     ) -> impl Pending<(Version, Option<Bytes>)> + use<C> {
         let options = options::<C>(&command);
         self.call_encoded(
             scope,
             encode_command(command),
             options,
+            is_held,
             is_part_refusal::<C>,
             is_declared_refusal::<C>,
         )
@@ -171,21 +176,21 @@ impl Binding {
         scope: &WriteScope,
         command: Result<Bytes, EncodeError>,
         mut options: WriteOptions,
+        is_held: bool,
         is_part_refusal: IsRefusal,
         is_declared_refusal: IsRefusal,
     ) -> impl Pending<(Version, Option<Bytes>)> + use<> {
         let command = command.map_err(Refusal::Encoding);
         let since = self.last_deletion();
-        let (command, declares) = match command.and_then(|it| Ok((it, self.target()?))) {
-            Ok((command, (part, None))) => (store_machine::Command::Write(part, command), None),
-            Ok((command, (part, Some(declaration)))) => (
-                store_machine::Command::declaring(declaration, part, command),
-                Some(Arc::downgrade(self)),
-            ),
+        let (command, (part, declaration)) = match command.and_then(|it| Ok((it, self.target()?))) {
+            Ok(addressed) => addressed,
             Err(refusal) => return Either::Right(refusal.fail(&self.group, scope)),
         };
+        let declares = declaration.is_some().then(|| Arc::downgrade(self));
+        let command = store_machine::Command::write(part, declaration, command).since(since);
+        let held = is_held.then_some(part);
         if let Some(attempt) = Attempt::of(&self.group) {
-            return Either::Right(self.call_once(attempt, scope, command.since(since), options));
+            return Either::Right(self.call_once(attempt, scope, command, options, held));
         }
         options.is_refusal = match (options.is_refusal, &declares) {
             (Some(_), Some(_)) => Some(is_declared_refusal),
@@ -193,26 +198,42 @@ impl Binding {
             (None, Some(_)) => Some(is_store_refusal),
             (None, None) => None,
         };
+        let held = self.hold(held, &command, &mut options);
         Either::Left(
-            self.response(self.group.call_with(scope, command.since(since), options), declares),
+            held.explain(self.response(self.group.call_with(scope, command, options), declares)),
         )
     }
 
     /// COL-43: sends the command of a request that has an id.
     fn call_once(
-        &self,
+        self: &Arc<Self>,
         attempt: Attempt,
         scope: &WriteScope,
         mut command: store_machine::Command,
-        options: WriteOptions,
+        mut options: WriteOptions,
+        held: Option<Part>,
     ) -> WriteFuture<(), (Version, Option<Bytes>)> {
         if let Some(result) = attempt.take_replay() {
             return Box::pin(async move { Ok(result) });
         }
         attempt.record(&mut command);
+        let held = self.hold(held, &command, &mut options);
         // Its response has the form of a write that declares its types.
         let sent = self.response(self.group.call_with(scope, command, options), Some(Weak::new()));
-        Box::pin(sent.map(move |result| attempt.on_applied().and(result)))
+        Box::pin(held.explain(sent).map(move |result| attempt.on_applied().and(result)))
+    }
+
+    /// Holds a command if there is a `part`, which is the id under which it addresses this collection.
+    fn hold(
+        self: &Arc<Self>,
+        part: Option<Part>,
+        command: &store_machine::Command,
+        options: &mut WriteOptions,
+    ) -> Held {
+        let Some(part) = part else { return Held::default() };
+        let mut targets = Targets::default();
+        targets.add(part, self);
+        targets.hold(command, options)
     }
 
     /// Awaits the response to a command. `declares` is this binding if the command declares its types.
@@ -238,9 +259,10 @@ impl Binding {
         self: &Arc<Self>,
         scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
+        is_held: bool,
     ) -> impl Pending<Version> + use<C> {
-        if !self.is_declared() || Attempt::of(&self.group).is_some() {
-            return Either::Right(self.execute_declaring::<C>(scope, command));
+        if is_held || !self.is_declared() || Attempt::of(&self.group).is_some() {
+            return Either::Right(self.execute_declaring::<C>(scope, command, is_held));
         }
         // A response could only refuse the types, so none is awaited.
         let options = options::<C>(&command);
@@ -264,8 +286,9 @@ impl Binding {
         self: &Arc<Self>,
         scope: &WriteScope,
         command: Result<C::Command, EncodeError>,
+        is_held: bool,
     ) -> WriteFuture<()> {
-        let sent = self.call::<C>(scope, command);
+        let sent = self.call::<C>(scope, command, is_held);
         let this = Arc::downgrade(self);
         Box::pin(async move {
             match sent.await {
@@ -302,6 +325,7 @@ impl Refusal {
         match self {
             Self::Deleted => Error::Deleted(input),
             Self::Encoding(why) => Error::Encoding(input, why),
+            Self::TooLarge(bytes) => Error::TooLarge(input, bytes),
             Self::Mismatch(why) => Error::Unavailable(input, why),
         }
     }

@@ -13,7 +13,7 @@ pub use crate::{
             call::GroupCalls,
             caller::{DroppedWrite, WriteContext, WriteLoad, task_number, thread_number},
             deadline::{ForClient, for_client},
-            write_options::{IsRefusal, WriteOptions},
+            write_options::{IsRefusal, Revised, Revision, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
         member::backup::AdminRestore,

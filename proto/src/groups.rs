@@ -340,6 +340,7 @@ impl GroupsCore {
             | Fact::Layouts { group, .. }
             | Fact::Abandoned { group, .. }
             | Fact::Dropped { group, .. }
+            | Fact::Hold { group, .. }
             | Fact::LogOnDisk { group, .. }
             | Fact::LogRead { group, .. }
             | Fact::LiveSize { group, .. }

@@ -11,7 +11,10 @@ pub use crate::{
     },
     discovery::validate::Verifier,
     eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
-    groups::{commands::last_command, write_history::WriteHistory},
+    groups::{
+        commands::{hold::Hold, last_command},
+        write_history::WriteHistory,
+    },
     links::{
         accept_queue::{AcceptQueue, Turn},
         rtt_monitor::{RttMonitor, RttReport},

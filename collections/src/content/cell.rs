@@ -10,7 +10,7 @@ use mosaik_proto::collections::{
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
     Value,
-    key::Difference,
+    key::{Difference, EncodeError},
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -106,9 +106,11 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
         matches!(command, Command::Exchange { expected: Some(_), .. })
     }
 
-    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
-        let Command::Exchange { expected: Some(expected), .. } = command else { return Vec::new() };
-        Vec::from_iter(Difference::of::<T>(expected, self.register.get()))
+    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
+        let Command::Exchange { expected: Some(expected), .. } = command else {
+            return Ok(Vec::new());
+        };
+        Ok(Vec::from_iter(Difference::of::<T>(expected, self.register.get())))
     }
 
     fn size(raw: &Blob) -> usize {

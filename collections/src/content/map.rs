@@ -90,12 +90,6 @@ impl<K: Key, V: Value> Entries<K, V> {
         }
         Ok(())
     }
-
-    /// Returns the value that a condition expects, if it differs from the stored bytes.
-    pub(crate) fn difference<'a>(&self, condition: &'a mut Condition) -> Option<Difference<'a>> {
-        let Condition::Is(key, Some(expected)) = condition else { return None };
-        Difference::of::<V>(expected, self.table.get(key))
-    }
 }
 
 impl<K: Key, V: Value> Content for Entries<K, V> {
@@ -236,37 +230,39 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         !is_plain::<K>()
     }
 
-    fn prepare(&self, command: &mut Command) -> Result<(), EncodeError> {
+    fn compares(command: &Command) -> bool {
+        let on_value = |condition: &Condition| matches!(condition, Condition::Is(_, Some(_)));
+        matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
+    }
+
+    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
         match command {
             Command::Insert(pairs) => {
                 pairs.iter_mut().try_for_each(|(key, _)| self.by_key.respell_new(key))?;
             }
             Command::Remove(keys) => self.by_key.respell_all(keys),
             Command::Transact { when, then, or_else } => {
-                for condition in when {
-                    if let Condition::Is(key, _)
-                    | Condition::Present(key)
-                    | Condition::Version(key, _) = condition
-                    {
-                        self.by_key.respell(key);
-                    }
+                let differences = when.iter_mut().filter_map(|it| self.prepare_condition(it));
+                let differences = differences.collect();
+                if Self::prepares() {
+                    self.respell_steps(then)?;
+                    self.respell_steps(or_else)?;
                 }
-                self.respell_steps(then)?;
-                self.respell_steps(or_else)?;
+                return Ok(differences);
             }
             _ => {}
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
-    fn compares(command: &Command) -> bool {
-        let on_value = |condition: &Condition| matches!(condition, Condition::Is(_, Some(_)));
-        matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
-    }
-
-    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
-        let Command::Transact { when, .. } = command else { return Vec::new() };
-        when.iter_mut().filter_map(|condition| self.difference(condition)).collect()
+    fn prepare_condition<'a>(&self, condition: &'a mut Condition) -> Option<Difference<'a>> {
+        if let Condition::Is(key, _) | Condition::Present(key) | Condition::Version(key, _) =
+            condition
+        {
+            self.by_key.respell(key);
+        }
+        let Condition::Is(key, Some(expected)) = condition else { return None };
+        Difference::of::<V>(expected, self.table.get(key))
     }
 
     fn size(raw: &Blob) -> usize {

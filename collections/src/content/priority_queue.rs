@@ -173,7 +173,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         !is_plain::<K>() || !is_plain::<P>()
     }
 
-    fn prepare(&self, command: &mut Command) -> Result<(), EncodeError> {
+    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
         match command {
             Command::Insert(all) => {
                 self.check(all.iter().map(|it| &it.priority).collect())?;
@@ -183,7 +183,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
                 self.check(vec![priority])?;
                 self.by_key.respell(key);
             }
-            Command::Update(key, _) | Command::Exchange { key, .. } => _ = self.by_key.respell(key),
+            Command::Update(key, _) => _ = self.by_key.respell(key),
+            Command::Exchange { key, expected, .. } => {
+                self.by_key.respell(key);
+                let stored = self.ranking.get(key).map(|(_, value)| value);
+                return Ok(Vec::from_iter(Difference::of::<V>(expected, stored)));
+            }
             Command::Remove(keys) => self.by_key.respell_all(keys),
             Command::RemoveRange(from, to) => {
                 let bounds = [&*from, to].into_iter().filter_map(|bound| match bound {
@@ -194,16 +199,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
             }
             Command::PopMin | Command::PopMax => {}
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
     fn compares(command: &Command) -> bool {
         matches!(command, Command::Exchange { .. })
-    }
-
-    fn differences<'a>(&self, command: &'a mut Command) -> Vec<Difference<'a>> {
-        let Command::Exchange { key, expected, .. } = command else { return Vec::new() };
-        Vec::from_iter(Difference::of::<V>(expected, self.ranking.get(key).map(|(_, value)| value)))
     }
 
     fn size((priority, value): &(Blob, Blob)) -> usize {

@@ -8,7 +8,7 @@ use std::{
 use mosaik_driver::{
     Network,
     groups::{Blocked, GroupKey},
-    internal::eventual::{Failure, Options, Replica, View},
+    internal::eventual::{Failure, Options, PendingWrite, Replica, View},
 };
 use mosaik_proto::{
     collections::Blob,
@@ -139,12 +139,12 @@ impl<K: Key> Handle<K> {
     }
 
     /// Gives the keys of a write their stored spellings.
-    fn prepared(&self, mut write: Write) -> Result<Write, EncodeError> {
+    fn prepare(&self, write: &mut Write) -> Result<(), EncodeError> {
         let prepare = |index: &KeyIndex<K, ()>| {
-            if let Write::Remove(key) = &write {
-                write = Write::RemoveMany(vec![key.clone()]);
+            if let Write::Remove(key) = write {
+                *write = Write::RemoveMany(vec![key.clone()]);
             }
-            match &mut write {
+            match write {
                 Write::Insert(key, _) => index.respell_new(key)?,
                 Write::Extend(all) => {
                     all.iter_mut().try_for_each(|(key, _)| index.respell_new(key))?
@@ -154,7 +154,18 @@ impl<K: Key> Handle<K> {
             }
             Ok(())
         };
-        self.index(prepare).unwrap_or(Ok(())).map(|()| write)
+        self.index(prepare).unwrap_or(Ok(()))
+    }
+
+    fn submit(&self, mut write: Write) -> Result<PendingWrite, EncodeError> {
+        let is_held = self.keys.is_some() && self.replica.must_hold();
+        self.prepare(&mut write)?;
+        if !is_held {
+            return Ok(self.replica.write(write));
+        }
+        let this = self.clone();
+        // The keys have passed once, so only their spellings can change.
+        Ok(self.replica.write_held(write, move |write| drop(this.prepare(write))))
     }
 
     /// Fails if the content is missing because this replica cannot serve it, or is not loaded.
@@ -187,9 +198,8 @@ impl<K: Key> Handle<K> {
         input: T,
         write: Result<Write, EncodeError>,
     ) -> WriteFuture<T> {
-        match write.and_then(|write| self.prepared(write)) {
-            Ok(write) => {
-                let pending = self.replica.write(write);
+        match write.and_then(|write| self.submit(write)) {
+            Ok(pending) => {
                 Box::pin(async move { pending.await.map_err(|failure| error(failure, input)) })
             }
             Err(why) => {

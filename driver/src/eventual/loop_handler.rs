@@ -308,7 +308,7 @@ impl Running {
     fn start(member: Arc<Member>, registry: &Registry) -> Self {
         member.watch_memory();
         member.charge_tail();
-        member.start_store(&registry.shared.background, &registry.shared.repairs);
+        member.start_store(&registry.shared.repairs);
         Self {
             phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },
             metrics: Metrics::new(

@@ -49,6 +49,7 @@ pub(super) struct Member {
     pub(super) writes: Arc<WriteQueue>,
     /// The budget of the replica's conditions and writes.
     pub(super) budget: Arc<Budget>,
+    pub(super) background: Background,
     view: RwLock<View>,
     /// Fires after each change of the view.
     changed: Watched<()>,
@@ -138,6 +139,7 @@ impl Member {
             budget: Budget::shared(&shared.monitor),
             _title: HeldTitle::new(settings.id, settings.title()),
             settings,
+            background: shared.background.clone(),
             view: RwLock::default(),
             changed: Watched::default(),
             log: Mutex::new(log),
@@ -237,7 +239,7 @@ impl Member {
     }
 
     /// Starts loading the store, if the member has one.
-    pub(super) fn start_store(&self, background: &Background, repairs: &Arc<Repairs>) {
+    pub(super) fn start_store(&self, repairs: &Arc<Repairs>) {
         let Some(log) = lock(&self.log).take() else { return };
         // The queue holds the subscription, which must not keep it alive.
         let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
@@ -259,8 +261,9 @@ impl Member {
             writes.notify();
         };
         let registration = Registration::new(repairs, self.settings.id, &*log);
-        self.store
-            .get_or_init(|| Store::start(self.title(), log, registration, background, report));
+        self.store.get_or_init(|| {
+            Store::start(self.title(), log, registration, &self.background, report)
+        });
     }
 
     /// EVT-45: stores a snapshot, and waits until it has replaced the log.

@@ -91,6 +91,31 @@ impl Replica {
         PendingWrite::new(&member.writes, &self.scope, Arc::clone(&member.budget), write, growth)
     }
 
+    /// COL-55: returns true if a write that depends on the content has to be [held](Self::write_held).
+    #[must_use]
+    pub fn must_hold(&self) -> bool {
+        !self.read(|view| view.status.loaded) || self.member().writes.is_held()
+    }
+
+    /// Queues a write. Once the replica is loaded, it and the other queued ones pass through `revise`.
+    pub fn write_held(
+        &self,
+        write: Write,
+        revise: impl Fn(&mut Write) + Send + Sync + 'static,
+    ) -> PendingWrite {
+        let member = Arc::clone(self.member());
+        let (pending, starts) = member.writes.hold(|| self.write(write));
+        if starts {
+            self.member().background.spawn(async move {
+                let is_settled =
+                    |view: &View| view.status.loaded || view.unavailable.is_some() || view.closed;
+                member.until(|view| is_settled(view).then_some(())).await;
+                member.writes.release(&member.budget, revise).await;
+            });
+        }
+        pending
+    }
+
     /// Returns a guard for a write that failed before it was queued.
     #[must_use]
     pub fn unsent_write(&self) -> UnsentWrite {

@@ -26,6 +26,7 @@ use crate::{
     groups::{Mark, QueueState, WakeBatch, WriteLoad, WriteOrigin, WriteScope},
     runtime::clock::Clock,
     sync::{
+        budget::Budget,
         event_source::{Inbox, Source},
         inbox::Queued,
         watch::lock,
@@ -74,6 +75,8 @@ pub(super) struct WriteQueue {
     pub(super) scope: WriteScope,
     pub(super) space: Arc<Space>,
     state: Mutex<State>,
+    /// Keeps a hold from ending while a write joins it. It is locked before `state`.
+    holding: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -92,6 +95,8 @@ struct State {
     accepted: u64,
     /// The error of every new write, while the replica is unavailable or closed.
     refusal: Option<Failure>,
+    /// True while the event loop takes no batch, because the queued writes have to be revised.
+    is_held: bool,
     woken: WakeBatch,
 }
 
@@ -149,7 +154,15 @@ pub(super) enum Next {
 impl WriteQueue {
     pub(super) fn new(id: GroupId, inbox: Arc<Inbox>, space: Arc<Space>, runtime: Clock) -> Self {
         let scope = WriteScope::root(id, runtime);
-        Self { id, inbox, queued: Queued::default(), scope, space, state: Mutex::default() }
+        Self {
+            id,
+            inbox,
+            queued: Queued::default(),
+            scope,
+            space,
+            state: Mutex::default(),
+            holding: Mutex::default(),
+        }
     }
 
     /// Gives the collection a turn of the event loop.
@@ -200,13 +213,53 @@ impl WriteQueue {
         lock(&self.state).accepted
     }
 
+    /// Holds the writes, with the one that `submit` queues, until the next [`release`](Self::release).
+    /// Also returns true if they were not held before.
+    pub(super) fn hold<R>(&self, submit: impl FnOnce() -> R) -> (R, bool) {
+        let _holding = lock(&self.holding);
+        let was_held = std::mem::replace(&mut lock(&self.state).is_held, true);
+        (submit(), !was_held)
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        lock(&self.state).is_held
+    }
+
+    /// Passes each queued write through `revise`, which runs without the lock, and ends the hold.
+    pub(super) async fn release(&self, budget: &Budget, revise: impl Fn(&mut Write)) {
+        let mut next = 0;
+        while let Some((number, mut write)) = self.next_held(next) {
+            revise(&mut write);
+            // The write is gone if it was refused meanwhile.
+            if let Some((_, queued)) =
+                lock(&self.state).queued_from(number).filter(|it| it.0 == number)
+            {
+                *queued = write;
+            }
+            next = number + 1;
+            budget.proceed().await;
+        }
+        self.notify();
+    }
+
+    /// Returns the first queued write from this number on. Without one, ends the hold.
+    fn next_held(&self, from: u64) -> Option<(u64, Write)> {
+        let _holding = lock(&self.holding);
+        let state = &mut *lock(&self.state);
+        let next = state.queued_from(from).map(|(number, write)| (number, write.clone()));
+        state.is_held = next.is_some();
+        next
+    }
+
     // --- event loop ------------------------------------------------------------------------
 
     /// Takes the next batch for the core.
     pub(super) fn take(&self) -> Next {
         let state = &mut *lock(&self.state);
         let open = match state.queued.front() {
-            Some(batch) if state.in_flight_bytes < IN_FLIGHT_BYTES => batch.writes.len(),
+            Some(batch) if state.in_flight_bytes < IN_FLIGHT_BYTES && !state.is_held => {
+                batch.writes.len()
+            }
             _ => return Next::Nothing,
         };
         if state.queued.len() == 1 && state.woken.expects_more(open) {
@@ -312,6 +365,13 @@ impl WriteQueue {
 }
 
 impl State {
+    fn queued_from(&mut self, from: u64) -> Option<(u64, &mut Write)> {
+        self.queued.iter_mut().find_map(|batch| {
+            let index = from.saturating_sub(batch.outcomes.first);
+            Some((batch.outcomes.first + index, batch.writes.get_mut(index as usize)?))
+        })
+    }
+
     fn push(&mut self, origin: &WriteOrigin, write: Write, bytes: u64) -> Submitted {
         if self.queued.back().is_none_or(|batch| batch.bytes >= BATCH_BYTES) {
             let outcomes = Arc::new(Outcomes { first: self.accepted, ..Outcomes::default() });

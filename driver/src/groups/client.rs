@@ -7,6 +7,7 @@ pub(super) mod current_request;
 pub(crate) mod deadline;
 pub(super) mod encoding;
 pub(super) mod execute;
+mod held;
 mod proposed;
 pub(super) mod query;
 pub(super) mod read_barrier;

@@ -544,6 +544,15 @@ impl<M: StateMachine> Group<M> {
         &self.scope
     }
 
+    /// COL-55: returns true if a write that depends on the replica has to be held.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn must_hold(&self) -> bool {
+        // A write that is made from the replica now would not see the held ones before it.
+        !self.member.published.view.read(View::has_caught_up)
+            || self.member.callers.commands.is_holding()
+    }
+
     /// Like [`execute`](Group::execute), for the write of a collection.
     #[doc(hidden)]
     pub fn execute_with(

@@ -11,7 +11,7 @@ use mosaik_proto::{
     groups::{Blocked, Counter, DeletionClaim, Fact, Input, Notice, Output, Report},
     ids::GroupId,
     internal::{
-        abilities,
+        Hold, abilities,
         known_data::{StoreRole, StoreTag},
         sorted::SortedMap,
     },
@@ -212,7 +212,7 @@ impl LoopHandler {
         // Write step 4, in the event loop. What the core needs to judge the batch goes ahead of it,
         // because the core may propose or refuse it in the same step: the member's role, the spans
         // and the deadlines. Next: `Client::execute` in the core's `groups/commands/client.rs`.
-        if let Message::Input(Input::Execute { data, .. }) = &message {
+        if let Message::Input(Input::Execute { first, data, .. }) = &message {
             turn.emptied =
                 data.len() < BATCH_BYTES as usize && !member.callers.commands.has_waiting();
             // These commands may come from a handle that was opened after `take` checked the role.
@@ -223,6 +223,9 @@ impl LoopHandler {
             turn.first.extend(spans.map(|spans| Event::Groups(Fact::Spans { group, spans })));
             if let Some(deadlines) = member.callers.commands.take_deadlines() {
                 turn.first.push_back(Event::Groups(Fact::Deadlines { group, deadlines }));
+            }
+            if let Some(end) = member.callers.commands.held_from(*first) {
+                turn.first.push_back(Event::Groups(Fact::Hold { group, hold: Hold::Before(end) }));
             }
         }
         match event(member, message) {
@@ -461,9 +464,11 @@ impl LoopHandler {
         self.groups.values().any(|member| member.is_draining())
     }
 
-    /// Returns true if any group has commands waiting for its flow-control window.
+    /// Returns true if any group has commands waiting for its flow-control window, or held ones: a
+    /// member that is leaving never catches up.
     pub(crate) fn has_queued_commands(&self) -> bool {
-        self.groups.values().any(|member| member.callers.commands.has_waiting())
+        let mut queues = self.groups.values().map(|member| &member.callers.commands);
+        queues.any(|queue| queue.has_waiting() || queue.has_held())
     }
 
     /// Closes all groups at shutdown. The future resolves when all stores are closed.

@@ -16,6 +16,7 @@ pub(super) mod control;
 mod deadlines;
 mod deduplication;
 mod dropped;
+pub(crate) mod hold;
 mod pipeline;
 mod reads;
 mod sequence_ranges;
@@ -124,6 +125,10 @@ impl Commands {
     /// Stops sending a command whose caller has left.
     pub(super) fn abandon(&mut self, command: u64) {
         self.calls.client.abandon(command, &mut self.calls.out);
+    }
+
+    pub(super) fn on_hold(&mut self, hold: hold::Hold) {
+        self.calls.client.on_hold(hold);
     }
 
     /// Handles commands whose caller has stopped waiting.

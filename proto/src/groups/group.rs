@@ -233,6 +233,7 @@ impl Group {
             Fact::SetAside { store, .. } => member.on_set_aside(store),
             Fact::Abandoned { command, .. } => member.commands.abandon(command),
             Fact::Dropped { commands, .. } => member.commands.on_dropped(commands),
+            Fact::Hold { hold, .. } => member.commands.on_hold(hold),
             Fact::Layouts { layouts, .. } => member.bonds.add_layouts(layouts),
             Fact::Copied { .. } => member.cluster.on_copied(),
             Fact::BootPending { .. } => member.faults.on_boot_pending(),

@@ -333,6 +333,14 @@ pub enum Fact {
         /// The driver's sequence numbers of the commands.
         commands: Vec<u64>,
     },
+    /// Holds, revises or releases local commands (COL-55).
+    #[doc(hidden)]
+    Hold {
+        /// The id of the group.
+        group: GroupId,
+        /// What to do.
+        hold: super::commands::hold::Hold,
+    },
     /// The id of this run of the node. The driver responds to [`Report::CheckProcess`]. Report this
     /// before joining any group (GRP-140).
     Process(ProcessId),

@@ -6,7 +6,7 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     task::Waker,
 };
@@ -26,7 +26,7 @@ use super::{
     caller::WriteLoad,
     current_request,
     wake_batch::WakeBatch,
-    write_options::WriteOptions,
+    write_options::{Revision, WriteOptions},
     write_scope::{QueueState, UnsentWrite, WriteOrigin, WriteScope},
 };
 use crate::{
@@ -149,6 +149,10 @@ struct State {
     deadlines: VecDeque<(u64, Instant)>,
     /// The number of calls that have taken such writes from `parts`, and may yet record failures.
     completing: u32,
+    /// The held commands before this number are revised.
+    revised: u64,
+    /// True until a task has revised all held commands.
+    is_holding: bool,
     batching: Batching,
     ended: Option<Rejection>,
 }
@@ -175,6 +179,8 @@ pub(crate) struct CommandQueue {
     limit: u64,
     /// True if the state has deadlines. It saves other batches a lock.
     has_deadlines: AtomicBool,
+    /// One past the number of the last held command. It changes while the state is locked.
+    held_end: AtomicU64,
 }
 
 impl CommandQueue {
@@ -187,6 +193,7 @@ impl CommandQueue {
             scope,
             limit: limits::COMMANDS_QUEUED_BYTES,
             has_deadlines: AtomicBool::new(false),
+            held_end: AtomicU64::new(0),
         }
     }
 
@@ -230,6 +237,12 @@ impl CommandQueue {
         let count = state.deadlines.partition_point(|(command, _)| *command < state.taken.0);
         self.has_deadlines.store(count < state.deadlines.len(), Relaxed);
         Some(state.deadlines.drain(..count).collect())
+    }
+
+    /// Returns the end of the held commands, if any of them has this number or a later one.
+    #[inline]
+    pub(crate) fn held_from(&self, first: u64) -> Option<u64> {
+        Some(self.held_end.load(Relaxed)).filter(|end| first < *end)
     }
 
     /// Returns when the event loop should poll again for commands that it delayed.
@@ -408,7 +421,35 @@ impl CommandQueue {
         {
             return Err(Refused::Full);
         }
-        state.push_for_application(call, write).map(|wakes| (self.on_queued(state), wakes))
+        let wakes = state.push_for_application(call, write)?;
+        if call.options.revision.is_some() {
+            self.held_end.store(state.accepted.0, Relaxed);
+        }
+        Ok((self.on_queued(state), wakes))
+    }
+
+    /// Returns true if the caller has to start the task that revises the held commands.
+    pub(super) fn begin_hold(&self) -> bool {
+        !std::mem::replace(&mut lock(&self.state).is_holding, true)
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        lock(&self.state).is_holding
+    }
+
+    /// Takes the next command to revise. Without one, ends the hold and returns the number to release.
+    pub(super) fn next_held(&self) -> Result<(u64, Revision), u64> {
+        let state = &mut *lock(&self.state);
+        let held = state.first_held().map(|(command, revision)| (command, revision.clone()));
+        state.is_holding = held.is_some();
+        state.revised = held.as_ref().map_or(state.accepted.0, |(command, _)| command + 1);
+        held.ok_or(state.revised)
+    }
+
+    /// Returns true if a command that has no outcome is not revised yet.
+    pub(crate) fn has_held(&self) -> bool {
+        let state = lock(&self.state);
+        state.is_holding && state.first_held().is_some()
     }
 
     /// Gives the last command the deadline of the request that has made it, and returns its number.
@@ -503,6 +544,12 @@ impl State {
     /// The memory of the commands that the core has not taken yet.
     const fn queued_bytes(&self) -> u64 {
         self.accepted.1.saturating_sub(self.taken.1) + (self.accepted.0 - self.taken.0) * OVERHEAD
+    }
+
+    fn first_held(&self) -> Option<(u64, &Revision)> {
+        let from = self.parts.partition_point(|part| part.first < self.revised);
+        let mut parts = self.parts.range(from..);
+        parts.find_map(|part| Some((part.first, part.call.as_ref()?.options.revision.as_ref()?)))
     }
 
     const fn for_admission(&self, limit: u64) -> QueueState {

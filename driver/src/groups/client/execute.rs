@@ -15,6 +15,7 @@ use super::{
     caller::WriteLoad,
     command_queue::{CommandQueue, Completion, Proposal, Refused, Until},
     encoding::{Unsendable, prepare},
+    held,
     proposed::ProposedCommands,
     write_options::WriteOptions,
     write_scope::{UnsentWrite, WriteOrigin, WriteScope},
@@ -219,6 +220,7 @@ impl<M: StateMachine> Stage<M> {
         commands: &[M::Command],
     ) -> Self {
         let (queue, tracer) = (&member.callers.commands, &member.callers.tracer);
+        let is_held = options.revision.is_some();
         let call = Proposal::new(commands.len(), until, options, Some(origin));
         let mut first = 0;
         let mut rest = Vec::new();
@@ -238,6 +240,9 @@ impl<M: StateMachine> Stage<M> {
         // error, because the commands before the failed one are queued.
         if wake {
             member.out.notify();
+        }
+        if is_held {
+            held::release_later(member);
         }
         match result {
             Ok(()) => {}

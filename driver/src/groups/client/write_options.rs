@@ -1,14 +1,41 @@
 //! What a collection tells the group about one write, so that no failure goes unseen (GRP-70).
 
+use std::{fmt, sync::Arc};
+
+use bytes::Bytes;
+
 /// Returns true if a response, or the lack of one, means that the command may have been refused.
 pub type IsRefusal = fn(Option<&[u8]>) -> bool;
 
 /// The options of one write of a collection.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct WriteOptions {
     /// Set if the state machine may refuse the command after it was committed.
     pub is_refusal: Option<IsRefusal>,
     /// True for a write of a worker or a lock, such as a confirmation, which is no effect of a job.
     pub of_session: bool,
+    /// Set if the write is held until this member has caught up.
+    pub revision: Option<Revision>,
+}
+
+/// Makes a held command again.
+#[derive(Clone)]
+pub struct Revision(pub Arc<dyn Fn() -> Revised + Send + Sync>);
+
+/// The result of a [`Revision`].
+#[derive(Debug)]
+pub enum Revised {
+    /// The command is sent as it was queued.
+    Unchanged,
+    /// This encoding is sent instead.
+    Changed(Bytes),
+    /// The command is rejected.
+    Refused,
+}
+
+impl fmt::Debug for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Revision")
+    }
 }

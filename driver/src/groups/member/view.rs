@@ -391,6 +391,13 @@ impl View {
         self.is_online() && self.status.tolerates > 0
     }
 
+    /// COL-55: returns true if writes need not wait for the replica. A group that lacks its founders is
+    /// empty, and a member that is behind for memory needs a removal to catch up.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.first_online.is_some() && self.awaits.is_none()
+            || matches!(self.status.blocked, Some(Blocked::Founders | Blocked::MemoryFull))
+    }
+
     /// Returns true if this member can serve writes and linearizable reads.
     pub(crate) fn is_online(&self) -> bool {
         let serves = self.fenced.is_none() && !self.closed && !self.deleted;

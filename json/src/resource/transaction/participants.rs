@@ -68,7 +68,7 @@ impl Participant for Served {
             return Err(arguments.invalid("value", why));
         };
         arguments.only(&["name", "key", "key_text", compared])?;
-        let key = self.map.stored_key((self.codec.key)(arguments)?);
+        let key = (self.codec.key)(arguments)?;
         let served = self.clone();
         if let Some(expected) = (self.codec.expected)(arguments, "value")? {
             return Ok(Box::new(move |transaction, comparisons| {

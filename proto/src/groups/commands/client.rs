@@ -15,12 +15,17 @@
 mod memory;
 mod outcomes;
 
-use alloc::collections::VecDeque;
+use alloc::{collections::VecDeque, vec::Vec};
 use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::{batch::Batch, deadlines::Deadlines, dropped::DroppedCommands};
+use super::{
+    batch::Batch,
+    deadlines::Deadlines,
+    dropped::DroppedCommands,
+    hold::{HeldCommands, Hold},
+};
 use crate::{
     admission::EntryCounter,
     core::Outbox,
@@ -31,6 +36,7 @@ use crate::{
     ids::PeerId,
     limits,
     raft::Term,
+    streams::item,
     support::meter::Meter,
     time::{Instant, earliest},
 };
@@ -122,6 +128,7 @@ pub(super) struct Client {
     window_bytes: u64,
     pub(super) deadlines: Deadlines,
     dropped: DroppedCommands,
+    held: HeldCommands,
     pub(super) entry_counter: Option<EntryCounter>,
 }
 
@@ -152,6 +159,7 @@ impl Client {
             window_bytes: limits::COMMANDS_BYTES,
             deadlines: Deadlines::default(),
             dropped: DroppedCommands::default(),
+            held: HeldCommands::default(),
             entry_counter: None,
         }
     }
@@ -202,8 +210,28 @@ impl Client {
             self.batches.push_back(core::mem::replace(&mut batch, rest));
         }
         self.batches.push_back(batch);
+        self.replace_revised();
         if self.is_behind {
             self.give_up_additions(at, out);
+        }
+    }
+
+    pub(super) fn on_hold(&mut self, hold: Hold) {
+        self.held.handle(hold);
+        self.replace_revised();
+    }
+
+    fn replace_revised(&mut self) {
+        let end = self.batches.back().map_or(0, |last| last.first + u64::from(last.count));
+        while let Some((command, revised)) = self.held.pop_replacement(end) {
+            let Some(at) = self.isolate(command) else { continue };
+            let batch = &mut self.batches[at];
+            debug_assert!(batch.number.is_none(), "a held command was not sent");
+            let mut data = Vec::new();
+            item::append(&mut data, &revised);
+            // The driver has counted the original against the window, which must not shrink for good.
+            self.reported.1 += batch.data.len().saturating_sub(data.len()) as u64;
+            batch.data = data.into();
         }
     }
 
@@ -272,6 +300,7 @@ impl Client {
                 // leader recognizes a duplicate.
                 let number = match batch.number {
                     Some(number) => number,
+                    None if self.held.is_holding() => return None,
                     None => {
                         let in_flight = *next - *unresolved;
                         let most = limits::SESSION_WINDOW.max(u64::from(batch.count));
@@ -498,16 +527,22 @@ impl Client {
 
     /// GRP-159: times out one command, unless it has an outcome. The rest of its batch continues.
     pub(super) fn abandon(&mut self, command: u64, out: &mut Outbox<Output>) {
-        let after = self.batches.partition_point(|batch| batch.first <= command);
-        let Some(mut at) = after.checked_sub(1) else { return };
+        if let Some(at) = self.isolate(command) {
+            self.expire(at, self.timeout_rejection, out);
+        }
+    }
+
+    /// Gives a command that has no outcome a batch of its own, and returns the position of that.
+    fn isolate(&mut self, command: u64) -> Option<usize> {
+        let mut at = self.batches.partition_point(|batch| batch.first <= command).checked_sub(1)?;
         let batch = &self.batches[at];
         let offset = command - batch.first;
         if batch.reported || offset >= u64::from(batch.count) {
-            return;
+            return None;
         }
         at += usize::from(self.split(at, offset as u32));
         self.split(at, 1);
-        self.expire(at, self.timeout_rejection, out);
+        Some(at)
     }
 
     /// Splits the batch at `at` after `count` commands. Returns false if a part would be empty.

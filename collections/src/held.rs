@@ -1,0 +1,59 @@
+//! Holds the writes that depend on what is stored, until the replica has caught up (COL-55).
+
+use std::sync::{Arc, Mutex};
+
+use futures_util::FutureExt as _;
+use mosaik_driver::{
+    Datum,
+    internal::{Revised, Revision, WriteOptions, lock, outlined},
+};
+use mosaik_proto::limits;
+
+use crate::{Error, store_binding::Refusal};
+
+/// The reason why the revision of a held write has refused it. It is `None` for other writes.
+#[derive(Default)]
+pub(crate) struct Held(Option<Arc<Mutex<Option<Refusal>>>>);
+
+impl Held {
+    /// Sets the options of `command` so that it is sent only after it has passed through `prepare`.
+    #[cold]
+    pub(crate) fn new<T: Datum + Clone + Sync>(
+        command: &T,
+        options: &mut WriteOptions,
+        prepare: impl Fn(&mut T) -> Result<(), Refusal> + Send + Sync + 'static,
+    ) -> Self {
+        let queued = command.clone();
+        let revise = move || {
+            let mut command = queued.clone();
+            prepare(&mut command)?;
+            let encode =
+                |it: &T| outlined::encode(it).map_err(|error| Refusal::Encoding(error.into()));
+            let bytes = encode(&command)?;
+            if bytes.len() > limits::COMMAND_BYTES {
+                return Err(Refusal::TooLarge(bytes.len()));
+            }
+            Ok(if bytes == encode(&queued)? { Revised::Unchanged } else { Revised::Changed(bytes) })
+        };
+        let refusal = Arc::new(Mutex::new(None));
+        let held = Self(Some(Arc::clone(&refusal)));
+        options.revision = Some(Revision(Arc::new(move || {
+            revise().unwrap_or_else(|why| {
+                *lock(&refusal) = Some(why);
+                Revised::Refused
+            })
+        })));
+        held
+    }
+
+    /// Gives the outcome of the write the error of its revision. The group knows only that it was not sent.
+    pub(crate) fn explain<A, F: Future<Output = Result<A, Error<()>>>>(
+        self,
+        sent: F,
+    ) -> impl Future<Output = F::Output> + use<A, F> {
+        sent.map(move |outcome| {
+            let refusal = self.0.and_then(|refusal| lock(&refusal).take());
+            refusal.map_or(outcome, |why| Err(why.into_error(())))
+        })
+    }
+}

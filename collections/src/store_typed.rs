@@ -1,0 +1,103 @@
+//! What a store does with the types of a collection, in code that does not know them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mosaik_driver::internal::{WriteOptions, outlined};
+use mosaik_proto::collections::table::v2::Condition;
+
+use crate::{
+    content::{Content, Kind},
+    held::Held,
+    key::{Difference, EncodeError},
+    part_id::Part,
+    store_binding::{Binding, Refusal},
+    store_machine::Command,
+};
+
+/// The functions of one [`Content`] type.
+pub(crate) struct Typed {
+    pub(crate) kind: Kind,
+    prepares: bool,
+    prepare: fn(&Binding, &mut Bytes) -> Result<(), EncodeError>,
+    prepare_condition: fn(&Binding, &mut Condition),
+}
+
+impl Typed {
+    pub(crate) fn of<C: Content>() -> Self {
+        Self {
+            kind: C::KIND,
+            prepares: C::prepares(),
+            prepare: |binding, bytes| {
+                let mut command = outlined::decode::<C::Command>(bytes)?;
+                let differences = read::<C, _>(binding, |content| content.prepare(&mut command))?;
+                differences.into_iter().for_each(Difference::resolve);
+                *bytes = outlined::encode(&command)?;
+                Ok(())
+            },
+            prepare_condition: |binding, condition| {
+                let difference = read::<C, _>(binding, |it| it.prepare_condition(condition));
+                difference.into_iter().for_each(Difference::resolve);
+            },
+        }
+    }
+}
+
+fn read<C: Content, R>(binding: &Binding, f: impl FnOnce(&C) -> R) -> R {
+    binding.group.read(|machine| machine.read(&binding.part(machine), |it| f(it.content())))
+}
+
+/// The collections of a command, each with the id under which the command addresses it.
+#[derive(Default)]
+pub(crate) struct Targets(Vec<(Part, Arc<Binding>)>);
+
+impl Targets {
+    pub(crate) fn add(&mut self, part: Part, binding: &Arc<Binding>) {
+        if self.find(part).is_none() {
+            self.0.push((part, Arc::clone(binding)));
+        }
+    }
+
+    /// Prepares the conditions and steps of a transaction.
+    pub(crate) fn prepare(&self, command: &mut Command) -> Result<(), Refusal> {
+        self.prepare_where(command, |typed| typed.prepares)
+    }
+
+    /// Holds a command. COL-53: only a replica that has caught up knows whether a name has other data.
+    pub(crate) fn hold(self, command: &Command, options: &mut WriteOptions) -> Held {
+        Held::new(command, options, move |command| {
+            let mismatch = self.0.iter().find_map(|(_, binding)| binding.mismatch());
+            mismatch.map_or(Ok(()), |why| Err(Refusal::Mismatch(why)))?;
+            // Unlike a step, a write by itself can have conditions.
+            self.prepare_where(command, |_| true)
+        })
+    }
+
+    fn prepare_where(
+        &self,
+        command: &mut Command,
+        prepares_writes: fn(&Typed) -> bool,
+    ) -> Result<(), Refusal> {
+        let write = |part: Part, bytes: &mut Bytes| match self.find(part) {
+            Some(binding) if prepares_writes(&binding.typed) => {
+                (binding.typed.prepare)(binding, bytes).map_err(Refusal::Encoding)
+            }
+            _ => Ok(()),
+        };
+        match command {
+            Command::Since(_, command) => self.prepare_where(command, prepares_writes),
+            Command::Write(part, bytes) => write(*part, bytes),
+            Command::Transact { when, then, or_else } => {
+                for (part, condition) in when {
+                    self.find(*part).inspect(|it| (it.typed.prepare_condition)(it, condition));
+                }
+                then.iter_mut().chain(or_else).try_for_each(|(part, bytes)| write(*part, bytes))
+            }
+            Command::Delete { .. } | Command::KeepIds(_) | Command::EnableSessions => Ok(()),
+        }
+    }
+
+    fn find(&self, part: Part) -> Option<&Binding> {
+        self.0.iter().find(|(target, _)| *target == part).map(|(_, binding)| &**binding)
+    }
+}
