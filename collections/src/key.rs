@@ -43,9 +43,11 @@ pub(crate) type EncodeError = Box<dyn std::error::Error + Send + Sync>;
 pub fn encode_key<K: Key>(key: &K) -> Result<Blob, EncodeError> {
     match encode_and_check(key)? {
         (bytes, None) => Ok(bytes),
-        (_, Some(error)) => {
-            Err(format!("the key cannot be decoded after encoding: {error}{}", K::ADVICE).into())
-        }
+        (_, Some(error)) => Err(format!(
+            "the key cannot be decoded after encoding: {error}{}",
+            key.encoding_advice()
+        )
+        .into()),
     }
 }
 
@@ -62,7 +64,7 @@ fn encode_and_check<K: Key>(key: &K) -> Result<(Blob, Option<K::DecodeError>), E
         Err(_) if key.encode().is_ok() => {
             return Err("a key cannot contain a map, because maps have no ordered encoding".into());
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(format!("{error}{}", key.encoding_advice()).into()),
     };
     match (!always_decodes::<K>()).then(|| K::decode_ordered(&bytes)) {
         Some(Ok(decoded)) if decoded != *key => {
@@ -105,12 +107,11 @@ pub fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
             Ok(_) => return Ok(bytes.into()),
             Err(error) => format!("the value cannot be decoded after encoding: {error}"),
         },
-        Err(error) if V::ADVICE.is_empty() => return Err(error.into()),
-        Err(error) => format!("the value cannot be encoded so that it is read back: {error}"),
+        Err(error) => format!("the value cannot be encoded: {error}"),
     };
     match value.encode_readable().filter(|bytes| V::decode(bytes).is_ok()) {
         Some(bytes) => Ok(bytes.into()),
-        None => Err(format!("{why}{}", V::ADVICE).into()),
+        None => Err(format!("{why}{}", value.encoding_advice()).into()),
     }
 }
 

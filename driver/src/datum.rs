@@ -10,6 +10,7 @@ mod round_trip;
 mod schema_probe;
 mod serializer_wrapper;
 mod stack_buffer;
+mod trace;
 
 use std::any::{Any, type_name};
 
@@ -25,8 +26,8 @@ pub use self::{canonical::Canonical, cbor::Cbor};
 ///
 /// It is implemented for every `Serialize + DeserializeOwned + Send + 'static` type, using
 /// postcard. That encoding is compact and fast but has no field names, so both ends need the same
-/// type. Values with skipped fields are rejected, and so are a `#[serde(other)]` variant and a variant
-/// that follows a `#[serde(skip)]` one. Use [`Cbor`] for types that evolve, or implement this trait
+/// type. A value is rejected if it writes other fields than it reads, or has a `#[serde(other)]` variant
+/// or one that follows a `#[serde(skip)]` one. Use [`Cbor`] for types that evolve, or implement this trait
 /// by hand for another encoding.
 ///
 /// Encoding and decoding run in the caller's task, not in the event loop.
@@ -152,9 +153,11 @@ pub trait Datum: Sized + Send + 'static {
         None
     }
 
-    /// Advice that is appended to encoding and decoding errors.
+    /// Returns what to append to the error of a value that does not encode, or does not decode again.
     #[doc(hidden)]
-    const ADVICE: &'static str = "";
+    fn encoding_advice(&self) -> String {
+        String::new()
+    }
 }
 
 /// Decodes a part of `buffer` without a copy, if `D` is [`Bytes`] and the encoding is valid.
@@ -192,7 +195,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn encode(&self) -> Result<Bytes, postcard::Error> {
-        stack_buffer::to_bytes(self).or_else(|_| round_trip::encode(self, stack_buffer::to_bytes))
+        stack_buffer::to_bytes(self).or_else(|_| round_trip::encode(self).map_err(|it| it.0))
     }
 
     #[inline]
@@ -215,8 +218,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         let start = into.len();
         stack_buffer::encode(self, into).or_else(|_| {
             into.truncate(start);
-            round_trip::encode(self, stack_buffer::to_bytes)
-                .map(|bytes| into.extend_from_slice(&bytes))
+            round_trip::encode(self).map(|bytes| into.extend_from_slice(&bytes)).map_err(|it| it.0)
         })
     }
 
@@ -240,7 +242,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         Canonical::of(self)
     }
 
-    const ADVICE: &'static str = "; the default encoding does not support `skip_serializing_if`, `flatten`, `untagged`, `tag` or `serde_json::Value`: wrap such types in `Cbor<T>`. It also refuses a `serde(other)` variant and one after a `serde(skip)` variant, which must come last; `Cbor` refuses `Some(None)`, so use an enum for it";
+    fn encoding_advice(&self) -> String {
+        round_trip::encode(self).err().map(|it| format!("; {}", it.1)).unwrap_or_default()
+    }
 }
 
 #[cfg(test)]

@@ -50,21 +50,21 @@ async fn pair<P: Datum, C: Datum>(
     (producer, consumer)
 }
 
-async fn refuses<D: Datum + Debug>(item: D) {
+async fn refuses<D: Datum + Debug>(item: D, cause: &str) {
     let [n0, n1] = nodes().await;
     let (producer, _consumer) = pair::<D, D>(&n0, &n1).await;
     let error = producer.send(item).await.expect_err("the value cannot be decoded");
     let (words, back) = (error.to_string(), error.into_inner());
-    assert!(words.contains("Cbor<T>") && words.contains("skip_serializing_if"), "{words}");
+    assert!(words.contains("Cbor<T>") && words.contains(cause), "{words}");
     assert!(back.is_some());
 }
 
 #[tokio::test]
 async fn undecodable_values_are_refused() {
-    refuses(Skips { a: None, b: 1, c: vec![] }).await;
+    refuses(Skips { a: None, b: 1, c: vec![] }, "skip_serializing_if").await;
     // Without its first field this value would decode as another one.
-    refuses(Skips { a: None, b: 1, c: vec![9, 0] }).await;
-    refuses(serde_json::json!({ "a": 1 })).await;
+    refuses(Skips { a: None, b: 1, c: vec![9, 0] }, "skip_serializing_if").await;
+    refuses(serde_json::json!({ "a": 1 }), "serde_json::Value").await;
 }
 
 /// An encoding error is returned without waiting for a consumer.

@@ -14,9 +14,9 @@ use serde::{
 };
 
 use super::{
-    round_trip, schema_probe,
+    schema_probe,
     serializer_wrapper::{CBOR, Part, TEXT_FORMS},
-    stack_buffer,
+    stack_buffer, trace,
 };
 
 /// The CBOR tag in front of a value that was written [with text forms](with_text_forms).
@@ -91,7 +91,7 @@ impl<T: Serialize> Serialize for Cbor<T> {
             return self.0.serialize(serializer);
         }
         let mut bytes = Vec::new();
-        let (written, is_doubtful) = round_trip::watch_nulls(|| {
+        let (written, is_doubtful) = trace::watch_nulls(|| {
             if USES_TEXT_FORMS.get() {
                 bytes.extend_from_slice(TEXT_FORMS_TAG);
                 return ciborium::into_writer(&Part::<_, TEXT_FORMS>(&self.0), &mut bytes);

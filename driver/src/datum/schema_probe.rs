@@ -45,28 +45,62 @@ pub(super) fn describe<T: DeserializeOwned>(root: &str, schema: &mut Schema) {
 type Run = fn(&[usize], Option<usize>, Sample) -> Option<Found>;
 
 fn describe_with(root: &str, schema: &mut Schema, run: Run) {
+    walk(root, &|route| run(route, None, Sample::default()), &mut |path, route, found| {
+        let mut shape = found.shape.clone();
+        if found.decodes
+            && let Shape::Fields { names, required } = &mut shape
+        {
+            let needs =
+                |at| run(route, Some(at), Sample::default()).is_some_and(|found| !found.decodes);
+            required.extend((0..names.len()).filter(|at| needs(*at)).map(|at| names[at].clone()));
+        }
+        schema.insert(path.into(), shape)
+    });
+}
+
+/// The names that a type reads outside a `Cbor`, with their aliases.
+#[derive(Default)]
+pub(super) struct ReadNames {
+    pub(super) structs: Vec<Vec<String>>,
+    pub(super) enums: Vec<Vec<String>>,
+}
+
+pub(super) fn names<T: DeserializeOwned>() -> ReadNames {
+    names_with(run::<T>)
+}
+
+fn names_with(run: Run) -> ReadNames {
+    let mut names = ReadNames::default();
+    let find = |route: &[usize]| Sample::all().find_map(|sample| run(route, None, sample));
+    walk("", &find, &mut |_, _, found| {
+        if found.is_struct {
+            names.structs.push(found.children.iter().map(|it| it[".".len()..].into()).collect());
+        } else if let Shape::Enum(variants) = &found.shape {
+            names.enums.push(variants.clone());
+        }
+        true
+    });
+    names
+}
+
+/// Gets the path, the route and the request of a part. Returns false to end a [`walk`].
+type Visit<'a> = dyn FnMut(&str, &[usize], &Found) -> bool + 'a;
+
+/// Visits the parts of a type, breadth first.
+fn walk(root: &str, find: &dyn Fn(&[usize]) -> Option<Found>, visit: &mut Visit<'_>) {
     let mut pending = VecDeque::from([(root.to_owned(), Vec::new(), Vec::new())]);
     for _ in 0..PATHS {
         let Some((path, route, mut outer)) = pending.pop_front() else { return };
-        let Some(Found { mut shape, children, visitor, decodes, .. }) =
-            run(&route, None, Sample::default())
-        else {
-            continue;
-        };
-        if decodes && let Shape::Fields { names, required } = &mut shape {
-            let needs =
-                |at| run(&route, Some(at), Sample::default()).is_some_and(|found| !found.decodes);
-            required.extend((0..names.len()).filter(|at| needs(*at)).map(|at| names[at].clone()));
-        }
-        if !schema.insert(path.clone(), shape) {
+        let Some(found) = find(&route) else { continue };
+        if !visit(&path, &route, &found) {
             return;
         }
         // A recursive type is described once.
-        if outer.contains(&visitor) {
+        if outer.contains(&found.visitor) {
             continue;
         }
-        outer.push(visitor);
-        for (index, child) in children.iter().enumerate() {
+        outer.push(found.visitor);
+        for (index, child) in found.children.iter().enumerate() {
             pending.push_back((
                 format!("{path}{child}"),
                 [&route[..], &[index]].concat(),

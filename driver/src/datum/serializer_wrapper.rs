@@ -10,12 +10,12 @@ use serde::{
     },
 };
 
-use super::round_trip;
+use super::trace::{self, Writing};
 
 /// For postcard, which writes no names. A reader cannot detect an omitted field or a shifted
-/// variant, so this fails on the former and has the latter [checked](round_trip).
+/// variant, so this has structs and variants [checked](super::round_trip).
 pub(super) const PLAIN: u8 = 0;
-/// For CBOR, in which `Some` leaves no trace. This has a `Some(None)` [checked](round_trip).
+/// For CBOR, in which `Some` leaves no trace. This has a `Some(None)` [checked](super::round_trip).
 pub(super) const CBOR: u8 = 1;
 /// Like [`CBOR`], but asks for the text forms of values, such as addresses.
 pub(super) const TEXT_FORMS: u8 = 2;
@@ -27,6 +27,9 @@ pub(super) const UNORDERED: &str = "\0unordered";
 
 /// Wraps a serializer for a value of type `Of`, or one of its compound serializers.
 struct Wrapper<S, Of, const MODE: u8>(S, PhantomData<Of>);
+
+/// Wraps the serializer of named fields, with the slot under which a trace records them.
+struct Fields<S, const MODE: u8>(S, Option<u32>);
 
 /// Wraps a value, so that it and all its parts are serialized with [`Wrapper`].
 pub(super) struct Part<T, const MODE: u8>(pub(super) T);
@@ -42,11 +45,16 @@ impl<S: Serializer, Of, const MODE: u8> Wrapper<S, Of, MODE> {
     /// Returns the index to write for a variant.
     #[inline]
     fn index(index: u32, variant: &'static str) -> Result<u32, S::Error> {
+        Ok(if Self::writing(variant, Some(index))?.is_replaced { u32::MAX } else { index })
+    }
+
+    #[inline]
+    fn writing(name: &'static str, index: Option<u32>) -> Result<Writing, S::Error> {
         if MODE != PLAIN {
-            return Ok(index);
+            return Ok(Writing::default());
         }
-        round_trip::on_variant((type_name::<Of>(), variant, index))
-            .ok_or_else(|| S::Error::custom("the variant is not checked yet"))
+        trace::on_mark(type_name::<Of>(), name, index)
+            .ok_or_else(|| S::Error::custom("the type is not checked yet"))
     }
 }
 
@@ -83,8 +91,8 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
     type SerializeTupleStruct = Wrapper<S::SerializeTupleStruct, (), MODE>;
     type SerializeTupleVariant = Wrapper<S::SerializeTupleVariant, (), MODE>;
     type SerializeMap = Wrapper<S::SerializeMap, (), MODE>;
-    type SerializeStruct = Wrapper<S::SerializeStruct, (), MODE>;
-    type SerializeStructVariant = Wrapper<S::SerializeStructVariant, (), MODE>;
+    type SerializeStruct = Fields<S::SerializeStruct, MODE>;
+    type SerializeStructVariant = Fields<S::SerializeStructVariant, MODE>;
 
     plain! {
         serialize_bool(value: bool);
@@ -116,10 +124,29 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
             name: &'static str, index: u32, variant: &'static str, length: usize
         ) -> SerializeTupleVariant, index of variant;
         serialize_map(length: Option<usize>) -> SerializeMap;
-        serialize_struct(name: &'static str, length: usize) -> SerializeStruct;
-        serialize_struct_variant(
-            name: &'static str, index: u32, variant: &'static str, length: usize
-        ) -> SerializeStructVariant, index of variant;
+    }
+
+    #[inline]
+    fn serialize_struct(
+        self,
+        name: &'static str,
+        length: usize,
+    ) -> Result<Self::SerializeStruct, S::Error> {
+        let Writing { slot, .. } = Self::writing(name, None)?;
+        self.0.serialize_struct(name, length).map(|fields| Fields(fields, slot))
+    }
+
+    #[inline]
+    fn serialize_struct_variant(
+        self,
+        name: &'static str,
+        index: u32,
+        variant: &'static str,
+        length: usize,
+    ) -> Result<Self::SerializeStructVariant, S::Error> {
+        let Writing { slot, is_replaced } = Self::writing(variant, Some(index))?;
+        let index = if is_replaced { u32::MAX } else { index };
+        self.0.serialize_struct_variant(name, index, variant, length).map(|it| Fields(it, slot))
     }
 
     #[inline]
@@ -128,7 +155,7 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
             return self.0.serialize_newtype_variant("", 0, "Some", &Part::<_, MODE>(value));
         }
         if const { MODE != PLAIN } && is_null(value) {
-            round_trip::on_inner_null();
+            trace::on_inner_null();
         }
         self.0.serialize_some(&Part::<_, MODE>(value))
     }
@@ -242,7 +269,7 @@ row! {
 macro_rules! named {
     ($($compound:ident;)*) => {
         $(
-            impl<S: $compound, const MODE: u8> $compound for Wrapper<S, (), MODE> {
+            impl<S: $compound, const MODE: u8> $compound for Fields<S, MODE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
@@ -252,6 +279,9 @@ macro_rules! named {
                     name: &'static str,
                     part: &T,
                 ) -> Result<(), S::Error> {
+                    if let Some(slot) = self.1 {
+                        trace::on_field(slot, name);
+                    }
                     self.0.serialize_field(name, &Part::<_, MODE>(part))
                 }
 
@@ -260,7 +290,8 @@ macro_rules! named {
                     if MODE != PLAIN {
                         return self.0.skip_field(name);
                     }
-                    Err(S::Error::custom(format_args!("the field `{name}` is skipped, which this encoding does not support")))
+                    trace::on_skipped_field(name);
+                    Err(S::Error::custom("a field is skipped"))
                 }
 
                 #[inline]

@@ -71,17 +71,20 @@ impl<M: StateMachine> CommandError<M> {
 
 impl<M: StateMachine> fmt::Display for CommandError<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let advice = |commands: &[M::Command]| {
+            commands.first().map(Datum::encoding_advice).unwrap_or_default()
+        };
         match self {
             Self::Offline(_) => f.write_str("no leader was available within `command_timeout` or the deadline; nothing changed, so it is safe to retry. `status().blocked` and `mosaik groups` show the reason. If most voters are permanently lost, run `mosaik recover` (`admin().recover`) on a survivor"),
             Self::Rejected(_, why) => write!(f, "the command was rejected: {why}; nothing changed"),
             Self::NoCommands => f.write_str("the list of commands is empty"),
             Self::GroupTerminated => f.write_str("this node has left the group or has shut down"),
             Self::MachineFailed(_, why) => write!(f, "this member's state machine has stopped: {why}; nothing changed, so retry on another member"),
-            Self::Encoding(_, error) => {
-                write!(f, "a command could not be encoded: {error}{}", M::Command::ADVICE)
+            Self::Encoding(commands, error) => {
+                write!(f, "a command could not be encoded: {error}{}", advice(commands))
             }
-            Self::Decoding(_, error) => {
-                let advice = M::Command::ADVICE;
+            Self::Decoding(commands, error) => {
+                let advice = advice(commands);
                 write!(f, "a command cannot be decoded from its own encoding: {error}{advice}")
             }
             Self::TooLarge(_, bytes) => {

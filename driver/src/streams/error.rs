@@ -43,8 +43,8 @@ impl<D: Datum> fmt::Display for Error<D> {
                 "the producer is offline because its `online_when` condition is not met; retry \
              later, or use `send`, which waits",
             ),
-            Self::Encoding(_, error) => {
-                write!(f, "the item could not be encoded: {error}{}", D::ADVICE)
+            Self::Encoding(item, error) => {
+                write!(f, "the item could not be encoded: {error}{}", item.encoding_advice())
             }
             Self::TooLarge(_, bytes) => {
                 write!(

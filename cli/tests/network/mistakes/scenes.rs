@@ -163,7 +163,7 @@ pub(super) async fn json_value(host: &Host) -> Scene {
     let _consumer = stock.streams().consume::<serde_json::Value>();
     let producer = till.streams().produce();
     let error = soon(producer.send(serde_json::json!({"price": 1}))).await.expect_err("refused");
-    assert!(error.to_string().contains("wrap such types in `Cbor<T>`"), "{error}");
+    assert!(error.to_string().contains("wrap the type in `Cbor<T>`"), "{error}");
     Scene::empty()
 }
 
