@@ -76,7 +76,9 @@ pub(crate) async fn sync_before_write(admin: &Admin, when: &When) -> Result<(), 
 /// See [`Handle::available`].
 fn available(when: &When, admin: &Admin, version: &dyn Fn() -> Version) -> Result<(), ReadError> {
     let blocked = when.blocked().or_else(|| match &admin.status().blocked {
-        Some(why @ (Blocked::Fenced(_) | Blocked::TooManyGroups)) => Some(why.clone()),
+        Some(why @ (Blocked::Fenced(_) | Blocked::NameTaken | Blocked::TooManyGroups)) => {
+            Some(why.clone())
+        }
         // A store that fails after it was loaded leaves the content readable.
         Some(failed @ Blocked::StoreFailed(_)) if version().is_zero() => Some(failed.clone()),
         _ => None,

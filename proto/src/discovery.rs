@@ -122,6 +122,7 @@ mod sync;
 mod timer;
 mod tombstone;
 mod topology;
+pub(crate) mod used_names;
 pub(crate) mod validate;
 mod zone_only;
 mod zones;

@@ -9,7 +9,7 @@ pub use crate::{
             follow_ups::Steps,
         },
     },
-    discovery::validate::Verifier,
+    discovery::{used_names::UsedName, validate::Verifier},
     eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
     groups::{
         commands::{hold::Hold, last_command},

@@ -133,7 +133,19 @@ impl Mismatch<'_> {
 }
 
 impl Mismatch<'_> {
-    /// Returns true if the text of a failure comes from [`explain`](Mismatch::explain).
+    /// COL-53: formats the error of a collection whose name has data of the type `stored`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn explain_name(opened: &str, stored: &str, place: &dyn fmt::Display) -> String {
+        format!(
+            "{INCOMPATIBLE}: `{opened}` is not created, because its name has data of `{stored}` in \
+             {place}. The data is unchanged. If a type was renamed, use \
+             `CollectionConfig::with_renamed_type`; otherwise migrate to a new name as \
+             docs/guides/changing-types.md describes, or delete the old collection"
+        )
+    }
+
+    /// Returns true if the text of a failure comes from one of these two methods.
     #[doc(hidden)]
     #[must_use]
     pub fn is_explanation(text: &str) -> bool {

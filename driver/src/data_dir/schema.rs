@@ -12,9 +12,9 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     Digest,
-    groups::Schema,
+    groups::{Mismatch, Schema},
     ids::UniqueId,
-    internal::{Housekeeping, LayoutHistory},
+    internal::{Housekeeping, LayoutHistory, UsedName},
     wire,
 };
 use mosaik_storage::internal::{Directory, Scan};
@@ -113,16 +113,22 @@ impl Record {
 }
 
 /// COL-53: explains why a collection is not created beside one of the same name that has data.
-/// Collections of different kinds may share a name, but a set counts as a map.
 pub fn name_conflict(opened: &str, stored: &str, place: &dyn fmt::Display) -> Option<String> {
-    let kind = |name: &str| name.split('<').next().map(|kind| kind.replace("Set", "Map"));
-    (kind(opened) == kind(stored)).then(|| {
-        format!(
-            "`{opened}` is not created, because its name has data of `{stored}` in {place}. The data is \
-             unchanged. If a type was renamed, use `CollectionConfig::with_renamed_type`; otherwise \
-             migrate to a new name as docs/guides/changing-types.md describes, or delete the old collection"
-        )
-    })
+    (kind(opened) == kind(stored)).then(|| Mismatch::explain_name(opened, stored, place))
+}
+
+/// Returns what tells peers that a collection of this type has data. `key` is the id that all groups
+/// of its name share. A kind without type parameters cannot conflict.
+pub(crate) fn used_name(key: &UniqueId, type_name: &str, family: &UniqueId) -> Option<UsedName> {
+    type_name.contains('<').then(|| UsedName::new(key, kind(type_name), family))
+}
+
+/// Collections of different kinds may share a name, but a set counts as a map.
+fn kind(type_name: &str) -> &str {
+    match type_name.split('<').next() {
+        Some("Set") | None => "Map",
+        Some(kind) => kind,
+    }
 }
 
 /// Fails if a new collection of `types` would hide `store`, which has the same key and holds data.

@@ -8,9 +8,9 @@ use std::{
 
 use mosaik_proto::{
     groups::{Blocked, ConsensusConfig, GroupConfig, GroupKey, Rejection},
-    ids::GroupId,
+    ids::{GroupId, UniqueId},
     inspect::Topic,
-    internal::{Housekeeping, LayoutHistory, validators::applies_all},
+    internal::{Housekeeping, LayoutHistory, UsedName, validators::applies_all},
     limits,
     raft::Founders,
     tickets::{TicketValidator, Zone},
@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     data_dir::{
-        schema::Versioned,
+        schema::{Versioned, used_name},
         store_label::{About, Label, StoreKind},
     },
     datum::layout_of,
@@ -213,7 +213,7 @@ impl JoinOptions {
             changing.as_ref().map_or_else(|| former.id(), |it| self.key.group_of(&it.family()));
         let (shared, label) = (&registry.shared, Label::new(&self.key, machine.signature()));
         let layouts = new.layouts.clone().map(|own| CommandLayouts::new(own, self.replaces_layout));
-        let locate = self.locator(registry, id, former, types);
+        let locate = self.locator(registry, id, former, types.clone());
         let (store, store_dir) = self.store.open(registry, label, layouts.as_ref(), locate);
         let initial = InitialState::of(machine, &*sync);
         let founders = self.founders.unwrap_or_else(|| shared.founders.clone());
@@ -226,6 +226,7 @@ impl JoinOptions {
             digests: machine.digest().is_some(),
             restartable: initial.is_known(),
             accepts_loss: self.is_cache || new.holds_only_leases(housekeeping),
+            used_name: public_name(&self.key, self.zone.as_ref(), types.as_deref()),
             timing: preferred_timing(self.timing.clone(), preference),
             max_voters: self.max_voters,
             founders: founders.clone(),
@@ -263,6 +264,16 @@ impl JoinOptions {
         let machine_lock = Arc::clone(&new.typed_lock);
         Start { config, settings, machine_lock, runner, store, zone: self.zone }
     }
+}
+
+/// Returns the name that peers check. A public record must not confirm a guessed name of a zone.
+fn public_name(
+    key: &GroupKey,
+    zone: Option<&Zone>,
+    types: Option<&dyn Versioned>,
+) -> Option<UsedName> {
+    let types = types.filter(|_| zone.is_none())?;
+    used_name(&key.group_of(&UniqueId::zero()), types.name(), &types.family())
 }
 
 /// Lengthens the election timeout of a member that is reluctant to lead.

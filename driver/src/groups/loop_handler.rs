@@ -390,9 +390,15 @@ impl LoopHandler {
             self.diskless_voters.on_output(group, &output);
         }
         if matches!(output, Output::Notice(Notice::StoreLost(_)))
+            && member.settings.layouts.is_some()
             && member.published.view.read(|view| view.refused_log.is_some())
         {
             self.registry.set_flag(abilities::REFUSED_LOG);
+        }
+        if let Output::Status(status) = &output
+            && let Some(name) = member.name_to_list(status)
+        {
+            self.registry.change_stored(|stored| stored.names.insert(group, name) != Some(name));
         }
         if !member.output(output) {
             return;

@@ -22,15 +22,17 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, OnceLock, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use mosaik_proto::{
     PeerId,
-    groups::{Fact, GroupConfig, Input, Notice, Outcome, Output, Rejection, Status, StoreFault},
+    groups::{
+        Fact, GroupConfig, Input, Mismatch, Notice, Outcome, Output, Rejection, Status, StoreFault,
+    },
     ids::GroupId,
-    internal::{LayoutHistory, admission::MemberRoom},
+    internal::{LayoutHistory, UsedName, admission::MemberRoom},
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
     time::Instant,
@@ -65,7 +67,7 @@ use crate::{
     repair::Registration,
     runtime::clock::Clock,
     shared::{Shared, lock_claims::LockClaims},
-    storage::{self, LogStore},
+    storage::{self, LogStore, StoreError},
     sync::watch::lock,
     telemetry::trace::Tracer,
 };
@@ -127,6 +129,8 @@ pub(crate) struct LocalMember {
     pub(super) background: Background,
     pub(super) clock: Clock,
     pub(super) serials: AtomicU64,
+    /// True once this node's record lists the collection's name.
+    is_name_listed: AtomicBool,
 }
 
 impl LocalMember {
@@ -197,6 +201,7 @@ impl LocalMember {
             find_holders: OnceLock::new(),
             deleted_locks: DeletedLocks::default(),
             serials: AtomicU64::new(0),
+            is_name_listed: AtomicBool::new(false),
         }
     }
 
@@ -232,12 +237,28 @@ impl LocalMember {
             let out = Arc::clone(&self.out);
             let published = Arc::clone(&self.published);
             store_reports::open(store, &self.snapshots, move |report| {
-                if let Some(layouts) = &layouts {
-                    layouts.on_report(report, &out, &published);
-                }
+                let storage::Report::Loaded(loaded) = report else { return };
+                let refusal = match loaded {
+                    Err(StoreError::Misplaced(why)) if Mismatch::is_explanation(why) => {
+                        Some(&why[..])
+                    }
+                    _ => None,
+                };
+                published.view.change(|view| view.refused_log = refusal.map(Arc::from));
+                layouts.as_ref().inspect(|layouts| layouts.on_loaded(&out));
             });
         }
         Some(Input::Join(Box::new(config)))
+    }
+
+    pub(crate) const fn used_name(&self) -> Option<UsedName> {
+        self.config.used_name
+    }
+
+    /// COL-53: returns the name to list, the first time that the collection is seen to have commands.
+    pub(crate) fn name_to_list(&self, status: &Status) -> Option<UsedName> {
+        let is_first = || !self.is_name_listed.swap(true, Ordering::Relaxed);
+        self.used_name().filter(|_| !status.committed.is_zero() && is_first())
     }
 
     /// GRP-85: stores the layouts that the log's commands may have, before any later write.
@@ -258,7 +279,7 @@ impl LocalMember {
         self.published.view.read(|view| view.closed)
     }
 
-    fn is_deleted(&self) -> bool {
+    pub(super) fn is_deleted(&self) -> bool {
         self.published.view.read(|view| view.deleted)
     }
 

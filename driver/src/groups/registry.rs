@@ -23,6 +23,7 @@ use mosaik_proto::{
     groups::{Blocked, GroupKey, Rejection},
     ids::GroupId,
     internal::{
+        UsedName,
         known_data::{StoreTag, set_kept_stores},
         sorted::SortedMap,
     },
@@ -169,7 +170,10 @@ impl Registry {
             groups.remove(member.id());
             shared.metrics.groups.set(groups.len() as f64);
             self.change_stored(|stored| {
+                let is_gone = !member.settings.durable || member.is_deleted();
+                let is_unlisted = is_gone && member.used_name().is_some_and(|it| stored.unlist(it));
                 member.settings.durable && stored.on_closed(&member.settings, remains(member))
+                    || is_unlisted
             });
             unlist(&groups, member, shared);
         }
@@ -346,6 +350,8 @@ fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
     if let Err(error) = advertise(&stored.kept()).or_else(|_| advertise(&[StoreTag::UNLISTED])) {
         tracing::warn!(%error, "cannot advertise the groups on this node's disk");
     }
+    // Separately, because a full record can do without these.
+    let _ = shared.edit(|entry| UsedName::list(entry, stored.names.values().copied()));
 }
 
 /// Returns what a member that has left has on its disk.

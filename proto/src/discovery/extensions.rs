@@ -39,6 +39,8 @@ const LOCATION: u8 = 8;
 pub(super) const KEPT_STORES: u8 = 9;
 /// The extension kind that describes one store of a peer that is gone.
 pub(super) const DEPARTED_STORE: u8 = 10;
+/// The extension kind that lists the names of the collections that have data on the node.
+pub(super) const USED_NAMES: u8 = 11;
 /// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
 /// groups fit in its record.
 const GROUP_PREFIX: usize = 5;

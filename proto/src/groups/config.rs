@@ -221,6 +221,9 @@ pub struct GroupConfig {
     /// True if the group holds only leases, or is a cache. It then continues by itself after the death
     /// of most voters (GRP-16) and after a split brain (GRP-14), although that can lose writes.
     pub accepts_loss: bool,
+    /// Set for a collection, which is not bootstrapped beside data of other types (COL-53).
+    #[doc(hidden)]
+    pub used_name: Option<crate::discovery::used_names::UsedName>,
     /// The timeouts and intervals.
     pub timing: ConsensusConfig,
     /// The number of voters that the leader tries to have.
@@ -249,12 +252,18 @@ impl GroupConfig {
             digests: false,
             restartable: false,
             accepts_loss: false,
+            used_name: None,
             timing: ConsensusConfig::default(),
             max_voters: limits::MAX_VOTERS,
             founders: Founders::Anybody,
             require: Predicate::everybody(),
             validators: Vec::new(),
         }
+    }
+
+    /// COL-53: returns true if the name of this collection has data of other types only.
+    pub(super) fn is_name_taken(&self, catalog: &crate::discovery::Catalog) -> bool {
+        self.used_name.is_some_and(|name| name.is_taken(catalog))
     }
 }
 

@@ -259,6 +259,10 @@ pub enum Blocked {
     /// exists, but starts one only with founders.
     #[error("{}", super::Rejection::UnstatedFounders)]
     UnstatedFounders,
+    /// This collection is new, and a node has data of other types under its name. It is created once
+    /// no node has.
+    #[error("{}", super::Rejection::NameTaken)]
+    NameTaken,
     /// A seed or member that this member needs is running, but one of the two nodes refuses the
     /// other, for example because of its secret or ticket. The member resumes once that is fixed.
     #[error("cannot connect to peer {peer}: {}", refusal.advise())]

@@ -75,8 +75,8 @@ pub(super) struct LocalMember {
     pub(super) withdrawn: bool,
     /// The value of the last [`Report::KeptStore`](super::Report::KeptStore).
     pub(super) store_role: Option<StoreRole>,
-    /// GRP-180: true while the last decision lacked only stated founders.
-    needs_founders: bool,
+    /// GRP-180: set while the last decision lacked only stated founders, or a free name.
+    start_refusal: Option<Rejection>,
     /// The abilities that a member needs to apply this replica's log (COL-15, QUE-21).
     pub(super) required: Abilities,
     /// The dirty flags to process before the step ends.
@@ -117,7 +117,7 @@ impl LocalMember {
             retention: Retention::default(),
             withdrawn: false,
             store_role: None,
-            needs_founders: false,
+            start_refusal: None,
             required: Abilities::NONE,
             changes: Changes::BONDS | Changes::CLUSTER,
             replaced_by: None,
@@ -402,8 +402,8 @@ impl LocalMember {
             Some(Rejection::StoreFailed)
         } else if !self.config.can_vote && !self.options.writes_without_vote {
             Some(Rejection::ReadOnly)
-        } else if self.needs_founders {
-            Some(Rejection::UnstatedFounders)
+        } else if self.start_refusal.is_some() {
+            self.start_refusal
         } else {
             (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed)
         };

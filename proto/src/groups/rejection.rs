@@ -95,6 +95,13 @@ pub enum Rejection {
          why` have the details"
     )]
     Awaiting(Awaited),
+    /// The collection is not created; see [`Blocked::NameTaken`](super::Blocked::NameTaken).
+    #[error(
+        "the collection is not created, because a node has data of other types under its name; `mosaik \
+         top` shows them. If a type was renamed, use `CollectionConfig::with_renamed_type`; otherwise \
+         migrate to a new name as docs/guides/changing-types.md describes, or delete the old collection"
+    )]
+    NameTaken,
 }
 
 /// What a group without writes waits for. Its [`Blocked`](super::Blocked) status has the details.

@@ -41,6 +41,9 @@ impl RootCause<'_> {
         match (refused, blocked) {
             (Some((peer, refusal)), _) => Blocked::Refused { peer, refusal },
             (None, Blocked::NoLeader) if self.has_only_non_voters() => Blocked::Alone,
+            (None, Blocked::UnstatedFounders) if self.config.is_name_taken(cx.env.catalog) => {
+                Blocked::NameTaken
+            }
             (None, blocked) => blocked,
         }
     }

@@ -176,6 +176,7 @@ impl Cause {
             Blocked::StoreFailed(StoreFault::Failed(why)) if Mismatch::is_explanation(why) => {
                 Self::OtherType
             }
+            Blocked::NameTaken => Self::OtherType,
             Blocked::StoreFailed(_) | Blocked::StoreStalled => Self::Disk,
             _ => Self::Blocked,
         }

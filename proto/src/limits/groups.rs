@@ -139,6 +139,8 @@ pub(crate) const COMMAND_LAYOUTS: usize = 8;
 pub const GROUPS: usize = 4_096;
 /// The maximum stored groups that a peer record names. They take 2 KiB.
 pub const STORED_GROUPS: usize = 256;
+/// The maximum names of collections that a peer record lists (COL-53). They take 1 KiB.
+pub(crate) const USED_NAMES: usize = 96;
 /// The distinct stores of the peers in its catalog that a node keeps track of.
 pub(crate) const KNOWN_STORES: usize = 4_096;
 /// The stores of departed peers that a node remembers.

@@ -240,6 +240,7 @@ impl GroupState {
                 | Blocked::Copied { .. }
                 | Blocked::OutsideZone
                 | Blocked::UnstatedFounders
+                | Blocked::NameTaken
                 | Blocked::AwaitingMembers(_),
             ) => Condition::Waiting,
             Some(Blocked::Stopped(_)) => Condition::ReadOnly,

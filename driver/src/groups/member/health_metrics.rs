@@ -138,6 +138,7 @@ fn reason(view: &View) -> &'static str {
         | Blocked::DeletedElsewhere { .. } => "no_quorum",
         Blocked::Founders
         | Blocked::UnstatedFounders
+        | Blocked::NameTaken
         | Blocked::AwaitingNetwork
         | Blocked::HistoryAway { .. }
         | Blocked::AwaitingSeeds(_)

@@ -230,7 +230,7 @@ pub(crate) struct View {
     pub(crate) awaits: Option<Index>,
     /// The reason why the state machine serves no reads, if it has failed.
     pub(crate) fenced: Option<Arc<str>>,
-    /// The reason why this program does not open the log, whose commands it would misread (GRP-86).
+    /// The reason why this program does not open the log, whose data is of other types (GRP-83, GRP-86).
     pub(crate) refused_log: Option<Arc<str>>,
     /// True once the node has left the group or shut down.
     pub(crate) closed: bool,
@@ -364,7 +364,7 @@ impl View {
             Some(Blocked::Fenced(why) | Blocked::StoreFailed(StoreFault::Failed(why))) => {
                 Mismatch::is_explanation(why)
             }
-            _ => false,
+            blocked => *blocked == Some(Blocked::NameTaken),
         }
     }
 

@@ -6,10 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{
-    groups::{Fact, Mismatch},
-    internal::LayoutHistory,
-};
+use mosaik_proto::{groups::Fact, internal::LayoutHistory};
 use mosaik_storage::internal::{Owner, Request, kept_files};
 
 use crate::{
@@ -17,8 +14,7 @@ use crate::{
         schema::{self, Record, has_commands},
         store_label::misplaced,
     },
-    groups::member::{outbox::Outbox, view::Published},
-    storage::{Report, StoreError},
+    groups::member::outbox::Outbox,
     sync::watch::lock,
 };
 
@@ -53,13 +49,7 @@ impl CommandLayouts {
     }
 
     /// Passes on the outcome of the check. Runs before the core learns that of opening the store.
-    pub(crate) fn on_report(&self, report: &Report, out: &Outbox, published: &Published) {
-        let Report::Loaded(loaded) = report else { return };
-        let refusal = match loaded {
-            Err(StoreError::Misplaced(why)) if Mismatch::is_explanation(why) => Some(why.as_str()),
-            _ => None,
-        };
-        published.view.change(|view| view.refused_log = refusal.map(Arc::from));
+    pub(crate) fn on_loaded(&self, out: &Outbox) {
         let stored = lock(&self.stored).take();
         if let Some(layouts) = stored {
             out.fact(Fact::Layouts { group: out.group, layouts });

@@ -13,7 +13,7 @@ use mosaik_proto::{
     discovery::{Draft, StoredGroup},
     ids::{GroupId, UniqueId},
     internal::{
-        abilities,
+        UsedName, abilities,
         closed_stores::Summary,
         known_data::{self, KnownStore, StoreTag},
         sorted::{SortedMap, SortedSet},
@@ -25,7 +25,7 @@ use mosaik_storage::internal::{Background, Directory};
 use crate::{
     data_dir::{
         copy_mark, known_stores_file,
-        schema::{Record, has_commands},
+        schema::{Record, has_commands, has_content, used_name},
         store_label::{About, Label, StoreKind, store_id},
         store_removal,
         tombstone_file::StoredTombstones,
@@ -44,6 +44,8 @@ pub(crate) struct StoredGroups {
     /// The items of eventual collections, which get the room that groups leave. At most
     /// [`limits::STORED_GROUPS`].
     eventual: SortedMap<GroupId, StoredGroup>,
+    /// The names of the collections that have data here, also in memory (COL-53).
+    pub(crate) names: SortedMap<GroupId, UsedName>,
     /// The stores that are marked as a reader's copy.
     copies: BTreeSet<GroupId>,
     /// True if the directory had stores at the start that an operator has set aside.
@@ -255,10 +257,19 @@ impl StoredGroups {
         is_new
     }
 
+    /// Stops listing a name, under the id of any version of its types. Returns true if it was listed.
+    pub(crate) fn unlist(&mut self, name: UsedName) -> bool {
+        let before = self.names.len();
+        self.names.retain(|_, listed| *listed != name);
+        self.names.len() < before
+    }
+
     /// Records that a store was removed. Returns true if it was known.
     pub(crate) fn on_removed(&mut self, name: &GroupId) -> bool {
         self.copies.remove(name);
-        self.stores.remove(name).is_some() | self.eventual.remove(name).is_some()
+        self.names.get(name).copied().is_some_and(|used| self.unlist(used))
+            | self.stores.remove(name).is_some()
+            | self.eventual.remove(name).is_some()
     }
 
     /// Handles an unopened store with the key of a group that has none of its own. Returns true if
@@ -309,7 +320,17 @@ impl StoredGroups {
             };
             if found.stores.len() > limits::STORED_GROUPS || is_large(&path) || has_commands(&path)
             {
-                let family = Record::read(&path).map(|record| record.family);
+                let record = Record::read(&path);
+                if let (Some(record), StoredGroup::Id(key)) = (&record, item)
+                    && let Some(used) = used_name(&key, &record.name, &record.family)
+                    && !is_copy
+                    && (found.stores.len() > limits::STORED_GROUPS
+                        || is_large(&path)
+                        || has_content(&path))
+                {
+                    found.names.insert(name, used);
+                }
+                let family = record.map(|record| record.family);
                 let tag = (!is_copy).then(|| match item {
                     StoredGroup::Id(key) => StoreTag::of_key(&key),
                     _ => StoreTag::IN_ZONE,

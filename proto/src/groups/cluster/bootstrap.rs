@@ -58,6 +58,7 @@ impl ClusterState {
         let rechecks = awaits_members
             || view.waits.stores
             || decision.waits_for(Blocker::Network)
+            || decision.waits_for(Blocker::UnstatedFounders)
             || decision.step == Step::Start(Origin::OwnLog);
         let obstacle_ends = cx.shared.obstacles.deadline(timing.dead_voter_timeout, cx.now());
         self.timer.recheck_at =

@@ -76,7 +76,7 @@ impl LocalMember {
             let needed = &mut self.cluster.needed_confirmation;
             needed.follow(self.config.id, &decision, confirmations, &mut cx.shared.reports);
         }
-        self.refuse_without_founders(decision.waits_for(Blocker::UnstatedFounders), cx);
+        self.refuse_to_start(&decision, cx);
         match decision.step {
             Step::Start(Origin::Empty) => self.found(cx),
             Step::Join(lineage, reason) => self.follow(lineage, reason, cx),
@@ -93,13 +93,17 @@ impl LocalMember {
         decision.step == Step::Start(Origin::OwnLog)
     }
 
-    /// GRP-180: fails writes at once while only a change of the settings would let them succeed.
-    fn refuse_without_founders(&mut self, needs_founders: bool, cx: &mut Cx<'_>) {
-        if core::mem::replace(&mut self.needs_founders, needs_founders) == needs_founders {
+    /// GRP-180: fails writes at once while only a change of the program would let them succeed.
+    fn refuse_to_start(&mut self, decision: &Decision, cx: &mut Cx<'_>) {
+        let refusal = decision.waits_for(Blocker::UnstatedFounders).then(|| {
+            let is_taken = self.config.is_name_taken(cx.env.catalog);
+            if is_taken { Rejection::NameTaken } else { Rejection::UnstatedFounders }
+        });
+        if core::mem::replace(&mut self.start_refusal, refusal) == refusal {
             return;
         }
-        if needs_founders {
-            self.fail_pending(Rejection::UnstatedFounders, cx);
+        if let Some(refusal) = refusal {
+            self.fail_pending(refusal, cx);
         }
         self.update_rejection();
         self.changes |= Changes::STATUS;
@@ -126,6 +130,9 @@ impl LocalMember {
         view.waits.seeds |= self.search_obstacle(cx).is_some();
         view.waits.network &= self.options.existing_network;
         view.waits.unstated_founders &= self.options.requires_founders;
+        // COL-53: a name that is taken has the same effect, and only another explanation.
+        view.waits.unstated_founders |=
+            view.own.lineage.is_none() && self.config.is_name_taken(cx.env.catalog);
         (lifecycle::decide(&view), view)
     }
 
