@@ -127,6 +127,11 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// collection.
     fn digest(&self) -> u64;
 
+    /// Returns true if the [`digest`](Self::digest) is 0, in constant time.
+    fn is_empty(&self) -> bool {
+        self.digest() == 0
+    }
+
     /// Panics if the content is inconsistent. A single value cannot be.
     fn check_invariants(&self, _: &Check) {}
 

@@ -166,6 +166,7 @@ trait AnyReplica: Any + Send + Sync {
     fn set_id_floor(&mut self, floor: u64);
     fn holds(&self, condition: &Condition) -> bool;
     fn digest(&self) -> u64;
+    fn is_empty(&self) -> bool;
     fn check_invariants(&self, check: &Check);
     fn bytes(&self) -> u64;
     fn entry_count(&self) -> usize;
@@ -234,6 +235,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn digest(&self) -> u64 {
         self.content().digest()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.content().is_empty()
     }
 
     fn check_invariants(&self, check: &Check) {
@@ -396,7 +401,7 @@ impl StoreMachine {
 
     pub(crate) fn has_data(&self, part: &Part) -> bool {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        parts.get(part).is_some_and(|replica| replica.digest() != 0)
+        parts.get(part).is_some_and(|replica| !replica.is_empty())
     }
 
     /// True if a collection of this kind has data, is not in the catalog and is not open on this node.
@@ -416,7 +421,7 @@ impl StoreMachine {
             (replica as &dyn Any).type_id() == (&*untyped as &dyn Any).type_id()
         };
         let unopened: Vec<_> = (self.parts.read().unwrap_or_else(PoisonError::into_inner).iter())
-            .filter(|(part, it)| !part.is_reserved() && is_untyped(&***it) && it.digest() != 0)
+            .filter(|(part, it)| !part.is_reserved() && is_untyped(&***it) && !it.is_empty())
             .filter(|(_, it)| it.table().and_then(Holder::revoked).is_none())
             .map(|(part, _)| *part)
             .collect();
@@ -509,7 +514,7 @@ impl StoreMachine {
                     *expiry = expiry.restored();
                 }
             }
-            (response, replica.digest() == 0)
+            (response, replica.is_empty())
         });
         self.handles.waiters.wake(Subject::Content(part));
         if is_empty {

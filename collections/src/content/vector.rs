@@ -115,6 +115,10 @@ impl<T: Value> Content for VecContent<T> {
         self.values.digest()
     }
 
+    fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
     fn entries(&self) -> impl Iterator<Item = (u64, Blob)> + Send + use<T> {
         (0..).zip(self.values.clone().into_chunks(VecDeque::clone).flatten())
     }

@@ -166,7 +166,7 @@ impl StoreMachine {
     /// COL-17: drops the replica of a collection that is empty and that no handle reads.
     pub(crate) fn drop_if_unused(&self, part: Part) {
         let is_unused = |replica: &dyn AnyReplica| {
-            replica.digest() == 0
+            replica.is_empty()
                 && !part.is_reserved()
                 && !self.handles.has_reader(&part)
                 && bytes_of(replica) == bytes_of(&*part.kind.untyped(0, self.session))

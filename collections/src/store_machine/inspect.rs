@@ -24,8 +24,7 @@ pub(super) fn fill_topic(machine: &StoreMachine, topic: &mut Topic) {
         }
     });
     let parts = machine.parts.read().unwrap_or_else(PoisonError::into_inner);
-    let in_use =
-        parts.iter().filter(|(part, replica)| !part.is_reserved() && replica.digest() != 0);
+    let in_use = parts.iter().filter(|(part, replica)| !part.is_reserved() && !replica.is_empty());
     topic.queues = in_use.filter_map(|(_, replica)| replica.job_queue()).take(REPORTED).collect();
     topic.collections = all.into_values().collect();
 }
