@@ -76,3 +76,10 @@ pub enum RestoreError {
     #[error("the snapshot is corrupt: its keys are not in ascending order")]
     Order,
 }
+
+/// Returns the sizes of the pages in which an iterator copies entries. They grow, so that a reader
+/// copies at most about twice as many as it takes.
+#[doc(hidden)]
+pub fn page_sizes() -> impl Iterator<Item = usize> {
+    core::iter::successors(Some(2), |size| Some(256.min(size * 2)))
+}

@@ -15,7 +15,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table,
+        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table, page_sizes,
         table::v2::{Command, Condition, Step},
     },
     internal::invariants::{Check, Invariants},
@@ -320,18 +320,18 @@ fn between(
     (from, to): (Bound<Blob>, Bound<Blob>),
 ) -> impl Iterator<Item = (Blob, Blob)> {
     let mut next = Some(from);
-    std::iter::from_fn(move || next_page(&table, &mut next, &to)).flatten()
+    page_sizes().map_while(move |size| next_page(&table, &mut next, &to, size)).flatten()
 }
 
 fn next_page(
     table: &Table,
     next: &mut Option<Bound<Blob>>,
     to: &Bound<Blob>,
+    size: usize,
 ) -> Option<Vec<(Blob, Blob)>> {
-    const PAGE: usize = 256;
-    let entries = table.range(next.take()?, to.clone()).take(PAGE);
+    let entries = table.range(next.take()?, to.clone()).take(size);
     let page: Vec<_> = entries.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let last = page.last().filter(|_| page.len() == PAGE);
+    let last = page.last().filter(|_| page.len() == size);
     *next = last.map(|(key, _)| Bound::Excluded(key.clone()));
     Some(page)
 }

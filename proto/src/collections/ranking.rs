@@ -233,24 +233,25 @@ impl Ranking {
         indexes.filter_map(|index| Some(&self.ranks.nth(index)?.0.0))
     }
 
-    /// Returns all elements in ascending or descending order of priority, in pages of up to 256.
+    /// Returns all elements in ascending or descending order of priority, in pages.
     pub fn into_pages(self, descending: bool) -> impl Iterator<Item = Vec<Ranked>> {
-        const PAGE: usize = 256;
+        let mut sizes = super::page_sizes();
         let mut from = Some(Bound::Unbounded);
         core::iter::from_fn(move || {
             let from_here = from.take()?;
+            let size = sizes.next()?;
             let ranked = |((priority, key), ()): (&(Blob, Blob), &())| {
                 let value = self.get(key).map(|(_, value)| value.clone()).unwrap_or_default();
                 Ranked { priority: priority.clone(), key: key.clone(), value }
             };
             let page: Vec<_> = if descending {
                 let range = self.ranks.range(Bound::Unbounded, from_here.as_ref());
-                range.rev().take(PAGE).map(ranked).collect()
+                range.rev().take(size).map(ranked).collect()
             } else {
                 let range = self.ranks.range(from_here.as_ref(), Bound::Unbounded);
-                range.take(PAGE).map(ranked).collect()
+                range.take(size).map(ranked).collect()
             };
-            let last = page.last().filter(|_| page.len() == PAGE);
+            let last = page.last().filter(|_| page.len() == size);
             from = last.map(|last| Bound::Excluded((last.priority.clone(), last.key.clone())));
             Some(page)
         })
