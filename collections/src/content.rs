@@ -49,7 +49,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     type Raw: Clone + Send + Sync;
     type Value: Send;
     /// The content without its types, which is the same for all collections of a kind.
-    type State: Any;
+    type State: Any + Send;
 
     /// The kind of collection, which is all that a member needs to replicate it without its types.
     const KIND: Kind;

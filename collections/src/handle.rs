@@ -30,10 +30,9 @@ use crate::{
     key_order::Order,
     origin::Origin,
     replica::Replica,
-    store_binding::{Binding, Refusal},
+    store_binding::{Binding, Refusal, Typed},
     store_machine::StoreMachine,
     store_reader::PartReader,
-    store_typed::Typed,
     write::{Pending, WriteFuture, call, execute, finished, options, unsent, with_input},
 };
 
@@ -130,6 +129,7 @@ impl<C: Content> Handle<C> {
         binding.review();
         let when = When::in_store(group.when(), &binding);
         let reader = Arc::new(PartReader::new(Arc::clone(&binding)));
+        binding.build_index();
         Self { peer: origin.peer, location: Location::Store(group, binding, reader), when, origin }
     }
 
@@ -292,6 +292,7 @@ impl<C: Content> Handle<C> {
         let (synced, when) = (sync(&self.admin()), self.when.clone());
         Box::pin(async move {
             let version = synced.await?;
+            when.indexed().await;
             when.blocked().map_or(Ok(version), |why| Err(SyncError::Unavailable(why)))
         })
     }

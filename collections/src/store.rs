@@ -26,9 +26,8 @@ use crate::{
     lock::Settings as LockSettings,
     origin::Origin,
     pruning::prune,
-    store_binding::Binding,
+    store_binding::{Binding, Typed},
     store_machine::StoreMachine,
-    store_typed::Typed,
 };
 
 /// Several named collections that share one Raft group.

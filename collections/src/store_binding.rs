@@ -16,7 +16,12 @@ use mosaik_driver::{
     groups::{Group, GroupFuture, Index},
     internal::{Versioned, name_conflict, outlined},
 };
-use mosaik_proto::{Short, collections::Blob, ids::StoreId, inspect::Collection};
+use mosaik_proto::{
+    Short,
+    collections::{Blob, table::v2::Condition},
+    ids::StoreId,
+    inspect::Collection,
+};
 
 use crate::{
     catalog::{Declaration, Lookup},
@@ -24,8 +29,7 @@ use crate::{
     key::EncodeError,
     part_id::Part,
     store_handles::{Generation, StoreHandles},
-    store_machine::{Command, StoreMachine},
-    store_typed::Typed,
+    store_machine::{Command, StoreMachine, backlog::Ended},
     store_waiters::Subject,
     types::Types,
 };
@@ -158,6 +162,11 @@ impl Binding {
     pub(crate) fn end(&self, at: Index) {
         self.generation.end(at);
         self.handles.waiters.wake(Subject::Name(self.name));
+    }
+
+    /// COL-56: builds the index of the collection's keys, or starts to. Returns a build that runs.
+    pub(crate) fn build_index(&self) -> Option<Ended> {
+        self.typed.convert?(self)
     }
 
     pub(crate) fn has_data(&self) -> bool {
@@ -333,6 +342,16 @@ impl fmt::Debug for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Binding").field("type", &self.types.name()).finish_non_exhaustive()
     }
+}
+
+/// The functions of one type of content. `store_typed` implements them.
+pub(crate) struct Typed {
+    pub(crate) kind: Kind,
+    /// `None` for a kind that has no index.
+    pub(crate) convert: Option<fn(&Binding) -> Option<Ended>>,
+    pub(crate) prepares: bool,
+    pub(crate) prepare: fn(&Binding, &mut Bytes) -> Result<(), EncodeError>,
+    pub(crate) prepare_condition: fn(&Binding, &mut Condition),
 }
 
 /// The reason why a write failed before it was submitted.

@@ -4,6 +4,8 @@
 //! raw bytes, and converts one to its types when the application opens it.
 
 mod admission;
+pub(crate) mod backlog;
+pub(crate) mod conversion;
 mod deletion;
 mod growth;
 mod hidden;
@@ -439,37 +441,6 @@ impl StoreMachine {
         self.read::<Entries<Raw, Raw>, R>(&Part::CATALOG, |it| f(&it.content().table))
     }
 
-    /// Calls `f` with the replica of a collection, converting it to type `C` first if necessary.
-    pub(crate) fn read<C: Content, R>(&self, part: &Part, f: impl FnOnce(&Replica<C>) -> R) -> R {
-        loop {
-            {
-                let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-                let replica = parts.get(part).map(|replica| &**replica as &dyn Any);
-                if let Some(replica) = replica.and_then(|replica| replica.downcast_ref()) {
-                    return f(replica);
-                }
-            }
-            self.open::<C>(*part);
-        }
-    }
-
-    /// Converts the raw replica of a collection to type `C`.
-    fn open<C: Content>(&self, part: Part) {
-        let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
-        let mut typed = Replica::<C>::new(true, self.generation, self.session);
-        if let Some(mut replica) = parts.remove(&part) {
-            let state = replica.state().downcast().expect("a kind has one type of state");
-            typed = typed.with_content(typed.content().with_state(*state));
-            typed.set_recent(replica.take_recent());
-            // Timers and checkpoints are not in the bytes; without them every TTL would start again.
-            if let Some((new, old)) = typed.expiry().zip(replica.expiry()) {
-                new.take_over(old);
-            }
-        }
-        self.journal_start().inspect(|from| typed.start_journal(*from, &self.histories));
-        parts.insert(part, Box::new(typed));
-    }
-
     /// Makes the next upkeep visit a collection, because its state on this node has changed.
     pub(crate) fn make_due(&self, part: Part) {
         self.parts.write().unwrap_or_else(PoisonError::into_inner).make_due(part);
@@ -501,6 +472,7 @@ impl StoreMachine {
             from.inspect(|from| replica.start_journal(*from, &self.histories));
             parts.insert(part, replica);
         }
+        parts.backlog(&part).inspect(|backlog| backlog.push(context.index(), command));
         let (response, is_empty) = parts.change(part, |replica| {
             if let Some(floor) = self.id_floor.value() {
                 replica.set_id_floor(floor);

@@ -4,29 +4,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mosaik_driver::internal::{WriteOptions, outlined};
-use mosaik_proto::collections::table::v2::Condition;
 
 use crate::{
     content::{Content, Kind},
     held::Held,
-    key::{Difference, EncodeError},
+    key::Difference,
     part_id::Part,
-    store_binding::{Binding, Refusal},
-    store_machine::Command,
+    store_binding::{Binding, Refusal, Typed},
+    store_machine::{Command, backlog::Ended, conversion},
 };
-
-/// The functions of one [`Content`] type.
-pub(crate) struct Typed {
-    pub(crate) kind: Kind,
-    prepares: bool,
-    prepare: fn(&Binding, &mut Bytes) -> Result<(), EncodeError>,
-    prepare_condition: fn(&Binding, &mut Condition),
-}
 
 impl Typed {
     pub(crate) fn of<C: Content>() -> Self {
         Self {
             kind: C::KIND,
+            convert: const {
+                if matches!(C::KIND, Kind::Entries | Kind::Ranks) {
+                    Some(convert::<C>)
+                } else {
+                    None
+                }
+            },
             prepares: C::prepares(),
             prepare: |binding, bytes| {
                 let mut command = outlined::decode::<C::Command>(bytes)?;
@@ -41,6 +39,10 @@ impl Typed {
             },
         }
     }
+}
+
+fn convert<C: Content>(binding: &Binding) -> Option<Ended> {
+    conversion::begin::<C>(&binding.group, |machine| binding.part(machine))
 }
 
 fn read<C: Content, R>(binding: &Binding, f: impl FnOnce(&C) -> R) -> R {

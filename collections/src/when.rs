@@ -70,11 +70,20 @@ impl When {
         Box::pin(async move { _ = redefined.await })
     }
 
+    /// COL-56: resolves once a read does not have to build the collection's index.
+    pub(crate) async fn indexed(&self) {
+        let build = self.binding().and_then(|binding| binding.build_index());
+        if let Some(ended) = build {
+            ended.until(|ended| ended.then_some(())).await;
+        }
+    }
+
     /// Waits for `ready`, then stays pending forever if the collection is [blocked](Self::blocked).
     fn if_compatible(&self, ready: GroupFuture<()>) -> GroupFuture<()> {
         let this = self.clone();
         Box::pin(async move {
             ready.await;
+            this.indexed().await;
             if this.blocked().is_some() {
                 pending::<()>().await;
             }

@@ -1,6 +1,10 @@
 //! The replicas of a store, indexed so that a write visits only its own (COL-47).
 
-use std::{ops::Deref, vec::Vec};
+use std::{
+    ops::Deref,
+    sync::{Arc, Weak},
+    vec::Vec,
+};
 
 use mosaik_driver::{
     groups::{Here, Upkeep},
@@ -16,13 +20,15 @@ use mosaik_proto::{
     time::{Instant, TimerQueue, earliest},
 };
 
-use super::{AnyReplica, Command};
+use super::{AnyReplica, Command, backlog::Backlog};
 use crate::part_id::Part;
 
 /// The replicas of a store's collections, their total size, and when each needs upkeep.
 #[derive(Default)]
 pub(super) struct Parts {
     replicas: SortedMap<Part, Box<dyn AnyReplica>>,
+    /// The backlogs of the raw replicas that are being converted.
+    backlogs: SortedMap<Part, Weak<Backlog>>,
     size: ContentSize,
     /// A replica that is due in the next upkeep has the time zero.
     upkeep: TimerQueue<Part>,
@@ -59,7 +65,18 @@ impl Parts {
         let replica = self.replicas.remove(part)?;
         self.size = resized(self.size, size(*part, &*replica), ContentSize::default());
         self.upkeep.cancel(part);
+        self.backlogs.remove(part);
         Some(replica)
+    }
+
+    pub(super) fn backlog(&self, part: &Part) -> Option<Arc<Backlog>> {
+        self.backlogs.get(part)?.upgrade()
+    }
+
+    pub(super) fn begin_backlog(&mut self, part: Part) -> Arc<Backlog> {
+        let backlog = Arc::default();
+        self.backlogs.insert(part, Arc::downgrade(&backlog));
+        backlog
     }
 
     /// Lets `change` write to a replica, which must exist.

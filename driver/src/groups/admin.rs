@@ -342,6 +342,12 @@ impl Admin {
         select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
     }
 
+    /// Runs `work` on a thread that may block.
+    #[doc(hidden)]
+    pub fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        self.member.background.run(work);
+    }
+
     /// Returns a number that this member has not returned before.
     #[doc(hidden)]
     #[must_use]
