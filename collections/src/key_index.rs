@@ -24,7 +24,7 @@ use crate::{
     key_order::{Keys, Order, Sorted, known_order},
 };
 
-/// Bounds the spellings that failed writes leave behind. It exceeds a full pipeline of writes.
+/// Bounds the spellings that inserts without an effect leave behind. It exceeds a full pipeline of writes.
 const UNAPPLIED_MAX: usize = 65_536;
 
 /// The entries of a collection by decoded key, each with an `R`.
@@ -42,8 +42,9 @@ struct Extra<K, R> {
     undecodable: SortedSet<Blob>,
     /// Built for the first range, and kept up to date from then on.
     sorted: OnceLock<Box<dyn Sorted<K>>>,
-    /// The new keys that this node has sent, so that its pipelined writes agree on a spelling.
-    unapplied: Mutex<HashMap<K, Blob>>,
+    /// The spelling and the number of this node's pending inserts of a key, so that its pipelined
+    /// writes agree on a spelling, also after a removal among them.
+    unapplied: Mutex<HashMap<K, (Blob, usize)>>,
 }
 
 impl<K: Key, R: Clone> KeyIndex<K, R> {
@@ -120,20 +121,19 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
     /// COL-51: replaces an encoded key by the spelling of its entry, and returns any further ones.
     pub(crate) fn respell(&self, bytes: &mut Blob) -> Vec<Blob> {
         let Some((extra, key)) = self.decoded(bytes) else { return Vec::new() };
-        let stored = self.spellings(&key).into_iter().map(|(bytes, _)| bytes);
-        let mut known = stored.chain(lock(&extra.unapplied).get(&key).cloned());
+        let mut known = Vec::from_iter(self.spellings(&key).into_iter().map(|(bytes, _)| bytes));
+        let pending = lock(&extra.unapplied).get(&key).map(|(bytes, _)| bytes.clone());
+        known.extend(pending.filter(|it| !known.contains(it)));
+        let mut known = known.into_iter();
         *bytes = known.next().unwrap_or_else(|| bytes.clone());
         known.collect()
     }
 
     /// Like [`respell`](Self::respell), for a write that may create the entry.
     pub(crate) fn respell_new(&self, bytes: &mut Blob) -> Result<(), EncodeError> {
-        let is_new = |(_, key): &(_, K)| self.get(key).is_none();
-        let Some((extra, key)) = self.decoded(bytes).filter(is_new) else {
-            self.respell(bytes);
-            return Ok(());
-        };
-        if key.canonical().is_some_and(|form| form.is_unordered) {
+        let Some((extra, key)) = self.decoded(bytes) else { return Ok(()) };
+        let stored = self.spellings(&key).into_iter().next().map(|(bytes, _)| bytes);
+        if stored.is_none() && key.canonical().is_some_and(|form| form.is_unordered) {
             return Err(
                 "a key cannot contain a hash container; use a `BTreeSet` or a sorted `Vec`".into(),
             );
@@ -142,7 +142,12 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
         if unapplied.len() >= UNAPPLIED_MAX {
             unapplied.clear();
         }
-        *bytes = unapplied.entry(key).or_insert_with(|| bytes.clone()).clone();
+        let (spelling, pending) = unapplied.entry(key).or_insert_with(|| (bytes.clone(), 0));
+        if let Some(stored) = stored {
+            *spelling = stored;
+        }
+        *pending += 1;
+        *bytes = spelling.clone();
         Ok(())
     }
 
@@ -158,7 +163,14 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
         if let Some(sorted) = extra.sorted.get_mut() {
             sorted.set(&key, bytes, value.is_some());
         }
-        lock(&extra.unapplied).remove(&key);
+        let mut unapplied = lock(&extra.unapplied);
+        if let Some((_, pending)) = unapplied.get_mut(&key).filter(|_| value.is_some()) {
+            *pending -= 1;
+            if *pending == 0 {
+                unapplied.remove(&key);
+            }
+        }
+        drop(unapplied);
         all.iter().skip(1).for_each(|(it, _)| _ = extra.hidden.remove(it));
         all.retain(|(it, _)| it != bytes);
         let position = all.partition_point(|(it, _)| it < bytes);
@@ -186,5 +198,33 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
 
     fn decoded(&self, bytes: &Blob) -> Option<(&Extra<K, R>, K)> {
         Some((self.extra.as_ref()?, K::decode_ordered(bytes).ok()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::key::encode_key;
+
+    #[test]
+    fn col_51_a_pending_insert_keeps_its_spelling_across_a_removal() {
+        let [stored, other] = ["a/", "a"].map(|it| encode_key(&PathBuf::from(it)).expect("a key"));
+        let mut index = KeyIndex::<PathBuf, ()>::new([(&stored, ())]);
+        let sent = |index: &KeyIndex<_, _>| {
+            let mut key = other.clone();
+            index.respell_new(&mut key).map(|()| key).expect("accepted")
+        };
+        assert_eq!(sent(&index), stored);
+        index.set(&stored, None);
+        assert_eq!(sent(&index), stored, "the first insert follows the removal");
+        index.set(&stored, Some(()));
+        index.set(&stored, None);
+        assert_eq!(sent(&index), stored, "the second insert is still pending");
+
+        (0..2).for_each(|_| index.set(&stored, Some(())));
+        index.set(&stored, None);
+        assert_eq!(sent(&index), other, "none is pending");
     }
 }
