@@ -1,7 +1,10 @@
 //! Collections agree with `std` on what a key or value means, or refuse it.
 
+mod held_writes;
+mod key_indexes;
 mod models;
 mod samples;
+mod taken_names;
 
 use std::{
     cell::Cell,
