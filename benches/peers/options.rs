@@ -28,7 +28,7 @@ const PLAN: [(&str, &[&str]); 8] = [
 
 /// The links and workloads of `--headline`, whose rows are laid out in `benches/results`.
 const HEADLINE: [(&str, &[&str]); 3] = [
-    ("lan", &["1:1", "64KiB/1:4", "roundtrip", "echo", "durable", "tail", "pipeline"]),
+    ("lan", &["32B/1:1", "/1KiB/1:1", "/64KiB/1:", "roundtrip", "echo", "durable", "tail", "pipeline"]),
     ("80/0/1000", &["1KiB/1:1"]),
     ("80/1/1000", &["1KiB/1:1"]),
 ];
@@ -41,6 +41,7 @@ const HEADLINE_LAN_SYSTEMS: [&str; 5] =
 #[derive(Clone, Parser)]
 pub(crate) struct Options {
     /// Run only workloads whose name contains one of these words: pubsub/{32B,1KiB,64KiB}/1:{1,4},
+    /// pubsub/{4KiB,16KiB,256KiB,1024KiB}/1:1,
     /// roundtrip, calls, echo, commits, catch-up, fairness, leader, cubic, stalled/{streams,nodes},
     /// groups/{memory,fsync}, durable/put/{256B/1,256B/64,64KiB/16}, durable/cas/64,
     /// durable/jobs/{1,64}, tail/{8KiB,256B,jobs}/{steady,backup,compact,join}, pipeline

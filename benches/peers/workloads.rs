@@ -77,11 +77,12 @@ pub(crate) enum Workload {
 
 impl Workload {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let sizes =
-            |subscribers| [32, 1 << 10, 64 << 10].map(|size| Self::PubSub { size, subscribers });
-        [1, 4]
+        let to_one = [32, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
+        let to_four = [32, 1 << 10, 64 << 10];
+        to_one
+            .map(|size| Self::PubSub { size, subscribers: 1 })
             .into_iter()
-            .flat_map(sizes)
+            .chain(to_four.map(|size| Self::PubSub { size, subscribers: 4 }))
             .chain([
                 Self::RoundTrip,
                 Self::Calls,
