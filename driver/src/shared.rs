@@ -63,10 +63,12 @@ use crate::{
     runtime::{Machines, clock::Clock},
     sync::{
         budget::Budget,
+        buffer_pool::BufferPool,
         event_source::{Inbox, Source},
         inbox::Queued,
         loop_monitor::LoopMonitor,
         reply::{Replies, Reply},
+        send_memory::SendMemory,
         watch::{Watched, lock},
     },
     telemetry::metrics::NodeMetrics,
@@ -167,6 +169,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: NodeMetrics,
     pub(crate) tag_names: tag_names::TagNames,
     pub(crate) memory: Arc<Memory>,
+    pub(crate) buffers: Arc<BufferPool>,
+    pub(crate) send_memory: SendMemory,
     /// The data directory, if the node has one.
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
     pub(crate) repairs: Arc<Repairs>,
@@ -225,7 +229,7 @@ impl Shared {
         entry: LocalEntry,
         policy: Policy,
         network: NetworkId,
-        (clock, machines, background): (Clock, Machines, Background),
+        (clock, machines, background, memory_budget): (Clock, Machines, Background, u64),
         catalog: CatalogMirror,
         data_dir: Option<Arc<DataDirectory>>,
         founders: Founders,
@@ -241,10 +245,13 @@ impl Shared {
             metrics.memory_limit.clone(),
             metrics.memory_room.clone(),
         );
+        let buffers = Arc::new(BufferPool::new(memory_budget));
         Self {
             budget: Budget::shared(&monitor),
             monitor,
             memory: Arc::new(memory),
+            send_memory: SendMemory::new(Arc::clone(&buffers), memory_budget),
+            buffers,
             control: Arc::default(),
             repairs: Arc::new(Repairs::new(background.clone(), dir, metrics.repairs.clone())),
             network,

@@ -19,6 +19,7 @@ pub(crate) mod receive_queue;
 pub(crate) mod replica_use;
 pub(crate) mod reply;
 pub(crate) mod scheduler;
+pub(crate) mod send_memory;
 pub(crate) mod send_queue;
 pub(crate) mod spin_guard;
 

@@ -240,6 +240,24 @@ fn win_05_a_hundred_stalled_consumers_stay_within_the_budget() {
 }
 
 #[test]
+fn win_15_single_small_items_count_with_their_bookkeeping() {
+    let budget = 6 * MIB;
+    let mut net = Net::new(2, path(1_000, 2), budget);
+    for at in 0..20 {
+        net.produce(8, |_| {});
+        net.apps[0].producers[at].offer_singly();
+        net.consume(8, ConsumerConfig::new(stream(at)));
+    }
+    net.start();
+    while net.apps[0].producers.iter().any(|producer| producer.offered.0 < 4_000) {
+        net.run_ms(1);
+    }
+    // The payload is less than a megabyte.
+    assert!((budget / 2..budget * 2).contains(&net.peak[0]), "{:?}", net.peak);
+    net.assert_no_disconnects();
+}
+
+#[test]
 fn win_05_idle_subscriptions_yield_to_a_busy_one() {
     let mut net = Net::new(2, path(1_000, 80), BUDGET);
     net.produce(2 * MIB, |_| {});

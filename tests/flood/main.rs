@@ -11,6 +11,7 @@ mod dropped_futures;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod freed_memory;
 mod item;
+mod many_streams;
 #[cfg(target_os = "linux")]
 mod memory_limit;
 mod producer;

@@ -141,7 +141,8 @@ fn node_state(runtime: &DynRuntime, key: &SecretKey) -> Arc<Shared> {
     let entry = LocalEntry::new(network, key.clone(), runtime.now().wall);
     let config = discovery::Config::default();
     let catalog = CatalogMirror::new(entry.signed().clone(), &config, clock.clone(), 1);
-    let host = (clock, runtime.machines(), runtime.background());
+    let host =
+        (clock, runtime.machines(), runtime.background(), mosaik_proto::limits::MEMORY_BUDGET);
     let (policy, founders) = (Policy::default(), Founders::Anybody);
     Arc::new(Shared::new(entry, policy, network, host, catalog, None, founders))
 }

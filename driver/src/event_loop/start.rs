@@ -241,7 +241,7 @@ pub(crate) fn start_with(
     let clock = Clock::of(&runtime);
     let ConfigBuilder { core: discovery, events_backlog: backlog, .. } = config.discovery;
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
-    let services = (clock, runtime.machines(), runtime.background());
+    let services = (clock, runtime.machines(), runtime.background(), config.memory_budget);
     let Config { policy, network, founders, peer_sources: sources, .. } = config;
     let dir = config.identity.opened_dir;
     let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);

@@ -690,11 +690,11 @@ impl<L: Launch> NetworkBuilder<L> {
     /// budget allows. A quarter of it is for the transport's send buffers. The rest is shared by
     /// the windows of consumers, the replay buffers of producers, and the growth of call streams
     /// and snapshot transfers. When it is short, default windows and replay buffers shrink, down to
-    /// 16 KiB and one item or batch each. One stream gets at most 28 % of the budget.
+    /// 16 KiB and one item or batch each. One stream gets at most 28 % of the budget. Producers' send
+    /// queues share a further sixteenth, and shrink likewise.
     ///
-    /// The budget does not cover windows and replay buffers whose size you set, producers' send
-    /// queues, jobs of workers, requests and responses of calls, or the logs and state of groups.
-    /// Those have their own limits.
+    /// The budget does not cover windows and replay buffers whose size you set, jobs of workers,
+    /// requests and responses of calls, or the logs and state of groups. Those have their own limits.
     ///
     /// [`build`](Self::build) fails with [`Error::MemoryBudget`] below 8 MiB.
     pub fn with_memory_budget(mut self, bytes: u64) -> Self {

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     shared::{CredentialsObserver, Lifecycle, Shared, zones::ZoneResource},
-    sync::watch::lock,
+    sync::{send_queue::SendQueue, watch::lock},
     telemetry::id_names,
 };
 
@@ -115,7 +115,8 @@ impl Registry {
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);
-        let state = ProducerState::new(id, item.id, config, buffer, subscriptions, sinks, inbox);
+        let queue = SendQueue::new(buffer, shared.send_memory.for_queue());
+        let state = ProducerState::new(id, item.id, config, queue, subscriptions, sinks, inbox);
         let state = Arc::new(state.with_options(options));
         state
             .subscriptions

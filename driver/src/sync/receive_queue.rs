@@ -38,14 +38,6 @@ impl<T, S> ReceiveQueue<T, S> {
         lock(&self.0)
     }
 
-    /// Adds an item and wakes the reader; `update` runs under the same lock.
-    pub(crate) fn deliver(&self, item: T, update: impl FnOnce(&mut S, &T)) {
-        self.deliver_if(item, |extra, item| {
-            update(extra, item);
-            true
-        });
-    }
-
     /// Adds an item and wakes the reader, unless `wanted`, which runs under the lock, returns
     /// false.
     pub(crate) fn deliver_if(&self, item: T, wanted: impl FnOnce(&mut S, &T) -> bool) {

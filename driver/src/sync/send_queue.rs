@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -10,12 +11,15 @@ use bytes::{Bytes, BytesMut};
 use event_listener::{Event, EventListener};
 use mosaik_proto::{limits, streams::item};
 
-use super::{buffer_pool::BufferPool, inbox::Queued, primitives::Mutex, watch::lock};
+use super::{inbox::Queued, primitives::Mutex, send_memory::SendMemory, watch::lock};
 
-/// The open batch gets a new buffer when it has fewer free bytes than this.
-const MIN_FREE_BYTES: usize = 512;
-/// Size of a batch's buffer in bytes.
-const BUFFER: usize = limits::BATCH_BYTES as usize + MIN_FREE_BYTES;
+const BATCH_BYTES: usize = limits::BATCH_BYTES as usize;
+/// The bytes that a queue accepts even if memory is short.
+const MIN_BYTES: usize = limits::WINDOW_BYTES_MIN as usize;
+/// The size of a batch's first buffer. A producer that sends an item now and then needs no more.
+const SMALL_BUFFER_BYTES: usize = 512;
+/// Extra capacity of a batch's buffer, for items that are larger than those before.
+const SLACK_BYTES: usize = 2 * 1024;
 
 /// Encoded items that are sent together.
 #[derive(Debug, Default)]
@@ -39,13 +43,14 @@ struct Load {
 struct State {
     /// Full batches, oldest first. There are few, because the queue is bounded in bytes.
     full: VecDeque<Batch>,
-    /// Memory of earlier batches, reused once the core has dropped them.
-    spare: BufferPool,
+    /// The capacity of their buffers.
+    full_capacity: usize,
     /// The batch that is being filled.
     open: Batch,
-    /// True if the last item was large. The next one probably is too, so it starts with a long
-    /// length prefix.
-    long: bool,
+    memory: SendMemory,
+    /// The size of the last item. The next one is probably similar, and gets its length prefix and
+    /// its buffer accordingly.
+    last_payload: usize,
     load: Load,
     /// Cumulative items and bytes: the flow-control window that the core allows, and those taken so
     /// far.
@@ -86,25 +91,13 @@ pub(crate) struct SendQueue {
     queued: Queued,
     /// The maximum number of queued items.
     capacity: usize,
-    /// The number of buffers kept for reuse: enough for the core's replay buffer and this queue.
-    spares: usize,
-}
-
-impl Batch {
-    /// Removes and returns the batch, leaving an empty one with the rest of the buffer.
-    fn split(&mut self) -> Self {
-        let (items, payload) = (std::mem::take(&mut self.items), std::mem::take(&mut self.payload));
-        Self { items, payload, data: self.data.split() }
-    }
 }
 
 impl SendQueue {
-    /// Creates a queue for `capacity` items, for a producer whose replay buffer has `replay_bytes`.
-    pub(crate) fn new(capacity: usize, replay_bytes: u64) -> Self {
-        let held = replay_bytes.saturating_add(limits::LANE_BYTES as u64);
-        let spares = (held / u64::from(limits::BATCH_BYTES)) as usize + 2;
-        let state = Mutex::new(State::default());
-        Self { state, room: Event::new(), queued: Queued::default(), capacity, spares }
+    /// Creates a queue for `capacity` items.
+    pub(crate) fn new(capacity: usize, memory: SendMemory) -> Self {
+        let state = Mutex::new(State { memory, ..State::default() });
+        Self { state, room: Event::new(), queued: Queued::default(), capacity }
     }
 
     /// Returns the total number of items and payload bytes accepted, whether sent or still queued.
@@ -145,15 +138,15 @@ impl SendQueue {
             return Dequeued::Nothing;
         }
         // Closing the batch here sends a lone item at once and forms larger batches under load.
-        let next = state.full.pop_front().unwrap_or_else(|| state.open.split());
-        let Batch { items, payload, data } = next;
+        let Batch { items, payload, data } = state.pop_batch();
         state.load.items -= items as usize;
         state.load.bytes -= data.len();
         state.taken.0 += u64::from(items);
         state.taken.1 += payload;
+        let pool = Arc::clone(&state.memory.pool);
         drop(state);
         self.room.notify(usize::MAX);
-        Dequeued::Batch { items, payload, data: data.freeze() }
+        Dequeued::Batch { items, payload, data: pool.freeze(data) }
     }
 
     /// Sets the flow-control window: the cumulative number of items and bytes that the core
@@ -186,9 +179,7 @@ impl SendQueue {
             state.ended = true;
             state.load.items = 0;
             state.load.bytes = 0;
-            let mut left: Vec<_> = state.full.drain(..).map(|batch| batch.data).collect();
-            left.push(state.open.data.split());
-            left
+            (0..=state.full.len()).map(|_| state.pop_batch().data).collect()
         };
         self.room.notify(usize::MAX);
         left
@@ -229,8 +220,10 @@ impl SendQueue {
 
     #[inline]
     fn has_capacity(&self, state: &State) -> bool {
-        state.load.items + state.load.reserved < self.capacity
-            && state.load.bytes < limits::LANE_BYTES
+        // A queue that is refused has items, so its own next batch wakes the senders.
+        let Load { items, bytes, reserved } = state.load;
+        items + reserved < self.capacity
+            && (bytes < MIN_BYTES || bytes < limits::LANE_BYTES.min(state.memory.free()))
     }
 
     /// Polls for room in the queue, and reserves a slot if `reserve` is set. Returns `false` if the
@@ -295,42 +288,155 @@ impl SendQueue {
             }
         }
         let first = state.load.items == 0;
-        let long = state.long;
-        if state.open.data.capacity() - state.open.data.len() < MIN_FREE_BYTES {
-            self.reserve_buffer(&mut state);
+        let long = state.last_payload >= item::LONG_FROM;
+        if state.open.data.capacity() - state.open.data.len() < state.last_payload + item::LONG {
+            state.reserve_buffer();
         }
-        let payload = write(&mut state.open.data, long).map_err(Refused::EncodeFailed)?;
+        let payload = write(&mut state.open.data, long).map_err(|error| {
+            state.discard_spare_capacity();
+            Refused::EncodeFailed(error)
+        })?;
         state.load.items += 1;
         state.open.items += 1;
         state.open.payload += payload as u64;
-        state.long = payload >= item::LONG_FROM;
-        let form = if state.long || long { item::LONG } else { item::SHORT };
+        state.last_payload = payload;
+        let form = if long || payload >= item::LONG_FROM { item::LONG } else { item::SHORT };
         state.load.bytes += payload + form;
-        if state.open.data.len() >= limits::BATCH_BYTES as usize {
-            self.close_batch(&mut state);
+        if state.open.data.len() >= BATCH_BYTES {
+            state.close_batch();
         }
+        state.account();
         Ok(first)
     }
+}
 
-    fn close_batch(&self, state: &mut State) {
-        // Do not keep a buffer that grew far beyond the size of a batch.
-        let keep = state.open.data.capacity() <= 2 * BUFFER;
-        let batch = state.open.split();
-        state.full.push_back(batch);
-        let rest = std::mem::take(&mut state.open.data);
-        if keep {
-            state.spare.put(rest, self.spares);
+impl State {
+    /// Removes the oldest batch, which is the open one if none is full.
+    fn pop_batch(&mut self) -> Batch {
+        let full = self.full.pop_front();
+        self.full_capacity -= full.as_ref().map_or(0, |batch| batch.data.capacity());
+        let batch = full.unwrap_or_else(|| std::mem::take(&mut self.open));
+        self.account();
+        batch
+    }
+
+    fn close_batch(&mut self) {
+        self.full_capacity += self.open.data.capacity();
+        self.full.push_back(std::mem::take(&mut self.open));
+    }
+
+    /// Gives the open batch a buffer that items like the last one will fill.
+    fn reserve_buffer(&mut self) {
+        let data = &mut self.open.data;
+        let needed = data.len() + self.last_payload + item::LONG;
+        let batch = if self.memory.free() < BATCH_BYTES { MIN_BYTES } else { BATCH_BYTES };
+        let capacity = match needed {
+            ..=SMALL_BUFFER_BYTES => SMALL_BUFFER_BYTES,
+            _ => batch.next_multiple_of(self.last_payload + item::SHORT) + SLACK_BYTES,
+        };
+        if data.capacity() < BATCH_BYTES && needed <= capacity {
+            self.memory.pool.grow(data, capacity);
         }
     }
 
-    /// Makes room for at least a small item. One buffer serves many small batches.
-    fn reserve_buffer(&self, state: &mut State) {
-        if state.open.data.is_empty() {
-            let next = state.spare.take(BUFFER);
-            let rest = std::mem::replace(&mut state.open.data, next);
-            state.spare.put(rest, self.spares);
-        } else {
-            state.open.data.reserve(BUFFER);
+    /// Frees what an item that was refused, possibly for its size, has added to the open buffer.
+    #[cold]
+    fn discard_spare_capacity(&mut self) {
+        self.open.data = BytesMut::from(&self.open.data[..]);
+        self.account();
+    }
+
+    #[inline]
+    fn account(&mut self) {
+        self.memory.hold(self.full_capacity + self.open.data.capacity());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sync::buffer_pool::BufferPool;
+
+    fn node_memory(budget: u64) -> SendMemory {
+        SendMemory::new(Arc::new(BufferPool::new(budget)), budget)
+    }
+
+    fn open(memory: &SendMemory) -> SendQueue {
+        let queue = SendQueue::new(usize::MAX, memory.for_queue());
+        assert!(queue.try_add_handle());
+        assert!(matches!(queue.take(|| true), Dequeued::Open));
+        queue.open_window(u64::MAX, u64::MAX);
+        queue
+    }
+
+    fn push(queue: &SendQueue, size: usize, is_valid: bool) -> bool {
+        let write = |batch: &mut BytesMut, long: bool| {
+            let start = batch.len();
+            let prefix = if long || size >= item::LONG_FROM { item::LONG } else { item::SHORT };
+            batch.resize(start + prefix + size, 7);
+            is_valid.then_some(size).ok_or_else(|| batch.truncate(start))
+        };
+        queue.push(false, || true, write).is_ok()
+    }
+
+    /// Pushes items until the queue is full, and returns their bytes with the prefixes.
+    fn fill(queue: &SendQueue, size: usize) -> usize {
+        while push(queue, size, true) {}
+        lock(&queue.state).load.bytes
+    }
+
+    fn held(queue: &SendQueue) -> usize {
+        let state = lock(&queue.state);
+        state.full.iter().chain([&state.open]).map(|batch| batch.data.capacity()).sum()
+    }
+
+    #[test]
+    fn win_15_full_queues_share_a_part_of_the_budget() {
+        for size in [8, 1_000, 5_000, 40_000, 100_000] {
+            let memory = node_memory(limits::MEMORY_BUDGET);
+            let share = memory.free();
+            let queues = Vec::from_iter((0..100).map(|_| open(&memory)));
+            let filled = Vec::from_iter(queues.iter().map(|queue| fill(queue, size)));
+            assert!(filled[0] >= limits::LANE_BYTES, "items of {size}: {filled:?}");
+            let least = MIN_BYTES..=MIN_BYTES + size + item::LONG;
+            assert!(least.contains(&filled[99]), "items of {size}: {filled:?}");
+            let total: usize = queues.iter().map(held).sum();
+            assert!(total <= share + 100 * 2 * least.end(), "items of {size}: {total}");
+
+            drop(queues);
+            assert_eq!(memory.free(), share);
+        }
+    }
+
+    #[test]
+    fn win_15_an_empty_queue_holds_nothing() {
+        let memory = node_memory(limits::MEMORY_BUDGET);
+        let share = memory.free();
+        let queue = open(&memory);
+        for size in [1_000, 300_000, 8] {
+            fill(&queue, size);
+            while matches!(queue.take(|| true), Dequeued::Batch { .. }) {}
+            assert_eq!((held(&queue), memory.free()), (0, share), "items of {size}");
+        }
+
+        assert!(!push(&queue, 1_000_000, false));
+        assert_eq!((held(&queue), memory.free()), (0, share), "after a refused item");
+
+        fill(&queue, 1_000);
+        assert!(!queue.end().is_empty());
+        assert_eq!(memory.free(), share, "after the end");
+    }
+
+    #[test]
+    fn a_batch_of_equal_items_fits_its_buffer() {
+        let memory = node_memory(limits::MEMORY_BUDGET);
+        for size in [0, 32, 1_024, 3_000, 16_384, 32_767, 40_000, 65_536, 200_000] {
+            let queue = open(&memory);
+            fill(&queue, size);
+            for batch in lock(&queue.state).full.iter().skip(1) {
+                let (used, capacity) = (batch.data.len(), batch.data.capacity());
+                assert!(used > capacity / 8 * 7, "items of {size} fill {used} of {capacity} bytes");
+            }
         }
     }
 }

@@ -66,7 +66,7 @@ pub(crate) const BULK_PACKETS_PER_LOSS: u64 = 200;
 pub const BULK_RECORD: usize = 112 * 1024;
 /// The unacknowledged bytes of records from which a link sends no further ones.
 pub const BULK_WINDOW: usize = 2 * 1024 * 1024;
-/// The bytes of buffers that a connection for receiving keeps for reuse.
+/// The bytes that a connection for receiving counts as: its socket's buffer and its waiting records.
 pub const BULK_RECEIVE_BUFFERS: usize = 2 * BULK_WINDOW;
 /// A node's senders may take one of this many shares of its memory budget, and its receivers another.
 pub(crate) const BULK_BUDGET_SHARES: u64 = 8;

@@ -10,6 +10,9 @@ use crate::{
     time::Instant,
 };
 
+/// The memory of a batch's entry in the log, and the bookkeeping of its allocation.
+const BATCH_OVERHEAD_BYTES: u64 = 128;
+
 /// Items that were offered together.
 #[derive(Clone, Debug)]
 struct Batch {
@@ -72,6 +75,13 @@ impl Log {
     /// Returns the payload bytes of the items that are kept.
     pub(super) fn bytes(&self) -> u64 {
         self.batches.front().map_or(0, |batch| self.payload_next - batch.before)
+    }
+
+    /// Returns the bytes that the kept items take besides their payload. For small items that are
+    /// offered one by one, that is most of their memory.
+    pub(super) fn overhead_bytes(&self) -> u64 {
+        let prefixes = (self.next - self.first()) * item::SHORT as u64;
+        prefixes + self.batches.len() as u64 * BATCH_OVERHEAD_BYTES
     }
 
     /// Returns the position after the last item.
@@ -187,6 +197,9 @@ impl Log {
     pub(super) fn drop_before(&mut self, first: u64) {
         while self.batches.front().is_some_and(|batch| batch.end() <= first) {
             self.batches.pop_front();
+        }
+        if self.batches.capacity() > 4 * self.batches.len().max(16) {
+            self.batches.shrink_to(2 * self.batches.len());
         }
     }
 }

@@ -45,6 +45,13 @@ impl Sender {
         Self { paused: true, cost: u64::from(batch.0) * size, batch, ..Self::default() }
     }
 
+    /// Makes each batch one item.
+    pub(crate) fn offer_singly(&mut self) {
+        let (items, data) = &self.batch;
+        self.cost /= u64::from(*items);
+        self.batch = (1, data.slice(..data.len() / *items as usize));
+    }
+
     fn next(&mut self) -> Option<(u32, Bytes)> {
         let room = self.offered.0 < self.window.0 && self.offered.1 < self.window.1;
         (room && !self.paused).then(|| {

@@ -14,6 +14,8 @@ pub(crate) mod primitives;
 pub(crate) mod receive_queue;
 #[path = "../../../driver/src/sync/reply.rs"]
 pub(crate) mod reply;
+#[path = "../../../driver/src/sync/send_memory.rs"]
+pub(crate) mod send_memory;
 #[path = "../../../driver/src/sync/send_queue.rs"]
 pub(crate) mod send_queue;
 #[path = "../../../host/src/watch.rs"]

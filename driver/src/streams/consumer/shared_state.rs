@@ -6,6 +6,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
+use bytes::BytesMut;
 use mosaik_proto::{
     PeerId,
     functions::Ranking,
@@ -33,6 +34,9 @@ use crate::{
     },
     telemetry::id_names,
 };
+
+/// The size up to which unread batches are joined.
+const JOINED_BYTES: usize = 4 * 1024;
 
 /// The items and payload bytes consumed from one subscription, and how many were reported to the
 /// core.
@@ -351,10 +355,14 @@ impl ConsumerState {
     }
 
     pub(crate) fn deliver(&self, delivery: Delivery) {
-        self.queue.deliver(delivery, |queue, delivery| {
-            queue.delivered += u64::from(delivery.items);
-            queue.totals_by_id.entry(delivery.subscription).or_default().batches += 1;
-        });
+        let mut queue = self.queue.lock();
+        queue.extra.delivered += u64::from(delivery.items);
+        if !queue.items.back_mut().is_some_and(|last| append(last, &delivery)) {
+            queue.extra.totals_by_id.entry(delivery.subscription).or_default().batches += 1;
+            queue.items.push_back(delivery);
+        }
+        drop(queue);
+        self.queue.wake();
     }
 
     /// Returns the items and bytes that the application has received, and the number of unread
@@ -562,6 +570,22 @@ impl ConsumerState {
     }
 }
 
+/// Appends a small batch to the unread one before it. Returns false if they must stay apart.
+///
+/// A window counts payload, and a batch of one small item takes many times its payload (WIN-15).
+fn append(last: &mut Delivery, next: &Delivery) -> bool {
+    let is_joined = last.subscription == next.subscription
+        && last.first + u64::from(last.items) == next.first
+        && last.data.len() + next.data.len() <= JOINED_BYTES;
+    if is_joined {
+        let mut data = BytesMut::from(std::mem::take(&mut last.data));
+        data.extend_from_slice(&next.data);
+        last.data = data.freeze();
+        last.items += next.items;
+    }
+    is_joined
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -627,6 +651,23 @@ mod tests {
         assert_eq!(known(), [1, 2], "one batch is open, and one is queued");
         assert!(state.next_batch(None).is_ready());
         assert_eq!(known(), [2]);
+    }
+
+    #[test]
+    fn win_15_unread_small_batches_are_joined_unless_items_lie_between_them() {
+        let (state, consumer) = (state(), ConsumerId(1));
+        let item = Bytes::from_static(b"\0\x02ab");
+        let numbers = (0..1_500).map(|first| (7, first)).chain([(7, 1_501), (8, 1_502)]);
+        for (subscription, first) in numbers {
+            let subscription = SubscriptionId(subscription);
+            state.deliver(Delivery { consumer, subscription, first, items: 1, data: item.clone() });
+        }
+        for (first, items) in [(0, 1_024), (1_024, 476), (1_501, 1), (1_502, 1)] {
+            let Poll::Ready(Some(batch)) = state.next_batch(None) else { panic!("at {first}") };
+            assert_eq!((batch.first, batch.items), (first, items));
+            assert_eq!(batch.data, item.repeat(items as usize));
+        }
+        assert!(state.queue.lock().extra.totals_by_id.values().all(|totals| totals.batches == 0));
     }
 
     #[test]

@@ -239,7 +239,8 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     }
 
     /// Sets the capacity of the send queue in items (at least 1). Default:
-    /// [`limits::BUFFER_ITEMS`].
+    /// [`limits::BUFFER_ITEMS`]. The queue is also full at 512 KiB, or from 16 KiB if the node's
+    /// memory budget is short.
     pub const fn with_buffer_size(mut self, items: usize) -> Self {
         self.settings.buffer = if items == 0 { 1 } else { items };
         self

@@ -98,12 +98,11 @@ impl ProducerState {
         id: ProducerId,
         datum: TypeId,
         config: ProducerConfig,
-        buffer: usize,
+        queue: SendQueue,
         subscriptions: Subscriptions,
         sinks: Sinks,
         inbox: Arc<Inbox>,
     ) -> Self {
-        let queue = SendQueue::new(buffer, config.tail_bytes);
         let (receipts, blocked_senders) = (Receipts::default(), BlockedSenders::default());
         let round_trip_checked = AtomicBool::new(false);
         let work = Mutex::default();

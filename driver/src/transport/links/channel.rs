@@ -196,7 +196,7 @@ impl Channel {
     pub(crate) async fn read_task(self: Arc<Self>, mut read: impl ChunkRead, inbox: Arc<Inbox>) {
         let mut packets = Vec::new();
         let mut ready = VecDeque::new();
-        let mut frames = self.opened.map(Assembler::new);
+        let mut frames = self.opened.map(|protocol| Assembler::new(protocol, &Arc::default()));
         loop {
             let result = match self.or_closed(read.read(&mut packets)).await {
                 Ok(result) => result,

@@ -1,6 +1,6 @@
 //! Reassembles packets into complete frames, so that the core can parse them without copying.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
@@ -8,16 +8,10 @@ use mosaik_proto::{
     wire::{HEADER_LEN, Protocol},
 };
 
-use crate::sync::buffer_pool::BufferPool;
+use crate::sync::buffer_pool::{BufferPool, POOLED_BYTES};
 
 /// The size of the largest frame that is reassembled here. The core reassembles larger ones.
-const FRAME_MAX: usize = 2 * limits::BATCH_BYTES as usize;
-/// The number of buffers kept for reuse; more than a channel's receive queue holds.
-const BUFFERS: usize = 6;
-/// The granularity of buffer sizes, so that a buffer can be reused for frames of similar size.
-const STEP: usize = 16 * 1024;
-/// Extra capacity after a frame, for the rest of its last packet.
-const SLACK: usize = 2 * 1024;
+const FRAME_MAX: usize = limits::ITEM_BYTES + 2 * limits::BATCH_BYTES as usize;
 /// Reads for which an incomplete frame of a group is held back. On a slow link a frame can take
 /// seconds, and a follower that sees no bytes for that long suspects its leader.
 const GROUP_READS: u32 = 4;
@@ -28,17 +22,16 @@ const GROUP_READS: u32 = 4;
 /// sees a frame instead of a packet. Only the chunk boundaries change, which is harmless (WIRE-02).
 /// The assembler waits only for frames no longer than one it has already received. A longer frame
 /// is passed on immediately (WIRE-03), so memory use is bounded by what the peer has really sent.
+/// Between frames it holds no memory.
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     open: BytesMut,
     scanner: FrameScanner,
-    pool: BufferPool,
+    pool: Arc<BufferPool>,
     /// The reads after which an incomplete frame is passed on as it arrives; `None` for no limit.
     max_reads: Option<u32>,
     /// The reads since bytes were last passed on.
     reads: u32,
-    /// True if a buffer for a frame above [`STEP`] may be open or in the pool.
-    has_large_buffer: bool,
 }
 
 /// Tracks the frame boundaries in a channel's byte stream.
@@ -56,8 +49,12 @@ struct FrameScanner {
 
 impl Assembler {
     /// Creates an assembler for a channel of this protocol.
-    pub(crate) fn new(protocol: Protocol) -> Self {
-        Self { max_reads: (protocol == Protocol::Group).then_some(GROUP_READS), ..Self::default() }
+    pub(crate) fn new(protocol: Protocol, pool: &Arc<BufferPool>) -> Self {
+        match protocol {
+            // A log keeps its frames for long, so they would return to the pool when nobody needs them.
+            Protocol::Group => Self { max_reads: Some(GROUP_READS), ..Self::default() },
+            _ => Self { pool: Arc::clone(pool), ..Self::default() },
+        }
     }
 
     /// Moves packets to `out`, holding back a trailing incomplete frame.
@@ -71,32 +68,20 @@ impl Assembler {
             return out.push_back(packets.swap_remove(0));
         }
         for packet in packets.drain(..) {
-            self.open.extend_from_slice(&packet);
-            let frame =
-                self.scanner.scan(&self.open).filter(|frame| *frame <= self.scanner.largest);
-            if frame.is_some_and(|frame| self.scanner.at + frame > self.open.capacity()) {
-                self.flush(out);
-                let size = self.max_reads.and(frame).unwrap_or(self.scanner.largest);
-                // An idle group keeps this buffer, so a small frame must not cost it a whole step.
-                let step = if self.max_reads.is_some() && size <= SLACK { SLACK } else { STEP };
-                let mut next = self.pool.take(size.next_multiple_of(step) + SLACK);
-                next.extend_from_slice(&self.open);
-                self.pool.put(std::mem::replace(&mut self.open, next), BUFFERS);
+            let mut rest = &packet[..];
+            while !rest.is_empty() {
+                let wanted = self.prepare(out);
+                let (piece, later) = rest.split_at(wanted.min(rest.len()));
+                self.open.extend_from_slice(piece);
+                rest = later;
             }
-            self.has_large_buffer |=
-                self.scanner.largest > STEP && self.open.capacity() > STEP + SLACK;
         }
+        self.scanner.scan(&self.open);
         self.reads = self.reads.saturating_add(1);
         if self.max_reads.is_some_and(|max| self.reads > max) {
             self.scanner.pass(&self.open);
         }
         self.flush(out);
-        // A node may have hundreds of idle groups, and their logs keep large frames from being reused.
-        if self.max_reads.is_some() && self.open.is_empty() && self.has_large_buffer {
-            self.has_large_buffer = false;
-            self.open = BytesMut::new();
-            self.pool = BufferPool::default();
-        }
     }
 
     /// Takes the bytes that are still buffered when the channel closes.
@@ -105,13 +90,37 @@ impl Assembler {
         (!rest.is_empty()).then_some(rest)
     }
 
+    /// Returns the bytes that the current header or frame lacks. A large frame gets a buffer of its
+    /// own first, so that it is copied only once.
+    fn prepare(&mut self, out: &mut VecDeque<Bytes>) -> usize {
+        let frame = self.scanner.scan(&self.open);
+        match frame {
+            Some(frame)
+                if frame >= POOLED_BYTES && self.open.len() - self.scanner.at <= HEADER_LEN =>
+            {
+                self.flush(out);
+                self.pool.grow(&mut self.open, frame);
+            }
+            None if self.open.len() >= POOLED_BYTES && self.open.len() == self.scanner.at => {
+                self.flush(out);
+            }
+            _ => {}
+        }
+        match self.scanner.at.checked_sub(self.open.len()) {
+            Some(passing @ 1..) => passing,
+            _ => self.scanner.at + frame.unwrap_or(HEADER_LEN) - self.open.len(),
+        }
+    }
+
     /// Moves everything before the first incomplete frame to `out`.
     fn flush(&mut self, out: &mut VecDeque<Bytes>) {
         let ready = self.scanner.at.min(self.open.len());
         self.scanner.at -= ready;
         if ready > 0 {
             self.reads = 0;
-            out.push_back(self.open.split_to(ready).freeze());
+            let rest = BytesMut::from(&self.open[ready..]);
+            self.open.truncate(ready);
+            out.push_back(self.pool.freeze(std::mem::replace(&mut self.open, rest)));
         }
     }
 }
@@ -186,7 +195,8 @@ mod tests {
 
     #[test]
     fn a_slow_frame_of_a_group_is_passed_on_as_it_arrives() {
-        let (mut assembler, mut out) = (Assembler::new(Protocol::Group), VecDeque::new());
+        let (mut assembler, mut out) =
+            (Assembler::new(Protocol::Group, &Arc::default()), VecDeque::new());
         let (bytes, mut silent) = ([frame(60_000), frame(60_000), frame(60_000)].concat(), 0);
         for packet in bytes.chunks(1_200) {
             let before = out.len();
@@ -199,13 +209,26 @@ mod tests {
 
     #[test]
     fn a_small_frame_of_a_group_that_spans_two_packets_keeps_little_memory() {
-        let (mut assembler, mut out) = (Assembler::new(Protocol::Group), VecDeque::new());
+        let (mut assembler, mut out) =
+            (Assembler::new(Protocol::Group, &Arc::default()), VecDeque::new());
         let bytes = frame(100).repeat(3);
         for packet in bytes.chunks(70) {
             assembler.assemble(&mut vec![Bytes::copy_from_slice(packet)], &mut out);
         }
         assert!(out.iter().flatten().eq(&bytes));
-        assert!(assembler.open.capacity() <= 2 * SLACK, "{}", assembler.open.capacity());
+        assert_eq!(assembler.open.capacity(), 0);
+    }
+
+    #[test]
+    fn win_15_a_channel_holds_no_buffer_between_frames() {
+        let pool = Arc::new(BufferPool::new(limits::MEMORY_BUDGET));
+        let (mut assembler, mut out) = (Assembler::new(Protocol::Stream, &pool), VecDeque::new());
+        for length in [70_000, 70_000, 20_000, 1_000_000, 1_000_000, 3_000] {
+            for packet in frame(length).chunks(1_400) {
+                assembler.assemble(&mut vec![Bytes::copy_from_slice(packet)], &mut out);
+            }
+            assert_eq!(assembler.open.capacity(), 0, "after {length} bytes");
+        }
     }
 
     /// WIRE-03: a frame with an unverified length is passed on without allocating for it.

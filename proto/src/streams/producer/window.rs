@@ -125,7 +125,7 @@ impl Window {
         };
         let bytes = reservation.allowance(limits::TAIL_BYTES + growth.bytes, limits::TAIL_BYTES);
         // Items cost memory besides their payload, so their number is bounded by the bytes as well.
-        let most = (bytes / (limits::TAIL_BYTES / limits::TAIL_ITEMS)).max(limits::TAIL_ITEMS);
+        let most = bytes / (limits::TAIL_BYTES / limits::TAIL_ITEMS);
         self.limit = Credit { items: (limits::TAIL_ITEMS + growth.items).min(most), bytes };
     }
 
@@ -195,7 +195,8 @@ impl Window {
         }
         if let Some(reservation) = &mut self.reservation {
             let open = self.allowed.minus(self.offered).bytes;
-            reservation.set((held + open).min(bytes).max(held).max(backlog.bytes + open));
+            let payload = (held + open).min(bytes).max(held).max(backlog.bytes + open);
+            reservation.set(payload + log.overhead_bytes());
         }
     }
 

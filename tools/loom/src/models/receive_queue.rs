@@ -18,8 +18,8 @@ pub(super) fn items_are_received_in_order() {
     let queue = Arc::new(ReceiveQueue::<u32, usize>::default());
     let shared = Arc::clone(&queue);
     let delivering = thread::spawn(move || {
-        shared.deliver(1, |_, _| {});
-        shared.deliver(2, |_, _| {});
+        shared.deliver_if(1, |_, _| true);
+        shared.deliver_if(2, |_, _| true);
         shared.end();
     });
     assert_eq!((next(&queue), next(&queue), next(&queue)), (Some(1), Some(2), None));
@@ -31,7 +31,7 @@ pub(super) fn items_are_received_in_order() {
 pub(super) fn a_reader_that_moved_is_woken() {
     let queue = Arc::new(ReceiveQueue::<u32, usize>::default());
     let shared = Arc::clone(&queue);
-    let delivering = thread::spawn(move || shared.deliver(1, |_, _| {}));
+    let delivering = thread::spawn(move || shared.deliver_if(1, |_, _| true));
     let mut elsewhere = Context::from_waker(Waker::noop());
     let first = queue.poll_next(Some(&mut elsewhere), |_, _| {});
     if first != Poll::Ready(Some(1)) {

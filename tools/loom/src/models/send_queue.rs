@@ -15,6 +15,7 @@ use loom::{
 
 use crate::sync::{
     inbox::Inbox,
+    send_memory::SendMemory,
     send_queue::{Dequeued, Refused, SendQueue},
     watch::Watched,
 };
@@ -39,7 +40,7 @@ struct Received {
 impl Producer {
     /// Creates a producer with one handle and a send queue of `most` items.
     fn new(most: usize, window: u64, online: bool) -> Arc<Self> {
-        let queue = SendQueue::new(most, 0);
+        let queue = SendQueue::new(most, SendMemory::default());
         assert!(queue.try_add_handle());
         queue.open_window(window, u64::MAX);
         let (status, online) = (Watched::new(online), AtomicBool::new(online));

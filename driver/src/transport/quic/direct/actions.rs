@@ -68,7 +68,8 @@ impl PolledDriver {
     /// reached.
     pub(crate) fn open_channel(&mut self, link: LinkId, channel: ChannelId, protocol: Protocol) {
         if let Some(state) = self.links.get_mut(&link) {
-            self.channels.by_id.insert(channel, Channel::opened(link, protocol));
+            let opened = Channel::opened(link, protocol, &self.shared.buffers);
+            self.channels.by_id.insert(channel, opened);
             state.waiting.push_back(channel);
             self.open_waiting(link);
         }

@@ -1,6 +1,6 @@
 //! A channel of the polled transport: a QUIC stream and the data queued for it.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
@@ -15,7 +15,7 @@ use mosaik_proto::{
 use quinn::StreamId;
 
 use super::{bulk::ChannelBulk, reassembly::Reader, scheduler::Share};
-use crate::transport::links::Assembler;
+use crate::{sync::buffer_pool::BufferPool, transport::links::Assembler};
 
 /// Bodies shorter than this are copied into one chunk with their header. That is cheaper than a
 /// second segment in QUIC's queue, and it releases any larger buffer that the body is a slice of.
@@ -74,8 +74,8 @@ pub(super) struct Channel {
 
 impl Channel {
     /// Creates an outgoing channel, which has no stream yet.
-    pub(super) fn opened(link: LinkId, protocol: Protocol) -> Self {
-        Self { frames: Some(Assembler::new(protocol)), ..Self::new(link, None) }
+    pub(super) fn opened(link: LinkId, protocol: Protocol, pool: &Arc<BufferPool>) -> Self {
+        Self { frames: Some(Assembler::new(protocol, pool)), ..Self::new(link, None) }
     }
 
     /// Creates a channel for a stream that the peer opened.
@@ -170,7 +170,7 @@ mod tests {
     /// Small queued writes are merged into a few chunks, and partial sends preserve their order.
     #[test]
     fn queued_writes_are_coalesced_in_order() {
-        let mut channel = Channel::opened(LinkId(1), Protocol::Stream);
+        let mut channel = Channel::opened(LinkId(1), Protocol::Stream, &Arc::default());
         let (mut expected, mut taken) = (Vec::new(), Vec::new());
         for number in 0..3_000usize {
             let body = vec![number as u8; if number % 500 == 7 { 3_000 } else { number % 40 }];

@@ -1,6 +1,6 @@
 //! Executes the decisions on which links use TCP for bulk data, and opens their sockets.
 
-use std::{collections::VecDeque, net::SocketAddr};
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
 use mosaik_proto::{
     Core as _, Outbox,
@@ -129,7 +129,8 @@ impl PolledDriver {
         let sender = if side == Side::Dialer { Side::Listener } else { Side::Dialer };
         let secret = Secret::of(self.engine.conn(id)?, self.local.suite, sender, opening.number)?;
         let (connecting, _) = self.establish(id, opening.via, &secret)?;
-        self.bulk_of(id)?.incoming = Some(Incoming::new(connecting, secret));
+        let incoming = Incoming::new(connecting, secret, Arc::clone(&self.shared.buffers));
+        self.bulk_of(id)?.incoming = Some(incoming);
         self.bulk.readable.insert(id);
         Some(())
     }

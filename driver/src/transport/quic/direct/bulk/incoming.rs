@@ -2,11 +2,11 @@
 
 use std::{
     io,
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
-use bytes::{Buf as _, Bytes, BytesMut};
-use mosaik_proto::{internal::RECEIVE_BUFFER_BYTES, limits};
+use bytes::{Bytes, BytesMut};
 
 use super::cipher::{self, LENGTH, SEALED_MAX, Secret};
 use crate::{
@@ -14,19 +14,16 @@ use crate::{
     sync::buffer_pool::BufferPool,
 };
 
-/// The size of a receive buffer. Records are decrypted in it, and passed on as slices.
-const BUFFER_BYTES: usize = RECEIVE_BUFFER_BYTES;
-/// The buffers that are kept for reuse.
-const BUFFERS: usize = limits::BULK_RECEIVE_BUFFERS / BUFFER_BYTES;
-/// The bytes that are read beyond the current record. They are copied if the next one needs a new
-/// buffer.
-const READ_AHEAD: usize = 2 * 1024;
+/// The bytes that are read beyond the current record, and then copied to the next one's buffer.
+const READ_AHEAD: usize = 512;
 
 pub(super) struct Incoming {
     socket: Socket,
     secret: Secret,
+    /// The current record. Each has its own buffer, so that a stalled consumer keeps only its own
+    /// data allocated.
     buffer: BytesMut,
-    pool: BufferPool,
+    pool: Arc<BufferPool>,
 }
 
 enum Socket {
@@ -35,9 +32,9 @@ enum Socket {
 }
 
 impl Incoming {
-    pub(super) fn new(connecting: Connecting, secret: Secret) -> Self {
+    pub(super) fn new(connecting: Connecting, secret: Secret, pool: Arc<BufferPool>) -> Self {
         let socket = Socket::Connecting(connecting);
-        Self { socket, secret, buffer: BytesMut::new(), pool: BufferPool::default() }
+        Self { socket, secret, buffer: BytesMut::new(), pool }
     }
 
     /// Establishes the connection, then returns the next record, decrypted.
@@ -56,16 +53,14 @@ impl Incoming {
             }
             let end = LENGTH + sealed.unwrap_or(0);
             if self.buffer.len() >= end {
-                let mut record = self.buffer.split_to(end);
+                let rest = BytesMut::from(&self.buffer[end..]);
+                let mut record = std::mem::replace(&mut self.buffer, rest);
+                record.truncate(end);
                 let plain = self.secret.open(&mut record)?;
-                record.advance(LENGTH);
-                record.truncate(plain);
-                return Poll::Ready(Ok(record.freeze()));
+                return Poll::Ready(Ok(self.pool.freeze(record).slice(LENGTH..LENGTH + plain)));
             }
             if self.buffer.capacity() < end + READ_AHEAD {
-                let mut next = self.pool.take(BUFFER_BYTES);
-                next.extend_from_slice(&self.buffer);
-                self.pool.put(std::mem::replace(&mut self.buffer, next), BUFFERS);
+                self.pool.grow(&mut self.buffer, end + READ_AHEAD);
             }
             let limit = end + READ_AHEAD - self.buffer.len();
             if ready!(stream.poll_read(cx, &mut self.buffer, limit))? == 0 {
