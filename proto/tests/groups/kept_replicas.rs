@@ -104,8 +104,25 @@ fn grp_17_a_repeated_recovery_is_refused_before_the_fork_has_a_leader() {
     for gone in [vec![peer(1)], Vec::new()] {
         cluster.input(0, Input::Recover { request: REQUEST, gone: gone.into_iter().collect() });
     }
-    let expected = [Ok(()), Err(OperatorError::NothingToRecover)];
+    cluster.run(SECOND);
+    let expected = [Err(OperatorError::NothingToRecover), Ok(())];
     assert_eq!(cluster.replies(0), expected.map(|result| (REQUEST, result)));
+}
+
+#[test]
+fn grp_17_a_recovery_succeeds_only_once_a_crash_would_keep_it() {
+    let (mut cluster, _) = formed(1, 2, |_| durable());
+    cluster.crash(1);
+    cluster.run(5 * SECOND);
+    cluster.hosts[0].disk.stand_still(true);
+    cluster.input(0, Input::Recover { request: REQUEST, gone: [peer(1)].into() });
+    cluster.run(SECOND);
+    assert_eq!(cluster.replies(0), []);
+    cluster.hosts[0].disk.stand_still(false);
+    cluster.until("a reply", SECOND, |c| c.replies(0) == [(REQUEST, Ok(()))]);
+    cluster.crash(0);
+    cluster.start(0);
+    cluster.commit(0);
 }
 
 #[test]

@@ -216,8 +216,8 @@ fn grp_17_two_of_three_lose_theirs_and_the_operator_recovers() {
         assert!(matches!(blocked, Some(Blocked::NeedsRecovery { .. })), "{blocked:?}");
         assert!(matches!(cluster.replies(2)[0], (_, Err(_))));
         cluster.input(2, Input::Recover { request, gone });
-        assert_eq!(cluster.replies(2).last(), Some(&(request, Ok(()))));
         cluster.until("all vote again", 10 * SECOND, Cluster::is_settled);
+        assert_eq!(cluster.replies(2).last(), Some(&(request, Ok(()))));
         let status = cluster.hosts[0].status();
         assert_eq!(status.forked_from.map(|(lineage, _)| Some(lineage)), Some(before));
         holds_all(&cluster, &commands);

@@ -9,7 +9,7 @@ use crate::{
         lifecycle::Discard, member::LocalMember, precedence::Beginning, snapshots::header,
     },
     ids::{PeerId, RequestId},
-    raft::{LogIndex, Snapshot},
+    raft::{LogIndex, Snapshot, Ticket},
 };
 
 /// The recoveries that wait for the driver. A new request replaces an older one, which fails.
@@ -19,6 +19,15 @@ pub(super) struct Recovery {
     loading: Option<Loading>,
     /// A recovery that waits for this snapshot to be written. It has no timeout.
     freezing: Option<(Cause, Snapshot)>,
+    /// A recovery whose new lineage a crash would still undo.
+    storing: Option<Storing>,
+}
+
+#[derive(Debug)]
+struct Storing {
+    request: RequestId,
+    tenure: u64,
+    write: Ticket,
 }
 
 #[derive(Debug)]
@@ -112,12 +121,37 @@ impl Recovery {
             if let Some(base) = member.cluster.fork_base(cause.beginning()) {
                 member.fork(base, cx);
             }
-            return cause.reply(member, Ok(()), cx);
+            return self.reply_when_stored(member, &cause, cx);
         }
         match self.freeze_for_fork(member, cause.beginning(), cx) {
             Some(snapshot) => self.freezing = Some((cause, snapshot)),
             None => cause.reply(member, Err(OperatorError::TimedOut), cx),
         }
+    }
+
+    fn reply_when_stored(&mut self, member: &LocalMember, cause: &Cause, cx: &mut Cx<'_>) {
+        let raft = member.cluster.raft().filter(|_| member.config.durable);
+        let Some((request, raft)) = cause.request().zip(raft) else {
+            return cause.reply(member, Ok(()), cx);
+        };
+        let storing =
+            Storing { request, tenure: member.cluster.tenure(), write: raft.last_write() };
+        if let Some(earlier) = self.storing.replace(storing) {
+            member.reply(earlier.request, Err(OperatorError::TimedOut), cx);
+        }
+    }
+
+    fn poll_storing(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
+        let Some(Storing { request, tenure, write }) = self.storing else { return };
+        let result = if tenure != member.cluster.tenure() || member.faults.store().is_some() {
+            Err(OperatorError::TimedOut)
+        } else if member.cluster.raft().is_some_and(|raft| raft.has_written(write)) {
+            Ok(())
+        } else {
+            return;
+        };
+        self.storing = None;
+        member.reply(request, result, cx);
     }
 
     /// STORE-86: has the driver replace the empty storage of a member that waits for lost data.
@@ -180,6 +214,7 @@ impl Recovery {
     }
 
     pub(super) fn poll(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
+        self.poll_storing(member, cx);
         if self.loading.is_none() || Self::missing_for_fork(member).is_some() {
             return;
         }
@@ -206,8 +241,10 @@ impl Recovery {
         let Some((cause, _)) = self.freezing.take_if(|(_, it)| it == snapshot) else {
             return false;
         };
-        let result = Self::recover_after(member, snapshot, bytes, digest, cx);
-        cause.reply(member, result, cx);
+        match Self::recover_after(member, snapshot, bytes, digest, cx) {
+            Ok(()) => self.reply_when_stored(member, &cause, cx),
+            failed => cause.reply(member, failed, cx),
+        }
         true
     }
 
@@ -235,8 +272,8 @@ impl Recovery {
 
     /// Removes and returns all requests, because the group is closing.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        let Self { loading, freezing } = core::mem::take(self);
+        let Self { loading, freezing, storing } = core::mem::take(self);
         let causes = [freezing.map(|(cause, _)| cause), loading.map(|it| it.cause)];
-        causes.into_iter().filter_map(|cause| cause?.request())
+        causes.into_iter().filter_map(|cause| cause?.request()).chain(storing.map(|it| it.request))
     }
 }
