@@ -233,7 +233,11 @@ impl<C: Content> Handle<C> {
 
     /// Calls `f` with the content of the local replica.
     pub(crate) fn read<R>(&self, f: impl FnOnce(&C) -> R) -> R {
-        self.read_at(|replica, _| f(replica.content()))
+        // The closure has two callers, so it would be left as a call in every lookup.
+        self.read_at(
+            #[inline(always)]
+            |replica, _| f(replica.content()),
+        )
     }
 
     /// Calls `f` with the local replica and the index of its last applied command.
