@@ -80,6 +80,7 @@ async fn export(scene: &Scene) -> Result<Subject> {
         .per(scene.size))
 }
 
+#[expect(clippy::unused_async, reason = "all rows have one signature")]
 async fn import(scene: &Scene) -> Result<Subject> {
     let size = scene.size;
     let line = |number| json!({ "key": key(number), "value": order(number) });
@@ -198,6 +199,7 @@ async fn priority_queue(scene: &Scene) -> Result<Subject> {
     .request("pop", |_, _| json!({})))
 }
 
+#[expect(clippy::unused_async, reason = "all rows have one signature")]
 async fn cell(scene: &Scene) -> Result<Subject> {
     let size = scene.size;
     let numbers = move |at| Vec::from_iter((at..at + size).map(|number| number as f64 / 7.0));

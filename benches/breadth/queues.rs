@@ -173,6 +173,7 @@ async fn stats(scene: &Scene) -> Result<Subject> {
         .request("stats", |_, _| json!({})))
 }
 
+#[expect(clippy::unused_async, reason = "all rows have one signature")]
 async fn handover(scene: &Scene) -> Result<Subject> {
     let lock = scene.store.lock("lock");
     let (passed, turns) = mpsc::channel(1);

@@ -71,10 +71,13 @@ pub(crate) struct Subject {
     /// The command that takes the place of `mosaik request`, and its input.
     pub(crate) command: Option<(&'static str, String)>,
     /// As many of these stay open over HTTP as the size says.
-    pub(crate) open: Option<(&'static str, fn(usize) -> Value)>,
+    pub(crate) open: Option<(&'static str, OpenArguments)>,
     /// The number by which the time of one operation is divided.
     pub(crate) units: usize,
 }
+
+/// Returns the arguments of the open request with this number.
+type OpenArguments = fn(usize) -> Value;
 
 /// Returns the arguments of a request, given the response to the one before.
 pub(crate) type Arguments = Box<dyn Fn(usize, &Value) -> Value>;
