@@ -33,10 +33,10 @@ impl Scene {
         if let Some(silence) = silence {
             producer = producer.with_repeatable_jobs(silence);
         }
-        let producer = producer.build().unwrap();
+        let producer = producer.build().expect("a producer");
         let mut worker = worker(&nodes[1]);
         for job in 0..JOBS {
-            cluster.wait(producer.send(job)).unwrap();
+            cluster.wait(producer.send(job)).expect("accepted");
         }
         let held = take(&mut cluster, &mut worker);
         Self { producer, worker, held, nodes, cluster }

@@ -17,25 +17,26 @@ fn peak_kib(pid: u32) -> u64 {
     size("VmHWM:") - size("RssFile:")
 }
 
-/// Sends ever smaller batches, until a member that has refused the others for good accepts one.
+/// Sends ever smaller batches, until one is not refused for good. Each goes to a new member, because
+/// the memory that a refused one has left with the allocator can make a member too full for a while.
 fn largest_batch_fits(kind: &str, operation: &str, start: &str, element: fn(usize) -> String) {
-    let host = Host::new();
-    let options = format!("--memory-limit {LIMIT_KIB}KiB --http 0 --token-file http.token");
-    let server = Server::of(&host, host.spawn(&format!("serve data {options}")));
-    server.post("_names/create", format!(r#"{{"name":"data","kind":"{kind}"}}"#)).ok();
     let mut count = 200_000;
     loop {
+        let host = Host::new();
+        let options = format!("--memory-limit {LIMIT_KIB}KiB --http 0 --token-file http.token");
+        let server = Server::of(&host, host.spawn(&format!("serve data {options}")));
+        server.post("_names/create", format!(r#"{{"name":"data","kind":"{kind}"}}"#)).ok();
         let elements = Vec::from_iter((0..count).map(element)).join(",");
         let response =
             server.post(&format!("data/{operation}"), format!("{{{start}:[{elements}]}}"));
+        let peak = peak_kib(server.running.pid());
+        assert!(count > 10_000 && peak <= LIMIT_KIB, "{count} of a {kind} took {peak} KiB");
         if response.status != 413 {
             response.ok();
-            break;
+            return;
         }
         count = count * 4 / 5;
     }
-    let peak = peak_kib(server.running.pid());
-    assert!(count > 10_000 && peak <= LIMIT_KIB, "{count} elements of a {kind} took {peak} KiB");
 }
 
 #[test]
