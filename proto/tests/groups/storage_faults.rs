@@ -273,8 +273,8 @@ fn grp_17_survivors_follow_the_recovered_member() {
         cluster.input(4, Input::Recover { request, gone: gone.clone() });
         assert_eq!(cluster.replies(4), [(request, Err(OperatorError::BehindAnother(peer(3))))]);
         cluster.input(3, Input::Recover { request, gone });
-        assert_eq!(cluster.replies(3), [(request, Ok(()))]);
         cluster.until("both vote", 10 * SECOND, Cluster::is_settled);
+        assert_eq!(cluster.replies(3), [(request, Ok(()))]);
         assert_eq!(cluster.hosts[4].lineage(), cluster.hosts[3].lineage());
         holds_all(&cluster, &commands);
         // The members declared lost return with their old data, and join the recovered cluster too.
