@@ -24,7 +24,7 @@ use crate::{
     key_order::{Keys, Order, Sorted, known_order},
 };
 
-/// Bounds the spellings that inserts without an effect leave behind. It exceeds a full pipeline of writes.
+/// Bounds the spellings that failed writes leave behind. It exceeds a full pipeline of writes.
 const UNAPPLIED_MAX: usize = 65_536;
 
 /// The entries of a collection by decoded key, each with an `R`.
@@ -42,9 +42,37 @@ struct Extra<K, R> {
     undecodable: SortedSet<Blob>,
     /// Built for the first range, and kept up to date from then on.
     sorted: OnceLock<Box<dyn Sorted<K>>>,
-    /// The spelling and the number of this node's pending inserts of a key, so that its pipelined
-    /// writes agree on a spelling, also after a removal among them.
-    unapplied: Mutex<HashMap<K, (Blob, usize)>>,
+    /// The keys that this node's pending writes add or remove, so that those agree on a spelling.
+    unapplied: Mutex<HashMap<K, Unapplied>>,
+}
+
+struct Unapplied {
+    spelling: Blob,
+    /// True if the key exists after the last pending write.
+    will_exist: bool,
+    /// How often those add or remove it. Other writes are not counted, as they may cause no event.
+    changes: usize,
+}
+
+impl<K: Key, R> Extra<K, R> {
+    /// Notes a write after which a key exists or not. Returns the spelling that it has to use.
+    fn note(&self, key: K, spelling: Blob, is_stored: bool, will_exist: bool) -> Blob {
+        let mut unapplied = lock(&self.unapplied);
+        if is_stored == will_exist && !unapplied.contains_key(&key) {
+            return spelling;
+        }
+        if unapplied.len() >= UNAPPLIED_MAX {
+            unapplied.clear();
+        }
+        let new = Unapplied { spelling: spelling.clone(), will_exist: is_stored, changes: 0 };
+        let pending = unapplied.entry(key).or_insert(new);
+        pending.changes += usize::from(pending.will_exist != will_exist);
+        pending.will_exist = will_exist;
+        if is_stored {
+            pending.spelling = spelling;
+        }
+        pending.spelling.clone()
+    }
 }
 
 impl<K: Key, R: Clone> KeyIndex<K, R> {
@@ -122,7 +150,7 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
     pub(crate) fn respell(&self, bytes: &mut Blob) -> Vec<Blob> {
         let Some((extra, key)) = self.decoded(bytes) else { return Vec::new() };
         let mut known = Vec::from_iter(self.spellings(&key).into_iter().map(|(bytes, _)| bytes));
-        let pending = lock(&extra.unapplied).get(&key).map(|(bytes, _)| bytes.clone());
+        let pending = lock(&extra.unapplied).get(&key).map(|it| it.spelling.clone());
         known.extend(pending.filter(|it| !known.contains(it)));
         let mut known = known.into_iter();
         *bytes = known.next().unwrap_or_else(|| bytes.clone());
@@ -138,22 +166,24 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
                 "a key cannot contain a hash container; use a `BTreeSet` or a sorted `Vec`".into(),
             );
         }
-        let mut unapplied = lock(&extra.unapplied);
-        if unapplied.len() >= UNAPPLIED_MAX {
-            unapplied.clear();
-        }
-        let (spelling, pending) = unapplied.entry(key).or_insert_with(|| (bytes.clone(), 0));
-        if let Some(stored) = stored {
-            *spelling = stored;
-        }
-        *pending += 1;
-        *bytes = spelling.clone();
+        let is_stored = stored.is_some();
+        *bytes = extra.note(key, stored.unwrap_or_else(|| bytes.clone()), is_stored, true);
         Ok(())
+    }
+
+    /// Like [`respell`](Self::respell), for a removal.
+    pub(crate) fn respell_removed(&self, bytes: &mut Blob) -> Vec<Blob> {
+        let further = self.respell(bytes);
+        if let Some((extra, key)) = self.decoded(bytes) {
+            let is_stored = self.get(&key).is_some();
+            extra.note(key, bytes.clone(), is_stored, false);
+        }
+        further
     }
 
     /// Makes a removal name all spellings of its keys.
     pub(crate) fn respell_all(&self, keys: &mut Vec<Blob>) {
-        let further = Vec::from_iter(keys.iter_mut().flat_map(|key| self.respell(key)));
+        let further = Vec::from_iter(keys.iter_mut().flat_map(|key| self.respell_removed(key)));
         keys.extend(further);
     }
 
@@ -163,19 +193,20 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
         if let Some(sorted) = extra.sorted.get_mut() {
             sorted.set(&key, bytes, value.is_some());
         }
-        let mut unapplied = lock(&extra.unapplied);
-        if let Some((_, pending)) = unapplied.get_mut(&key).filter(|_| value.is_some()) {
-            *pending -= 1;
-            if *pending == 0 {
-                unapplied.remove(&key);
-            }
-        }
-        drop(unapplied);
+        let was_absent = all.is_empty();
         all.iter().skip(1).for_each(|(it, _)| _ = extra.hidden.remove(it));
         all.retain(|(it, _)| it != bytes);
         let position = all.partition_point(|(it, _)| it < bytes);
         all.splice(position..position, value.map(|value| (bytes.clone(), value)));
         all.iter().skip(1).for_each(|(it, _)| _ = extra.hidden.insert(it.clone(), ()));
+        let mut unapplied = lock(&extra.unapplied);
+        if let Some(pending) = unapplied.get_mut(&key).filter(|_| was_absent != all.is_empty()) {
+            pending.changes = pending.changes.saturating_sub(1);
+            if pending.changes == 0 {
+                unapplied.remove(&key);
+            }
+        }
+        drop(unapplied);
         // An insert would keep the former key, which may have another encoding.
         self.by_key.remove(&key);
         extra.spellings.remove(&key);
@@ -216,14 +247,15 @@ mod tests {
             let mut key = other.clone();
             index.respell_new(&mut key).map(|()| key).expect("accepted")
         };
+        let remove = |index: &KeyIndex<_, _>| index.respell_all(&mut vec![other.clone()]);
+        remove(&index);
         assert_eq!(sent(&index), stored);
         index.set(&stored, None);
         assert_eq!(sent(&index), stored, "the first insert follows the removal");
         index.set(&stored, Some(()));
-        index.set(&stored, None);
-        assert_eq!(sent(&index), stored, "the second insert is still pending");
 
-        (0..2).for_each(|_| index.set(&stored, Some(())));
+        assert_eq!(sent(&index), stored, "this insert changes nothing, and causes no event");
+        remove(&index);
         index.set(&stored, None);
         assert_eq!(sent(&index), other, "none is pending");
     }

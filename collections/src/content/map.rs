@@ -83,7 +83,7 @@ impl<K: Key, V: Value> Entries<K, V> {
                 Step::Set(key, _) | Step::Lend(key, ..) => self.by_key.respell_new(key)?,
                 Step::Update(key, _) | Step::Renew(key) => _ = self.by_key.respell(key),
                 Step::Remove(key) => {
-                    steps.extend(self.by_key.respell(key).into_iter().map(Step::Remove))
+                    steps.extend(self.by_key.respell_removed(key).into_iter().map(Step::Remove))
                 }
             }
             steps.push(step);
