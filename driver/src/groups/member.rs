@@ -255,10 +255,11 @@ impl LocalMember {
         self.config.used_name
     }
 
-    /// COL-53: returns the name to list, the first time that the collection is seen to have commands.
+    /// COL-53: returns the name to list, the first time that a writer is seen to have commands.
+    /// A reader's copy must not keep the next run of a program from changing its types.
     pub(crate) fn name_to_list(&self, status: &Status) -> Option<UsedName> {
         let is_first = || !self.is_name_listed.swap(true, Ordering::Relaxed);
-        self.used_name().filter(|_| !status.committed.is_zero() && is_first())
+        self.used_name().filter(|_| status.can_vote && !status.committed.is_zero() && is_first())
     }
 
     /// GRP-85: stores the layouts that the log's commands may have, before any later write.

@@ -81,3 +81,17 @@ fn col_53_a_peer_that_has_restarted_still_has_the_name() {
         assert!(new.try_get(&1).is_err());
     }
 }
+
+#[test]
+fn col_53_the_copy_of_a_reader_takes_no_name() {
+    let mut sim = modelled(2);
+    let hosts = [(); 3].map(|()| sim.add_node(Role::Client, |builder| builder.with_founders(1)));
+    let old = Map::<u8, u64>::new(&sim.start(hosts[1]), "stock");
+    let copy = Map::<u8, u64>::reader(&sim.start(hosts[0]), "stock");
+    sim.wait(old.insert(1, 5)).expect("committed");
+    sim.wait(copy.sync()).expect("caught up");
+    sim.stop(hosts[1]);
+
+    let new = Map::<u8, String>::new(&sim.start(hosts[2]), "stock");
+    sim.wait(new.insert(1, String::new())).expect("the name is free");
+}
