@@ -240,6 +240,18 @@ fn win_05_a_hundred_stalled_consumers_stay_within_the_budget() {
 }
 
 #[test]
+fn str_16_channels_on_a_full_link_hold_less_when_memory_is_short() {
+    const STREAMS: u64 = 100;
+    let mut net = Net::with_budgets(&[6 * MIB, BUDGET], path(1_000, 2));
+    net.saturate(STREAMS as usize, 1_024);
+    net.run_ms(500);
+    let each = net.unsent(0) / STREAMS;
+    assert!(each <= limits::DRAIN_REPORT + u64::from(limits::BATCH_BYTES), "{each} bytes");
+    assert!(net.rate(200, Net::taken) > GIGABIT / 10 * 9);
+    net.assert_no_disconnects();
+}
+
+#[test]
 fn win_15_single_small_items_count_with_their_bookkeeping() {
     let budget = 6 * MIB;
     let mut net = Net::new(2, path(1_000, 2), budget);

@@ -63,6 +63,8 @@ pub(super) struct Outgoing {
     pub(super) is_on_old_link: bool,
     /// Bytes written and not drained.
     undrained: u64,
+    /// The undrained bytes at which the channel is full.
+    pub(super) undrained_max: u64,
     /// Since when sending has been blocked by missing credit or a full channel.
     pub(super) stalled_since: Option<Instant>,
     /// The number of the first item that the consumer is not known to have.
@@ -117,6 +119,7 @@ impl Outgoing {
             migrating: false,
             is_on_old_link: false,
             undrained: 0,
+            undrained_max: limits::CHANNEL_DEBT,
             stalled_since: None,
             first_unconfirmed: cursor.seq,
             asked: None,
@@ -329,7 +332,13 @@ impl Outgoing {
 
     /// Returns `true` while too many written bytes are waiting for the transport (STR-16).
     pub(super) const fn is_channel_full(&self) -> bool {
-        self.undrained >= limits::CHANNEL_DEBT
+        self.undrained >= self.undrained_max
+    }
+
+    /// Returns the bytes that the channel keeps alive although they have left the log, which starts
+    /// after `evicted` bytes of payload.
+    pub(super) const fn evicted_in_channel(&self, evicted: u64) -> u64 {
+        self.undrained.saturating_sub(self.cursor.payload.saturating_sub(evicted))
     }
 
     /// Records that the transport accepted written bytes.

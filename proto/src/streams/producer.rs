@@ -235,7 +235,7 @@ impl Producer {
         }
         consumer.note_progress(before, cx.now());
         // A grown window is usable only as far as the buffer has grown.
-        self.window.resize_buffer(&self.consumers);
+        self.window.resize_buffer(&mut self.consumers);
         self.pump(id, cx);
         self.open_window(cx);
     }
@@ -426,7 +426,7 @@ impl Producer {
     /// Trims the log, and tells the host how much more it may offer (STR-07).
     pub(super) fn open_window(&mut self, cx: &mut Cx<'_>) {
         // First, because the buffer's size decides both what is kept and what may be offered.
-        self.window.resize_buffer(&self.consumers);
+        self.window.resize_buffer(&mut self.consumers);
         let (slowest, retains) = (self.slowest(), self.retention.is_some());
         let first = self.window.first_to_keep(slowest.seq, retains, &self.log, &self.consumers);
         if let Some(unacknowledged) = &mut self.unacknowledged {
@@ -434,7 +434,7 @@ impl Producer {
         }
         // The window's reservation counts what the log holds, so the log is trimmed before.
         self.log.drop_before(first);
-        self.window.open(slowest, &self.log, !self.consumers.is_empty(), self.closing, cx);
+        self.window.open(slowest, &self.log, &self.consumers, self.closing, cx);
     }
 
     /// Returns the position of the slowest consumer that the producer waits for.

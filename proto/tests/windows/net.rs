@@ -79,12 +79,18 @@ pub(crate) struct Net {
 impl Net {
     /// Starts connected nodes with this memory budget each.
     pub(crate) fn new(nodes: u8, path: Path, budget: u64) -> Self {
+        Self::with_budgets(&vec![budget; nodes.into()], path)
+    }
+
+    /// Starts a connected node for each memory budget.
+    pub(crate) fn with_budgets(budgets: &[u64], path: Path) -> Self {
+        let nodes = budgets.len() as u8;
         let name = |node| char::from(b'a' + node).to_string();
         let entries: Vec<_> = (0..nodes).map(|node| local(&name(node), network(), WALL)).collect();
         let start = |(seed, entry): (u8, &LocalEntry)| {
             let now = clock(Instant::ZERO);
             NodeCore::new(Config::default(), network(), entry.id(), [seed; 32], now)
-                .with_memory_budget(budget)
+                .with_memory_budget(budgets[usize::from(seed)])
         };
         let mut net = Self {
             now: Instant::ZERO,
@@ -144,6 +150,12 @@ impl Net {
                 self.apps[node].tick().into_iter().for_each(|event| self.step(node, event));
             }
         }
+    }
+
+    /// Returns the bytes that wait in the channels of a node.
+    pub(crate) fn unsent(&self, node: usize) -> u64 {
+        let ends = self.ends.iter().filter(|((owner, _), _)| *owner == node);
+        ends.flat_map(|(_, end)| &end.unsent).map(|chunk| chunk.len() as u64).sum()
     }
 
     /// Ends all links, and drops the data in flight.

@@ -115,8 +115,9 @@ impl Window {
         self.departed = Credit::default();
     }
 
-    /// Sizes the replay buffer for the largest window of a consumer, as far as the budget allows.
-    pub(super) fn resize_buffer(&mut self, consumers: &Consumers) {
+    /// Sizes the replay buffer for the largest window of a consumer, as far as the budget allows,
+    /// and the consumers' channels to match.
+    pub(super) fn resize_buffer(&mut self, consumers: &mut Consumers) {
         let Some(reservation) = &self.reservation else { return };
         let windows = consumers.values().map(|consumer| consumer.resized);
         let growth = match self.kind {
@@ -127,6 +128,12 @@ impl Window {
         // Items cost memory besides their payload, so their number is bounded by the bytes as well.
         let most = bytes / (limits::TAIL_BYTES / limits::TAIL_ITEMS);
         self.limit = Credit { items: (limits::TAIL_ITEMS + growth.items).min(most), bytes };
+        // A channel shares its bytes with the log as long as it holds no more than the half behind
+        // the slowest cursor. It must hold enough for the driver to report progress.
+        let undrained_max = (bytes / 2).clamp(limits::DRAIN_REPORT + 1, limits::CHANNEL_DEBT);
+        for consumer in consumers.values_mut().filter(|consumer| consumer.group.is_none()) {
+            consumer.undrained_max = undrained_max;
+        }
     }
 
     /// Returns the oldest item that the log keeps. After each outage the host gets a small lead on
@@ -165,7 +172,7 @@ impl Window {
         &mut self,
         slowest: Cursor,
         log: &Log,
-        has_consumers: bool,
+        consumers: &Consumers,
         is_closing: bool,
         cx: &mut Cx<'_>,
     ) {
@@ -177,7 +184,7 @@ impl Window {
             // An open window cannot be taken back, so it starts small: idle producers reserve little.
             room.bytes = room.bytes.min(self.offered.bytes.max(limits::WINDOW_BYTES_MIN));
         }
-        room.bytes = room.bytes.min(self.lead_without_consumers(has_consumers));
+        room.bytes = room.bytes.min(self.lead_without_consumers(!consumers.is_empty()));
         let window = Credit {
             items: self.offered.items + room.items,
             bytes: self.offered.bytes + room.bytes,
@@ -196,7 +203,9 @@ impl Window {
         if let Some(reservation) = &mut self.reservation {
             let open = self.allowed.minus(self.offered).bytes;
             let payload = (held + open).min(bytes).max(held).max(backlog.bytes + open);
-            reservation.set(payload + log.overhead_bytes());
+            // Channels outlast the log behind a large item, or on the slow link of a lossy stream.
+            let evicted = consumers.values().map(|it| it.evicted_in_channel(end.payload - held));
+            reservation.set(payload + log.overhead_bytes() + evicted.sum::<u64>());
         }
     }
 
