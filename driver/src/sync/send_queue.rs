@@ -134,7 +134,7 @@ impl SendQueue {
         }
         // Keep accepted items until a consumer connects, instead of sending them with no receiver.
         let waits = !is_online() && state.handles > 0;
-        if waits || state.taken.0 >= state.window.0 || state.taken.1 >= state.window.1 {
+        if waits || state.is_shut() {
             return Dequeued::Nothing;
         }
         // Closing the batch here sends a lone item at once and forms larger batches under load.
@@ -152,7 +152,13 @@ impl SendQueue {
     /// Sets the flow-control window: the cumulative number of items and bytes that the core
     /// accepts.
     pub(crate) fn open_window(&self, items: u64, bytes: u64) {
-        lock(&self.state).window = (items, bytes);
+        let mut state = lock(&self.state);
+        let may_have_refused = state.is_shut() && state.load.items == 0;
+        state.window = (items, bytes);
+        drop(state);
+        if may_have_refused {
+            self.room.notify(usize::MAX);
+        }
     }
 
     /// Returns true if items are queued.
@@ -220,10 +226,12 @@ impl SendQueue {
 
     #[inline]
     fn has_capacity(&self, state: &State) -> bool {
-        // A queue that is refused has items, so its own next batch wakes the senders.
+        // No other queue needs to wake the senders: the next batch of this one does, or its window.
         let Load { items, bytes, reserved } = state.load;
         items + reserved < self.capacity
-            && (bytes < MIN_BYTES || bytes < limits::LANE_BYTES.min(state.memory.free()))
+            && (bytes < limits::LANE_BYTES.min(state.memory.free())
+                // An item that cannot move on yet must fit into the minimum.
+                || bytes + if state.is_shut() { state.last_payload } else { 0 } < MIN_BYTES)
     }
 
     /// Polls for room in the queue, and reserves a slot if `reserve` is set. Returns `false` if the
@@ -311,6 +319,11 @@ impl SendQueue {
 }
 
 impl State {
+    /// Returns true if the core accepts no batch.
+    const fn is_shut(&self) -> bool {
+        self.taken.0 >= self.window.0 || self.taken.1 >= self.window.1
+    }
+
     /// Removes the oldest batch, which is the open one if none is full.
     fn pop_batch(&mut self) -> Batch {
         let full = self.full.pop_front();
@@ -425,6 +438,22 @@ mod tests {
         fill(&queue, 1_000);
         assert!(!queue.end().is_empty());
         assert_eq!(memory.free(), share, "after the end");
+    }
+
+    #[test]
+    fn win_15_a_large_item_waits_with_its_sender_if_memory_is_short_and_the_window_shut() {
+        let memory = node_memory(limits::MEMORY_BUDGET_MIN);
+        let (full, queue) = (open(&memory), open(&memory));
+        fill(&full, 300_000);
+        queue.open_window(1, 1);
+        assert!(push(&queue, 300_000, true));
+        assert!(matches!(queue.take(|| true), Dequeued::Batch { .. }));
+
+        let (mut listener, cx) = (None, &mut Context::from_waker(std::task::Waker::noop()));
+        assert!(queue.poll_capacity(&mut listener, false, cx).is_pending());
+        queue.open_window(u64::MAX, u64::MAX);
+        assert!(Pin::new(&mut listener.expect("it listens")).poll(cx).is_ready());
+        assert!(push(&queue, 300_000, true));
     }
 
     #[test]
