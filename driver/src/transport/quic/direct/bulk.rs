@@ -7,6 +7,7 @@ mod control;
 mod handshake;
 mod incoming;
 mod outgoing;
+mod socket_options;
 mod turns;
 
 use std::{

@@ -1,12 +1,12 @@
 //! Encrypts records with QUIC's packet protection, under keys that the link exports (TCP-13).
 
-use std::{io, time::Duration};
+use std::io;
 
 use mosaik_proto::{ids::Side, internal::tcp::bulk::RECORD_HEAD, limits};
 use quinn_proto::Connection;
 use rustls::quic::{PacketKey, Suite, Version};
 
-use crate::{runtime::tcp::Stream, transport::quic::tcp_socket::TOKEN};
+use crate::transport::quic::tcp_socket::TOKEN;
 
 /// The label for the TLS exporter (RFC 8446, section 7.5).
 const LABEL: &[u8] = b"EXPORTER-mosaik-bulk";
@@ -77,16 +77,6 @@ impl Secret {
             self.suite.keys(&input, rustls::Side::Server, Version::V1).local.packet
         });
         (&**key, nonce)
-    }
-}
-
-/// Sets the options of a connection for records. It closes with a reset, which leaves nothing in
-/// the kernel: whatever it has not delivered is sent again over UDP.
-pub(super) fn configure(stream: &dyn Stream) {
-    if let Some(socket) = stream.socket() {
-        // These fail only on a connection that has already broken.
-        let _ = socket.set_tcp_nodelay(true);
-        let _ = socket.set_linger(Some(Duration::ZERO));
     }
 }
 

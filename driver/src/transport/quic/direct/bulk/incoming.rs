@@ -8,7 +8,10 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 
-use super::cipher::{self, LENGTH, SEALED_MAX, Secret};
+use super::{
+    cipher::{LENGTH, SEALED_MAX, Secret},
+    socket_options,
+};
 use crate::{
     runtime::tcp::{Connecting, Stream},
     sync::buffer_pool::BufferPool,
@@ -42,7 +45,7 @@ impl Incoming {
         let cx = &mut Context::from_waker(waker);
         if let Socket::Connecting(connecting) = &mut self.socket {
             let stream = ready!(connecting.as_mut().poll(cx))?;
-            cipher::configure(&*stream);
+            socket_options::configure(&*stream);
             self.socket = Socket::Open(stream);
         }
         let Socket::Open(stream) = &mut self.socket else { return Poll::Pending };

@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_proto::internal::tcp::bulk::Record;
 
-use super::cipher::{self, Secret};
+use super::{cipher::Secret, socket_options};
 use crate::runtime::tcp::{Connecting, Stream};
 
 pub(super) struct Outgoing {
@@ -47,7 +47,7 @@ impl Outgoing {
         let cx = &mut Context::from_waker(waker);
         if let Socket::Connecting(connecting) = &mut self.socket {
             let stream = ready!(connecting.as_mut().poll(cx))?;
-            cipher::configure(&*stream);
+            socket_options::configure(&*stream);
             self.socket = Socket::Open(stream);
         }
         let Socket::Open(stream) = &mut self.socket else {
