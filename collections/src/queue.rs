@@ -13,16 +13,26 @@ use std::{time::Duration, vec::Vec};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::queue::{self, Answer, Command, Retries},
+    collections::{
+        Blob,
+        queue::{self, Answer, Command, Receipt, Retries},
+    },
     ids::{GroupId, StoreId},
     limits,
     time::UnixMillis,
 };
 
 use crate::{
-    CollectionConfig, CollectionFromDef, Encoded, Error, OpenError, Store, Transactional, Value,
-    Version, When, common_methods::collection, content::queue::Jobs, handle::Handle,
-    key::EncodeError, store_transaction::encoded, write::WriteFuture,
+    Changes, CollectionConfig, CollectionFromDef, Encoded, Error, Feed, KeySelection, OpenError,
+    Store, Ticks, Transactional, Value, Version, When,
+    change::watch,
+    common_methods::collection,
+    content::queue::Jobs,
+    feed::{FeedSince, typed_feed},
+    handle::Handle,
+    key::EncodeError,
+    store_transaction::encoded,
+    write::WriteFuture,
 };
 
 pub use mosaik_proto::collections::queue::{JobId, JobState};
@@ -131,10 +141,53 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
     /// stay until they are [revived](Queue::revive) or [removed](Queue::remove).
     #[must_use]
     pub fn dead_letters(&self) -> Vec<DeadLetter<T>> {
-        let letters: Vec<_> = self.0.read(|jobs| {
-            jobs.queue.dead_letters().map(|(last, cause)| (last, cause.clone())).collect()
-        });
-        letters.iter().map(|(last, cause)| DeadLetter::new(last, cause)).collect()
+        self.0.entries().map(|(_, dead)| DeadLetter::new(&dead)).collect()
+    }
+
+    /// Watches the dead letters, as [`Map::changes`](crate::Map::changes) watches entries.
+    ///
+    /// A job that dies is [`Inserted`](crate::Change::Inserted), whatever the cause, also if it has only
+    /// lost its workers. One that is revived or removed is [`Removed`](crate::Change::Removed). A
+    /// [`Reset`](crate::Change::Reset) has all dead letters.
+    ///
+    /// # Examples
+    /// The watch begins before the read, so this reports every dead letter at least once:
+    ///
+    /// ```
+    /// # use mosaik::{collections::{Change, DeadLetter, Queue}, futures::StreamExt};
+    /// # async fn example(mails: Queue<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let report = |letter: DeadLetter<String>| eprintln!("job {}: {}", letter.id, letter.cause);
+    /// mails.sync().await?;
+    /// let mut changes = mails.dead_letter_changes();
+    /// mails.dead_letters().into_iter().for_each(report);
+    /// while let Some(change) = changes.next().await {
+    ///     match change {
+    ///         Change::Inserted { value, .. } => report(value),
+    ///         Change::Reset { entries, .. } => entries.into_iter().for_each(|(_, it)| report(it)),
+    ///         _ => {}
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn dead_letter_changes(&self) -> Changes<JobId, DeadLetter<T>> {
+        watch(self.0.clone(), None)
+    }
+
+    /// Like [`dead_letter_changes`](Self::dead_letter_changes), from after `version`. See
+    /// [`Map::changes_since`](crate::Map::changes_since).
+    pub fn dead_letter_changes_since(
+        &self,
+        version: impl Into<Version>,
+    ) -> Changes<JobId, DeadLetter<T>> {
+        watch(self.0.clone(), Some(version.into()))
+    }
+}
+
+impl<T: Value, const IS_WRITER: bool> FeedSince<JobId, DeadLetter<T>> for Queue<T, IS_WRITER> {
+    fn feed(&self, _: KeySelection, since: Version, ticks: Ticks) -> Feed<JobId, DeadLetter<T>> {
+        // All dead letters have the empty key. The empty prefix would wake the feed for every job.
+        typed_feed(self.0.clone(), KeySelection::Key(Blob::new()), since, ticks)
     }
 }
 
@@ -257,6 +310,14 @@ impl<T: Value> Queue<T, true> {
 }
 
 impl<T: Value> Queue<T, true> {
+    /// Like [`Job::is_last_attempt`], for a client that has no worker. Returns `None` if the receipt
+    /// is not valid in the local replica, which may be behind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_last_attempt(&self, receipt: Receipt) -> Option<bool> {
+        self.0.read(|jobs| jobs.queue.is_last_delivery(receipt))
+    }
+
     /// Sends a command of a client that has no worker.
     #[doc(hidden)]
     pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {

@@ -168,7 +168,7 @@ impl<C: Content> Replica<C> {
                 },
             )
         });
-        // A queue reports no changes, so any further loss of size counts too.
+        // A queue reports only its dead letters, so any further loss of size counts too.
         if let Some(bytes) = marked_bytes.filter(|bytes| *bytes > self.content.bytes()) {
             self.replaced.add(&[], bytes - self.content.bytes());
         }

@@ -183,7 +183,7 @@ struct Inner {
     or_else: Vec<(Arc<Binding>, Bytes)>,
     /// The first error from adding a condition or step, reported on commit.
     error: Option<String>,
-    /// The queue of each job to confirm, with the size limit of the handle that has received it.
+    /// The queue of each job to confirm or fail, with the size limit of the handle that has received it.
     confirms: Vec<(Arc<Binding>, u64)>,
     /// The scopes of the handles that the steps write through, and of the jobs that they confirm.
     scopes: Vec<WriteScope>,
@@ -335,7 +335,7 @@ impl StoreTransaction {
         self
     }
 
-    /// Appends a step for a job that is being confirmed to each branch. `max_bytes` is the limit of its
+    /// Appends a step for a job that is confirmed or failed to each branch. `max_bytes` is the limit of its
     /// queue.
     pub(crate) fn in_branches(mut self, then: Encoded, or_else: Encoded, max_bytes: u64) -> Self {
         let then = self.0.step(then);
@@ -355,7 +355,7 @@ impl StoreTransaction {
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a
     /// collection does not belong to this store. [`Error::Full`] if a queue has no room for a job,
-    /// and [`Error::JobLost`] if a job to confirm was lost. The error contains the transaction, so that it can
+    /// and [`Error::JobLost`] if a job to confirm or fail was lost. The error contains the transaction, so that it can
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let scope = self.0.group.scope().joint(&self.0.scopes);

@@ -10,7 +10,7 @@ use mosaik_proto::{
     Short,
     collections::{
         Blob, Decoder, Encoder, Expiry, Growth, RestoreError, Session,
-        queue::{Answer, Command, Incident, Queue, Refusal},
+        queue::{Answer, Command, Dead, Failure, Incident, JobId, Queue, Refusal},
         table::v2,
     },
     inspect::JobQueue,
@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
 use crate::{
-    JobFailure, Undecodable, Value,
+    DeadLetter, JobFailure, Undecodable, Value,
     types::{Parameter, Types},
 };
 
@@ -126,11 +126,11 @@ impl<T> Jobs<T> {
 impl<T: Value> Content for Jobs<T> {
     type Command = Command;
     type Answer = Answer;
-    // A queue has no watches.
-    type At = ();
-    type Key = ();
-    type Raw = ();
-    type Value = ();
+    // The entries that a watch sees are the dead letters.
+    type At = JobId;
+    type Key = JobId;
+    type Raw = Dead;
+    type Value = DeadLetter<T>;
     type State = (Queue, Arc<LocalWorkers>);
 
     const KIND: Kind = Kind::Queue;
@@ -182,9 +182,10 @@ impl<T: Value> Content for Jobs<T> {
         &mut self,
         command: Command,
         at: Index,
-        _: impl FnMut(RawChange<Self>),
+        on_change: impl FnMut(RawChange<Self>),
     ) -> Option<Answer> {
         let answer = self.queue.apply(command, at, &mut self.leases.expiry);
+        self.queue.take_dead_changes().into_iter().for_each(on_change);
         for worker in self.queue.changed_workers() {
             self.local.idle.wake(*worker);
         }
@@ -248,16 +249,16 @@ impl<T: Value> Content for Jobs<T> {
         self.queue.growth(commands)
     }
 
-    fn entries(&self) -> impl Iterator<Item = ((), ())> + Send + use<T> {
-        std::iter::empty()
+    fn entries(&self) -> impl Iterator<Item = (JobId, Dead)> + Send + use<T> {
+        Vec::from_iter(self.queue.dead_letters().map(|dead| (dead.0.receipt.id, dead))).into_iter()
     }
 
-    fn decode((): &(), (): &()) -> Result<((), ()), Undecodable> {
-        Ok(((), ()))
+    fn decode(id: &JobId, dead: &Dead) -> Result<(JobId, DeadLetter<T>), Undecodable> {
+        Ok((*id, DeadLetter::new(dead)))
     }
 
-    fn size((): &()) -> usize {
-        0
+    fn size((last, cause): &Dead) -> usize {
+        last.payload.len() + if let Failure::Rejected(reason) = cause { reason.len() } else { 0 }
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {

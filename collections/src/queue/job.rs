@@ -22,9 +22,9 @@ use crate::{
 /// One delivery of a job from a [`Queue`](super::Queue). It dereferences to the job's value.
 ///
 /// End it with [`confirm`](Self::confirm), a [`confirming`](StoreTransaction::confirming)
-/// transaction, [`retry_after`](Self::retry_after) or [`reject`](Self::reject). If it is dropped
-/// instead, or such a write fails, the job is retried after its
-/// [backoff](super::Queue::with_backoff).
+/// or [`failing`](StoreTransaction::failing) transaction, [`retry_after`](Self::retry_after) or
+/// [`reject`](Self::reject). If it is dropped instead, or such a write fails, the job is retried after
+/// its [backoff](super::Queue::with_backoff).
 ///
 /// Each of these writes resolves once it is committed and applied on this node. Dropping its future
 /// does not cancel it.
@@ -32,6 +32,7 @@ use crate::{
 pub struct Job<T: Value> {
     value: T,
     deliveries: u32,
+    is_last_attempt: bool,
     /// The size limit of the handle that has created the worker.
     max_bytes: u64,
     claim: Claim<T>,
@@ -48,7 +49,8 @@ impl<T: Value> Job<T> {
         scope: WriteScope,
     ) -> Self {
         claim.scope = Some(scope.share());
-        Self { value, deliveries, max_bytes, claim, scope }
+        let is_last = claim.handle.read(|jobs| jobs.queue.is_last_delivery(claim.receipt));
+        Self { value, deliveries, is_last_attempt: is_last == Some(true), max_bytes, claim, scope }
     }
 
     /// Returns the id that the push returned. It is the same in all deliveries.
@@ -61,6 +63,16 @@ impl<T: Value> Job<T> {
     #[must_use]
     pub const fn deliveries(&self) -> u32 {
         self.deliveries
+    }
+
+    /// Returns true if the job has no [retries](super::Queue::with_retries) left, so that a failure of
+    /// this delivery makes it a dead letter.
+    ///
+    /// A job can also die on an earlier attempt, by [losing workers](super::Worker::with_max_crashes).
+    /// Only a [watch](super::Queue::dead_letter_changes) sees every dead letter.
+    #[must_use]
+    pub const fn is_last_attempt(&self) -> bool {
+        self.is_last_attempt
     }
 
     /// Returns a fencing token for effects outside the store. It is higher than those of all earlier
@@ -156,9 +168,7 @@ impl<T: Value> Job<T> {
     /// # Errors
     /// As [`confirm`](Self::confirm).
     pub fn reject(self, reason: impl fmt::Display) -> WriteFuture<JobId> {
-        let reason = reason.to_string();
-        let reason = &reason.as_bytes()[..reason.len().min(limits::QUEUE_REASON_BYTES)];
-        let command = self.claim.release(Failure::Rejected(reason.into()), None);
+        let command = self.claim.release(rejection(&reason), None);
         self.claim.finish(&self.scope.detached(), command, false)
     }
 
@@ -219,6 +229,48 @@ impl StoreTransaction {
             .in_scope(&job.scope)
     }
 
+    /// Fails this delivery of a job if all conditions hold, so that the failure is recorded together
+    /// with the transaction's effects, and once. If a condition does not hold, the worker keeps the job.
+    ///
+    /// The job is retried after its [backoff](super::Queue::with_backoff). If this was its
+    /// [last attempt](Job::is_last_attempt), it becomes a dead letter whose cause is
+    /// [`Rejected`](super::JobFailure::Rejected), with the first 1,024 bytes of `reason`. The queue keeps
+    /// no reason of an earlier attempt.
+    ///
+    /// If the delivery has ended, the transaction fails with [`Error::JobLost`] and changes nothing, so
+    /// it is safe to retry after [`Error::Unknown`].
+    ///
+    /// # Examples
+    /// ```
+    /// # use mosaik::collections::{Job, Step, Store};
+    /// # async fn example(shop: Store, job: Job<u64>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let states = shop.map::<u64, String>("states");
+    /// let state = if job.is_last_attempt() { "dead" } else { "retrying" };
+    /// shop.transact().then(&states, Step::Insert(*job, state.into())).failing(&job, "HTTP 500").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn failing<T: Value>(self, job: &Job<T>, reason: impl fmt::Display) -> Self {
+        self.failing_in(&job.claim.handle, job.claim.valid_receipt(), &reason, job.max_bytes)
+    }
+
+    /// QUE-61: uses only commands that release 0.1.7 applies alike.
+    fn failing_in<T: Value>(
+        self,
+        queue: &Handle<Jobs<T>>,
+        receipt: Receipt,
+        reason: &dyn fmt::Display,
+        max_bytes: u64,
+    ) -> Self {
+        let step = |command| encoded(queue, Ok(command));
+        let is_last = queue.read(|jobs| jobs.queue.is_last_delivery(receipt)) == Some(true);
+        let cause = if is_last { rejection(reason) } else { Failure::Retried };
+        // `Check` and a rejection also accept a delivery that has ended, so a retry would take effect again.
+        let is_running = || step(Command::Extend { receipt, time_ms: 0 });
+        let release = step(Command::Release { receipt, cause, delay_ms: None });
+        self.then_encoded(is_running()).in_branches(release, is_running(), max_bytes)
+    }
+
     fn confirming_in<T: Value>(
         mut self,
         queue: &Handle<Jobs<T>>,
@@ -241,12 +293,37 @@ impl StoreTransaction {
 pub trait TransactionReceipts {
     /// Confirms the job of a client that has no worker.
     fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self;
+
+    /// Fails the job of a client that has no worker. The reason of a last attempt is kept only if the
+    /// local replica has the delivery, so the caller catches up if `Queue::is_last_attempt` is `None`.
+    fn failing_receipt<T: Value>(
+        self,
+        queue: &super::Queue<T>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Self;
 }
 
 impl TransactionReceipts for StoreTransaction {
     fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
         self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
     }
+
+    fn failing_receipt<T: Value>(
+        self,
+        queue: &super::Queue<T>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Self {
+        self.failing_in(&queue.0, receipt, &reason, queue.1.max_bytes)
+    }
+}
+
+/// Returns the cause of a dead letter, with as much of its reason as a queue keeps.
+fn rejection(reason: &dyn fmt::Display) -> Failure {
+    let reason = reason.to_string();
+    let kept = reason.floor_char_boundary(limits::QUEUE_REASON_BYTES);
+    Failure::Rejected(reason.as_bytes()[..kept].into())
 }
 
 /// The right to end a delivery. Dropping it returns the job, unless the delivery has ended.

@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    collections::queue::{Counts, Delivery, Failure, JobId, JobState, Listed, Queue},
+    collections::queue::{Counts, Dead, Failure, JobId, JobState, Listed, Queue},
     time::UnixMillis,
 };
 
@@ -101,7 +101,7 @@ pub struct DeadLetter<T> {
 }
 
 impl<T: Value> DeadLetter<T> {
-    pub(super) fn new(last: &Delivery, cause: &Failure) -> Self {
+    pub(crate) fn new((last, cause): &Dead) -> Self {
         let cause = JobFailure::of(cause);
         let job = Entry::of(&last.payload).value();
         Self { id: last.receipt.id, job, deliveries: last.deliveries, cause }
@@ -122,7 +122,8 @@ pub enum JobFailure {
     WorkerLost,
     /// The worker could not decode the job.
     Undecodable,
-    /// The worker called [`reject`](super::Job::reject) with this reason.
+    /// The worker gave this reason to [`reject`](super::Job::reject), or to a transaction that
+    /// [failed](crate::StoreTransaction::failing) the last attempt.
     Rejected(String),
 }
 

@@ -31,7 +31,7 @@ pub use self::{
     command::{
         Answer, Command, Delivery, Failure, JobId, NewJob, Receipt, Refusal, Retries, WorkerId,
     },
-    reports::{Counts, Incident, JobState, Listed},
+    reports::{Counts, Dead, Incident, JobState, Listed},
 };
 
 // These constants decide what a command does, so they are part of the format and not in `limits`.
@@ -136,6 +136,7 @@ impl Queue {
         let mut answer = Answer::Done;
         self.is_gated |= command.is_gated();
         self.workers.changed.clear();
+        self.jobs.dead_changes.clear();
         match command {
             Command::Open(name) => _ = self.name.get_or_insert(name),
             Command::Push { jobs, .. } => {
@@ -222,6 +223,13 @@ impl Queue {
     #[must_use]
     pub fn awaits_start(&self, receipt: Receipt) -> bool {
         self.job(receipt).is_ok_and(|job| job.marks.awaits_start)
+    }
+
+    /// Returns whether any failure of this delivery makes its job a dead letter, or `None` if the
+    /// receipt is not valid.
+    #[must_use]
+    pub fn is_last_delivery(&self, receipt: Receipt) -> Option<bool> {
+        self.job(receipt).ok().map(Job::is_on_last_delivery)
     }
 
     /// True if a failure of this delivery unblocks the later jobs with its order key.

@@ -10,11 +10,12 @@ use core::{iter::successors, ops::Bound};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Counts, Delivery, Failure, JOB_OVERHEAD, JobId, JobState, NewJob, Receipt, Retries, WorkerId,
+    Counts, Dead, Delivery, Failure, JOB_OVERHEAD, JobId, JobState, NewJob, Receipt, Retries,
+    WorkerId,
 };
 use crate::{
     collections::{
-        Blob, Decoder, Encoder, RestoreError,
+        Blob, Change, Decoder, Encoder, RestoreError,
         btree::{BulkLoader, Tree, drain::Drain},
         checksum::{Checksum, hash},
     },
@@ -30,6 +31,8 @@ pub(super) const FIELD_BYTES: u64 = 32;
 pub(super) struct Jobs {
     all: Tree<JobId, Job>,
     index: Indexes,
+    /// What the last command has done to the dead letters. Not part of the state.
+    pub(super) dead_changes: Vec<Change<JobId, Dead>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -129,6 +132,7 @@ impl Jobs {
             self.index.checksum.take([&id.0.to_le_bytes(), &once.0]);
         }
         self.release_key(id, &job);
+        self.on_dead_change(id, job.dead_letter(id), None);
         Some(job)
     }
 
@@ -136,13 +140,21 @@ impl Jobs {
     pub(super) fn update(&mut self, id: JobId, change: impl FnOnce(&mut Job)) {
         let Some(job) = self.all.get_mut(&id) else { return };
         self.index.leave_state(id, job);
-        let was_dead = matches!(job.state, State::Dead(_));
+        let before = job.dead_letter(id);
         change(job);
-        debug_assert!(!was_dead || matches!(job.state, State::Dead(_)), "{id:?} was a dead letter");
+        let after = job.dead_letter(id);
+        debug_assert!(before.is_none() || after.is_some(), "{id:?} was a dead letter");
         self.index.enter_state(id, job);
-        if matches!(job.state, State::Dead(_)) {
+        if after.is_some() {
             let job = job.clone();
             self.release_key(id, &job);
+            self.on_dead_change(id, before, after);
+        }
+    }
+
+    fn on_dead_change(&mut self, at: JobId, before: Option<Dead>, after: Option<Dead>) {
+        if before != after {
+            self.dead_changes.push(Change { at, before, after, ended: false });
         }
     }
 
@@ -302,7 +314,7 @@ impl Jobs {
                 return Err(RestoreError::Order);
             }
         }
-        Ok(Self { all: all.finish(), index })
+        Ok(Self { all: all.finish(), index, dead_changes: Vec::new() })
     }
 }
 
@@ -435,6 +447,11 @@ impl Job {
     pub(super) fn delivery(&self, id: JobId) -> Delivery {
         let receipt = Receipt { id, token: self.token };
         Delivery { receipt, deliveries: self.deliveries, payload: self.payload.clone() }
+    }
+
+    pub(super) fn dead_letter(&self, id: JobId) -> Option<Dead> {
+        let State::Dead(cause) = &self.state else { return None };
+        Some((self.delivery(id), cause.clone()))
     }
 
     fn key(&self) -> &[u8] {

@@ -3,7 +3,10 @@
 use alloc::vec::Vec;
 
 use super::{Delivery, Failure, JobId, Queue, jobs::State};
-use crate::{ids::PeerId, limits, time::UnixMillis};
+use crate::{collections::Change, ids::PeerId, limits, time::UnixMillis};
+
+/// A dead letter: its last delivery, and why that failed.
+pub type Dead = (Delivery, Failure);
 
 impl Queue {
     /// Counts the jobs in each state. The time does not depend on their number.
@@ -18,12 +21,14 @@ impl Queue {
         self.workers.staying()
     }
 
-    /// Returns the dead letters by ascending id, each with its last delivery.
-    pub fn dead_letters(&self) -> impl Iterator<Item = (Delivery, &Failure)> {
-        self.jobs.dead().filter_map(|(id, job)| match &job.state {
-            State::Dead(cause) => Some((job.delivery(id), cause)),
-            _ => None,
-        })
+    /// Returns the dead letters by ascending id.
+    pub fn dead_letters(&self) -> impl Iterator<Item = Dead> {
+        self.jobs.dead().filter_map(|(id, job)| job.dead_letter(id))
+    }
+
+    /// QUE-62: returns the dead letters that the last command has added, changed or removed.
+    pub fn take_dead_changes(&mut self) -> Vec<Change<JobId, Dead>> {
+        core::mem::take(&mut self.jobs.dead_changes)
     }
 
     /// Returns the jobs with an id above `after`, in ascending order: all, or those in one state.
