@@ -72,6 +72,14 @@ pub(crate) async fn sync_before_write(admin: &Admin, when: &When) -> Result<(), 
     when.blocked().map_or(Ok(()), |why| Err(SyncError::Unavailable(why)))
 }
 
+/// Like [`sync_before_write`], with the error of the write.
+pub(crate) async fn sync_for_write(admin: &Admin, when: &When) -> Result<(), Error<()>> {
+    sync_before_write(admin, when).await.map_err(|why| match why {
+        SyncError::Closed => Error::NetworkDown,
+        why => Error::Unavailable((), why.to_string()),
+    })
+}
+
 /// See [`Handle::available`].
 fn available(when: &When, admin: &Admin, version: &dyn Fn() -> Version) -> Result<(), ReadError> {
     let blocked = when.blocked().or_else(|| match &admin.status().blocked {

@@ -2,12 +2,13 @@
 
 mod entries;
 
-use std::{future::ready, ops::Range, vec::Vec};
+use std::{future::ready, ops::Range, time::Duration, vec::Vec};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::log::Command,
     ids::{GroupId, StoreId},
+    internal::abilities::LOG_AGES,
 };
 
 pub use self::entries::{LogEntries, LogError};
@@ -15,8 +16,9 @@ use crate::{
     CollectionConfig, CollectionFromDef, Error, Ticks, Value, Version, When,
     common_methods::collection,
     content::log::LogContent,
-    handle::Handle,
+    handle::{Handle, sync_for_write},
     key::{EncodeError, encode_value},
+    queue::millis,
     write::WriteFuture,
 };
 
@@ -24,8 +26,8 @@ use crate::{
 ///
 /// Each entry has an *offset*. Offsets increase, but are not consecutive. They start at the time in
 /// microseconds, so that they are not reused even after the loss of all copies. When the log exceeds its
-/// [limit](Self::set_max_bytes), the oldest entries are removed, and a reader that had not reached
-/// them gets [`LogError::Trimmed`]. Every member keeps all entries in memory.
+/// [size](Self::set_max_bytes) or [age](Self::set_max_age), the oldest entries are removed, and a reader
+/// that had not reached them gets [`LogError::Trimmed`]. Every member keeps all entries in memory.
 ///
 /// # Examples
 /// ```
@@ -106,6 +108,12 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     pub fn max_bytes(&self) -> u64 {
         self.0.read(|content| content.log.max_bytes())
     }
+
+    /// Returns the [limit by age](Log::set_max_age), according to the local replica.
+    #[must_use]
+    pub fn max_age(&self) -> Option<Duration> {
+        self.0.read(|content| content.log.max_age_ms()).map(Duration::from_millis)
+    }
 }
 
 impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
@@ -171,6 +179,47 @@ impl<T: Value> Log<T, true> {
     /// As [`trim`](Self::trim).
     pub fn set_max_bytes(&self, bytes: u64) -> WriteFuture<u64> {
         self.shrink(bytes, Command::SetMaxBytes(bytes))
+    }
+
+    /// Sets the age beyond which entries are removed, or with `None` lifts that limit. It is replicated, and
+    /// there is none at first. The limit of [`set_max_bytes`](Self::set_max_bytes) still applies.
+    ///
+    /// An entry ages like one with a [TTL](crate::Map::insert_for): it is never removed early, restarts do
+    /// not keep it alive, and time during which all writers are down does not count. It stays for up to a
+    /// hundredth of `age` longer than a TTL would, or 250 ms if that is more.
+    ///
+    /// The entries of a log without a limit count from this call. A call with another age keeps the ages
+    /// of the entries, and one with the same age changes nothing, so a program can make it at every start.
+    ///
+    /// The first limit is refused while a member runs release 0.1.7, or is an unreachable voter of unknown
+    /// version. From then on, the log or its store is not replicated to that release.
+    ///
+    /// # Cancel safety
+    /// Nothing is sent until the future is polled. If it is dropped, the limit may or may not be set.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] without a quorum, or with the member that may be too old. Another [`Error`]
+    /// if the write fails. It is safe to retry.
+    #[doc(alias("retention", "ttl"))]
+    #[must_use = "the limit is set when the future is awaited"]
+    pub fn set_max_age(&self, age: impl Into<Option<Duration>>) -> WriteFuture<()> {
+        let (log, max_ms) = (self.0.clone(), age.into().map(millis));
+        Box::pin(async move {
+            sync_for_write(&log.admin(), log.when()).await?;
+            // LOG-10: release 0.1.7 would skip the command.
+            if log.read(|content| content.log.leases().is_none()) {
+                if max_ms.is_none() {
+                    return Ok(log.version());
+                }
+                // A new group has its voters only after its first write.
+                if !log.read(|content| content.log.exists()) {
+                    log.write((), Ok(Command::Open)).await?;
+                }
+                let checked = log.admin().check_abilities(LOG_AGES).await;
+                checked.map_err(|why| Error::Unavailable((), why.to_string()))?;
+            }
+            log.write((), Ok(Command::SetMaxAge(max_ms))).await
+        })
     }
 
     /// LOG-03: sends `command`, and continues until no entry is due for removal.

@@ -358,6 +358,6 @@ fn call<T: Value, I: Send + Sync + 'static, R: 'static>(
 }
 
 /// Rounds up, so that no delay or deadline ends early.
-fn millis(time: Duration) -> u64 {
+pub(crate) fn millis(time: Duration) -> u64 {
     time.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
 }

@@ -54,6 +54,8 @@ pub mod abilities {
     pub const REFUSED_LOG: Abilities = Abilities::REFUSED_LOG;
     /// The node says in its record which data it has, and knows of.
     pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
+    /// The node replicates logs that have an age limit.
+    pub const LOG_AGES: Abilities = Abilities::LOG_AGES;
     /// The node reads tombstones that say where a log ended.
     pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The data directory was restored from a backup.

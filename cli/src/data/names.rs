@@ -17,6 +17,9 @@ pub(crate) struct Create {
     /// [default: 256MiB]
     #[arg(long, value_name = "BYTES", value_parser = input::bytes)]
     max_bytes: Option<u64>,
+    /// The age beyond which a log removes its events, such as 30d; also changes that of an existing log
+    #[arg(long, value_name = "DURATION")]
+    max_age: Option<input::DurationArg>,
     #[command(flatten)]
     writer: Writer,
 }
@@ -53,13 +56,17 @@ impl Create {
             Creatable::Lock => Kind::Lock,
             Creatable::Topic => Kind::Stream,
         };
-        if self.max_bytes.is_some() && kind != Kind::Log {
-            return Err("only a log has --max-bytes".into());
+        let max_age = self.max_age.map(|age| age.0);
+        if (self.max_bytes.is_some() || max_age.is_some()) && kind != Kind::Log {
+            return Err("only a log has --max-bytes and --max-age".into());
         }
         let session = self.writer.connect(Stay::Brief)?;
-        let created = match self.max_bytes {
-            Some(bytes) => session.runtime.block_on(session.client.create_log(&self.name, bytes)),
-            None => session.runtime.block_on(session.client.create(kind, &self.name)),
+        let (client, name) = (&session.client, &self.name);
+        let created = match kind {
+            Kind::Log => {
+                session.runtime.block_on(client.create_log_with(name, self.max_bytes, max_age))
+            }
+            _ => session.runtime.block_on(client.create(kind, name)),
         };
         let created = created.map_err(|error| session.explain_first(&error))?;
         print::result(&json!({ "created": created }).to_string());

@@ -216,7 +216,7 @@ fn argument(kind: Kind, argument: &Argument) -> Value {
     let mut schema = schema(argument.ty);
     match argument.name {
         "ttl_ms" if kind == Kind::Lock => exclude_below(&mut schema, 1_000),
-        "ttl_ms" | "timeout_ms" | "max_bytes" => exclude_below(&mut schema, 1),
+        "ttl_ms" | "timeout_ms" | "max_bytes" | "max_age_ms" => exclude_below(&mut schema, 1),
         "once" => schema["minLength"] = 1.into(),
         "kind" => schema["enum"] = json!(CREATED_KINDS),
         "state" => schema["enum"] = json!([&JOB_STATES[..], &["all"]].concat()),

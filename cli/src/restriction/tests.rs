@@ -20,7 +20,7 @@ const HARMLESS: [&str; 10] = [
     // The setup of a member. Kubernetes leaves the zone empty on a node that has none.
     "data-dir name tag founders autopilot existing failure-domain",
     // Resources and times.
-    "memory-limit relay-rate max-connections client-timeout max-bytes timeout wait interval",
+    "memory-limit relay-rate max-connections client-timeout max-bytes max-age timeout wait interval",
     // What is read.
     "prefix from since reset with-version after state at MOSAIK_GET_LIMIT MOSAIK_JOBS_LIMIT \
      MOSAIK_GROUPS_GROUP MOSAIK_MEMBERS_GROUP",

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use mosaik_driver::groups::{Here, Upkeep};
 use mosaik_proto::{
     PeerId,
@@ -19,11 +18,12 @@ use mosaik_proto::{
     time::Instant,
     wire,
 };
+use serde::Serialize;
 
 use super::SessionNumber;
 
-/// Encodes the command of a collection that ends these leases.
-type EncodeRemoval = fn(Vec<(Blob, Index)>) -> Bytes;
+/// Returns the command of a collection that ends these leases.
+type Removal<C> = fn(Vec<(Blob, Index)>) -> C;
 
 /// This member's expiry timers for TTL and ephemeral entries.
 pub(super) struct Leases {
@@ -56,17 +56,17 @@ impl Leases {
     }
 
     pub(super) fn upkeep(&mut self, table: &Table, here: &Here<'_>) -> Upkeep<Command> {
-        self.upkeep_with_delays(table, here, |_| false, |keys| wire::encode(&Command::End(keys)))
+        self.upkeep_as(table, here, |_| false, Command::End)
     }
 
-    /// Like [`upkeep`](Self::upkeep), for a table in which some keys time delays.
-    pub(super) fn upkeep_with_delays(
+    /// Like [`upkeep`](Self::upkeep), for a collection with other commands, in which some keys time delays.
+    pub(super) fn upkeep_as<C: Serialize>(
         &mut self,
         table: &Table,
         here: &Here<'_>,
         is_delay: impl Fn(&Blob) -> bool,
-        encode_removal: EncodeRemoval,
-    ) -> Upkeep<Command> {
+        removal: Removal<C>,
+    ) -> Upkeep<C> {
         if std::mem::take(self.snapshot_taken.get_mut()) {
             self.expiry.on_snapshot();
         }
@@ -75,21 +75,25 @@ impl Leases {
         }
         let online_as = here.peer().filter(|_| here.is_online());
         let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
-        let member = &mut LocalMember { here, is_delay, encode_removal, outage: OnceCell::new() };
+        let member = &mut LocalMember { here, is_delay, removal, outage: OnceCell::new() };
         let (commands, again) = self.expiry.poll_on(table, env, member);
-        Upkeep { commands, again }
+        let commands = commands.into_iter().filter_map(|command| match command {
+            Command::End(keys) => Some(removal(keys)),
+            _ => None,
+        });
+        Upkeep { commands: commands.collect(), again }
     }
 }
 
 /// The member, during one upkeep.
-struct LocalMember<'a, F> {
+struct LocalMember<'a, F, C> {
     here: &'a Here<'a>,
     is_delay: F,
-    encode_removal: EncodeRemoval,
+    removal: Removal<C>,
     outage: OnceCell<Option<Outage>>,
 }
 
-impl<F: Fn(&Blob) -> bool> Member for LocalMember<'_, F> {
+impl<F: Fn(&Blob) -> bool, C: Serialize> Member for LocalMember<'_, F, C> {
     fn probe(&mut self, peer: &PeerId) -> (Duration, Option<SessionState>) {
         self.here.probe_sessions(peer)
     }
@@ -119,7 +123,7 @@ impl<F: Fn(&Blob) -> bool> Member for LocalMember<'_, F> {
     }
 
     fn end_session(&mut self, session: Session, keys: Vec<(Blob, Index)>) {
-        self.here.end_session(session, (self.encode_removal)(keys));
+        self.here.end_session(session, wire::encode(&(self.removal)(keys)));
     }
 
     fn is_delay(&self, key: &Blob) -> bool {

@@ -2,16 +2,19 @@
 
 use std::{any::type_name, marker::PhantomData};
 
-use mosaik_driver::groups::Index;
+use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Growth, RestoreError,
+        Blob, Decoder, Encoder, Expiry, Growth, RestoreError,
         log::{Command, Log},
     },
-    internal::invariants::{Check, Invariants},
+    internal::{
+        abilities::LOG_AGES,
+        invariants::{Check, Invariants},
+    },
 };
 
-use super::{Content, Kind, RawChange, SessionNumber};
+use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
 use crate::{
     Value,
     types::{Parameter, Types},
@@ -19,11 +22,9 @@ use crate::{
 };
 
 /// The encoded entries of a log. Readers follow the entries themselves, so it records no changes.
-#[derive(Debug)]
 pub(crate) struct LogContent<T> {
     pub(crate) log: Log,
-    /// The lowest offset for the next command. Not part of the state: the store sets it.
-    floor: Index,
+    leases: Leases,
     value: PhantomData<fn() -> T>,
 }
 
@@ -47,8 +48,8 @@ impl<T: Value> Content for LogContent<T> {
         format!("Log<{}>", type_name::<T>())
     }
 
-    fn empty(_: SessionNumber) -> Self {
-        Self { log: Log::default(), floor: Index::ZERO, value: PhantomData }
+    fn empty(session: SessionNumber) -> Self {
+        Self { log: Log::default(), leases: Leases::new(session), value: PhantomData }
     }
 
     fn apply(
@@ -57,7 +58,7 @@ impl<T: Value> Content for LogContent<T> {
         at: Index,
         _: impl FnMut(RawChange<Self>),
     ) -> Option<Option<u64>> {
-        Some(self.log.apply(command, at.max(self.floor)))
+        Some(self.log.apply(command, at, &mut self.leases.expiry))
     }
 
     fn highest_id(&self) -> u64 {
@@ -65,7 +66,7 @@ impl<T: Value> Content for LogContent<T> {
     }
 
     fn set_id_floor(&mut self, floor: u64) {
-        self.floor = Index(floor);
+        self.log.set_id_floor(floor);
     }
 
     fn state(&self) -> Log {
@@ -73,10 +74,11 @@ impl<T: Value> Content for LogContent<T> {
     }
 
     fn with_state(&self, log: Log) -> Self {
-        Self { log, floor: Index::ZERO, value: PhantomData }
+        Self { log, leases: self.leases.restored(), value: PhantomData }
     }
 
     fn freeze(&self) -> Encoder {
+        self.leases.on_snapshot();
         self.state().into_encoder()
     }
 
@@ -109,6 +111,9 @@ impl<T: Value> Content for LogContent<T> {
 
     fn check_invariants(&self, check: &Check) {
         self.log.check_invariants(check);
+        if let Some(leases) = self.log.leases() {
+            self.leases.expiry.check_invariants(leases, check);
+        }
     }
 
     fn digest(&self) -> u64 {
@@ -125,5 +130,16 @@ impl<T: Value> Content for LogContent<T> {
 
     fn size(raw: &Blob) -> usize {
         raw.len()
+    }
+
+    fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
+        let Some(leases) = self.log.leases() else { return Upkeep::default() };
+        here.require(LOG_AGES);
+        // Nobody renews an entry, so an outage does not postpone its removal.
+        self.leases.upkeep_as(leases, here, |_| true, Command::Expire)
+    }
+
+    fn expiry(&mut self) -> Option<&mut Expiry> {
+        Some(&mut self.leases.expiry)
     }
 }

@@ -11,12 +11,10 @@ use mosaik_proto::{
     collections::{
         Blob, Decoder, Encoder, Expiry, Growth, RestoreError, Session,
         queue::{Answer, Command, Dead, Failure, Incident, JobId, Queue, Refusal},
-        table::v2,
     },
     inspect::JobQueue,
     internal::invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
-    wire,
 };
 
 use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
@@ -264,13 +262,9 @@ impl<T: Value> Content for Jobs<T> {
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         self.log_incidents(here);
         let is_delay = |key: &Blob| self.queue.is_delay(key);
-        let removal = |keys| wire::encode(&Command::Expire(keys));
-        let expired = self.leases.upkeep_with_delays(self.queue.leases(), here, is_delay, removal);
+        let expired = self.leases.upkeep_as(self.queue.leases(), here, is_delay, Command::Expire);
         let mut upkeep = self.local.upkeep(&self.queue, self.session(), here);
-        upkeep.commands.extend(expired.commands.into_iter().filter_map(|command| match command {
-            v2::Command::End(keys) => Some(Command::Expire(keys)),
-            _ => None,
-        }));
+        upkeep.commands.extend(expired.commands);
         upkeep.again = [upkeep.again, expired.again, self.sample(here)].into_iter().flatten().min();
         upkeep
     }

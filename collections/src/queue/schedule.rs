@@ -5,7 +5,7 @@ use std::time::Duration;
 use mosaik_proto::internal::schedule;
 
 use super::{NewJob, Queue, call};
-use crate::{Error, SyncError, Value, handle::sync_before_write, write::WriteFuture};
+use crate::{Error, Value, handle::sync_for_write, write::WriteFuture};
 
 impl<T: Value> Queue<T, true> {
     /// Adds the next run of the periodic job `name`, which is due after `period`, unless a run is waiting
@@ -42,10 +42,7 @@ impl<T: Value> Queue<T, true> {
         Box::pin(async move {
             let run = run.map_err(|why| Error::Encoding((), why))?;
             // A replica that is behind could lack the run.
-            sync_before_write(&queue.admin(), queue.when()).await.map_err(|why| match why {
-                SyncError::Closed => Error::NetworkDown,
-                why => Error::Unavailable((), why.to_string()),
-            })?;
+            sync_for_write(&queue.admin(), queue.when()).await?;
             let now = queue.admin().now();
             let commands = queue
                 .read(|jobs| schedule::commands(&jobs.queue, jobs.timers(), run, max_bytes, now));

@@ -120,6 +120,7 @@ fn first_entry(
             .and(abilities::FIRST_VOTERS)
             .and(abilities::STORE_LIST)
             .and(abilities::KNOWN_DATA)
+            .and(abilities::LOG_AGES)
             .and(abilities::LOG_ENDS);
         entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
     })?;

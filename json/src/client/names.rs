@@ -1,5 +1,7 @@
 //! Creates and drops names.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 
 use super::{Client, parse, scope::NAME_THE_MEMBERS};
@@ -33,8 +35,26 @@ impl Client {
     /// # Errors
     /// As for `create`.
     pub async fn create_log(&self, name: &str, max_bytes: u64) -> Result<bool> {
+        self.create_log_with(name, Some(max_bytes), None).await
+    }
+
+    /// Like [`create_log`](Self::create_log), with a limit by size, by age, or both. A limit that is
+    /// `None` stays as it is. See `Log::set_max_age`.
+    ///
+    /// # Errors
+    /// As for `create`. While a member runs release 0.1.7, the log is created without these limits, and
+    /// the error is [`ErrorKind::UnknownOutcome`].
+    pub async fn create_log_with(
+        &self,
+        name: &str,
+        max_bytes: Option<u64>,
+        max_age: Option<Duration>,
+    ) -> Result<bool> {
         let arguments = Object::of("name", name).with("kind", &Kind::Log);
-        self.create_with(arguments.with("max_bytes", &max_bytes)).await
+        let max_age_ms = max_age.map(|age| age.as_nanos().div_ceil(1_000_000).min(u64::MAX.into()));
+        let limits =
+            arguments.with_some("max_bytes", max_bytes).with_some("max_age_ms", max_age_ms);
+        self.create_with(limits).await
     }
 
     /// Removes a name that was [created](Self::create), **with all its data**.

@@ -185,7 +185,7 @@ operations! {
     PUB = Pub(value: Json, values: Values, dry_run: Bool) "Sends items, and waits until the consumers have them.";
     CALL = Call(value: Json, once: String) "Calls the function.";
 
-    CREATE = Create(name: String = required, kind: String = required, max_bytes: Unsigned)
-        "Creates a map, queue, log, lock or topic, unless it exists. A log keeps `max_bytes`.";
+    CREATE = Create(name: String = required, kind: String = required, max_bytes: Unsigned, max_age_ms: Unsigned)
+        "Creates a map, queue, log, lock or topic, unless it exists. A log keeps at most `max_bytes` and `max_age_ms`.";
     DROP = Drop(name: String = required) "Removes a name that was created, with all its data.";
 }

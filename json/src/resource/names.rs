@@ -41,6 +41,8 @@ const LISTED: u64 = 1;
 const NEW: u64 = 2;
 /// It has set `max_bytes`.
 const LIMITED: u64 = 4;
+/// It has set `max_age_ms`, which comes before `max_bytes`.
+const AGED: u64 = 8;
 
 pub(crate) type Entries = BTreeMap<String, Entry>;
 
@@ -53,6 +55,13 @@ pub(crate) struct Entry {
     stamp: u64,
     /// True from the start of a drop until its collection is deleted.
     pub(crate) is_dropping: bool,
+}
+
+/// The limits that a `create` gives a log.
+#[derive(Clone, Copy)]
+struct Limits {
+    bytes: Option<u64>,
+    age: Option<Duration>,
 }
 
 pub(crate) struct Names {
@@ -111,14 +120,16 @@ fn create_or_drop(names: Arc<Names>, verb: NamesWrite, request: &Request<'_>) ->
 fn create(names: Arc<Names>, name: String, arguments: &Arguments<'_>) -> Result<Write> {
     let kind = kinds::parse(&arguments.required::<String>("kind")?)
         .ok_or_else(|| arguments.invalid("kind", "expected map, queue, log, lock or topic"))?;
-    let max_bytes = arguments.optional("max_bytes")?;
-    if max_bytes.is_some() && kind != Kind::Log {
-        return Err(arguments.invalid("max_bytes", "only a log has this limit"));
+    let given = ["max_bytes", "max_age_ms"].into_iter().find(|limit| arguments.has(limit));
+    if let Some(limit) = given.filter(|_| kind != Kind::Log) {
+        return Err(arguments.invalid(limit, "only a log has this limit"));
     }
-    if max_bytes == Some(0) {
+    let limits =
+        Limits { bytes: arguments.optional("max_bytes")?, age: arguments.lifetime("max_age_ms")? };
+    if limits.bytes == Some(0) {
         return Err(arguments.invalid("max_bytes", "expected at least 1"));
     }
-    Ok(async move { names.create(&name, kind, max_bytes).await }.boxed())
+    Ok(async move { names.create(&name, kind, limits).await }.boxed())
 }
 
 impl Names {
@@ -193,7 +204,7 @@ impl Names {
     }
 
     /// JSON-30
-    async fn create(&self, name: &str, kind: Kind, max_bytes: Option<u64>) -> Result<String> {
+    async fn create(&self, name: &str, kind: Kind, limits: Limits) -> Result<String> {
         self.replica().sync().await?;
         // JSON-39: no step of an earlier attempt is taken again, and none on a successor of the name.
         if let Some(applied) = Attempt::current().and_then(|attempt| attempt.take_applied())
@@ -204,7 +215,7 @@ impl Names {
             if steps & LIMITED != 0 || !self.entries()?.get(name).is_some_and(is_same) {
                 return created(steps);
             }
-            return self.finish_create(name, max_bytes, steps).await;
+            return self.finish_create(name, limits, steps).await;
         }
         let turn = self.turn.lock().await;
         let is_new = loop {
@@ -226,23 +237,18 @@ impl Names {
             }
         };
         drop(turn);
-        self.finish_create(name, max_bytes, if is_new { LISTED | NEW } else { LISTED }).await
+        self.finish_create(name, limits, if is_new { LISTED | NEW } else { LISTED }).await
     }
 
     /// Continues a `create` whose name is listed.
-    async fn finish_create(
-        &self,
-        name: &str,
-        max_bytes: Option<u64>,
-        steps: u64,
-    ) -> Result<String> {
+    async fn finish_create(&self, name: &str, limits: Limits, steps: u64) -> Result<String> {
         note(steps);
         if !self.members.wait_until_served(name, true).await {
             let why = format_args!("`{name}` exists, but is not served yet; repeat the request");
             return Err(Error::new(ErrorKind::UnknownOutcome, why));
         }
-        if let Some(bytes) = max_bytes {
-            self.limit_log(name, bytes, steps | LIMITED).await.map_err(|error| {
+        if limits.bytes.is_some() || limits.age.is_some() {
+            self.limit_log(name, limits, steps).await.map_err(|error| {
                 let why = format_args!("`{name}` may lack its limit: {error}; repeat the request");
                 Error::new(ErrorKind::UnknownOutcome, why)
             })?;

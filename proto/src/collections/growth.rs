@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    Ranking, Register, Sequence, Table,
+    Expiry, Ranking, Register, Sequence, Table,
     log::{self, Log},
     ranking, register, sequence,
     table::v2::{self, Step},
@@ -110,7 +110,7 @@ impl Growth for Log {
 
     fn growth(&self, commands: Vec<log::Command>) -> i64 {
         dry_run(self, commands, Self::snapshot_bytes, |log, command| {
-            log.apply(command, Index::ZERO);
+            log.apply(command, Index::ZERO, &mut Expiry::new([0; 8]));
         })
     }
 }

@@ -1,5 +1,6 @@
 //! The state machine of a bounded event log. See `docs/spec/log.md`.
 
+mod age_limit;
 #[cfg(test)]
 mod tests;
 
@@ -8,8 +9,9 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use self::age_limit::AgeLimit;
 use super::{
-    Blob, Decoder, Encoder, RestoreError,
+    Blob, Decoder, Encoder, Expiry, RestoreError, Table,
     btree::{BulkLoader, Tree, drain::Drain},
     checksum::{Checksum, hash},
 };
@@ -25,6 +27,8 @@ const INITIAL_MAX_BYTES: u64 = 256 * 1024 * 1024;
 const ENTRY_OVERHEAD: u64 = 48;
 /// The entries that one command removes, besides those that make room for its own.
 const REMOVALS: usize = 4_096;
+/// The first byte of the snapshot of a log that has had an age limit. Any other has a `bool` there.
+const GATED: u8 = 2;
 
 /// A command for a [`Log`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +42,11 @@ pub enum Command {
     Trim(u64),
     /// Sets the size beyond which the oldest entries are removed.
     SetMaxBytes(u64),
+    /// Sets or lifts the age in milliseconds beyond which entries are removed. It needs an ability,
+    /// and so does the next command (LOG-10).
+    SetMaxAge(Option<u64>),
+    /// Ends [leases](Log::leases), as [`table::Command::End`](super::table::Command::End) does.
+    Expire(Vec<(Blob, Index)>),
 }
 
 /// Values in the order of their offsets, of which the oldest are removed. Clones share their data.
@@ -47,6 +56,10 @@ pub struct Log {
     entries: Tree<u64, Blob>,
     bytes: u64,
     checksum: Checksum,
+    /// Present from the first [`Command::SetMaxAge`] on.
+    age_limit: Option<AgeLimit>,
+    /// The lowest offset for the next command. Not part of the state: its owner sets it.
+    floor: u64,
 }
 
 /// The state that outlives the entries, and the first value of a snapshot.
@@ -66,15 +79,18 @@ impl Default for Header {
 }
 
 impl Log {
-    /// Applies the command with index `at`.
+    /// Applies the command with index `at`, and tells this member's `expiry` of the leases that it changes.
     ///
     /// An append returns the offset of its last value. Another command returns an offset if it has
     /// left entries that are due for removal; a [`Command::Trim`] of that offset continues.
-    pub fn apply(&mut self, command: Command, at: Index) -> Option<u64> {
+    pub fn apply(&mut self, command: Command, at: Index, expiry: &mut Expiry) -> Option<u64> {
         self.header.exists = true;
         match command {
             Command::Open => None,
             Command::Append(values) => {
+                if let Some(limit) = self.age_limit.as_mut().filter(|_| !values.is_empty()) {
+                    limit.on_append(at, expiry);
+                }
                 self.append(values, at);
                 self.trim(0);
                 Some(self.header.last)
@@ -84,7 +100,38 @@ impl Log {
                 self.header.max_bytes = bytes;
                 self.trim(0)
             }
+            Command::SetMaxAge(max_ms) => {
+                let newest = (!self.is_empty()).then_some(self.header.last);
+                self.age_limit.get_or_insert_default().set(max_ms, newest, at, expiry);
+                None
+            }
+            Command::Expire(keys) => {
+                let through = self.age_limit.as_mut()?.expire(keys, self.header.last, at, expiry);
+                self.trim(through);
+                if self.header.trimmed < through {
+                    self.age_limit.as_mut()?.repeat(through, at, expiry);
+                }
+                None
+            }
         }
+    }
+
+    /// Makes the next command assign no offset below `floor`.
+    pub const fn set_id_floor(&mut self, floor: u64) {
+        self.floor = floor;
+    }
+
+    /// Returns the leases, for [`Expiry::poll`]. The keys that it ends go into [`Command::Expire`].
+    /// They are `None` unless a [`Command::SetMaxAge`] was applied.
+    #[must_use]
+    pub fn leases(&self) -> Option<&Table> {
+        self.age_limit.as_ref().map(|limit| &limit.leases)
+    }
+
+    /// Returns the age beyond which entries are removed.
+    #[must_use]
+    pub fn max_age_ms(&self) -> Option<u64> {
+        self.age_limit.as_ref()?.max_ms
     }
 
     /// Returns true once a command was applied.
@@ -158,21 +205,21 @@ impl Log {
     pub fn digest(&self) -> u64 {
         let Header { exists, last, trimmed, max_bytes } = self.header;
         let header = hash([&last.to_le_bytes(), &trimmed.to_le_bytes(), &max_bytes.to_le_bytes()]);
+        let header = header.wrapping_add(self.age_limit.as_ref().map_or(0, AgeLimit::digest));
         if exists { self.checksum.get().wrapping_add(header).max(1) } else { 0 }
     }
 
     /// Returns the bytes of a snapshot, in pieces.
     #[must_use]
     pub fn into_encoder(self) -> Encoder {
-        let mut header = Some(self.header);
+        let head = match &self.age_limit {
+            Some(limit) => Encoder::of((GATED, limit.stored(), self.header)),
+            None => Encoder::of(self.header),
+        };
         let mut entries = Drain::new(self.entries);
-        Encoder::new(move |sink| match header.take() {
-            Some(header) => {
-                sink.put(&header);
-                true
-            }
-            None => entries.advance().map(|entry| sink.put(entry)).is_some(),
-        })
+        head.followed_by(Encoder::new(move |sink| {
+            entries.advance().map(|entry| sink.put(entry)).is_some()
+        }))
     }
 
     /// Decodes a log from a snapshot.
@@ -180,7 +227,9 @@ impl Log {
     /// # Errors
     /// [`RestoreError`] if the bytes were not produced by [`into_encoder`](Self::into_encoder).
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        let mut log = Self { header: from.decode()?, ..Self::default() };
+        let age_limit = from.skip(&[GATED]).then(|| from.decode().map(AgeLimit::restored));
+        let age_limit = age_limit.transpose()?;
+        let mut log = Self { header: from.decode()?, age_limit, ..Self::default() };
         let mut entries = BulkLoader::default();
         let mut previous = log.header.trimmed;
         while from.has_more() {
@@ -202,7 +251,7 @@ impl Log {
         // A log that is above a lowered limit must not grow either.
         let limit = self.header.max_bytes.max(self.bytes);
         for value in values {
-            let offset = (self.header.last + 1).max(at.0);
+            let offset = (self.header.last + 1).max(at.0).max(self.floor);
             self.header.last = offset;
             self.count(offset, &value);
             self.entries.insert(offset, value);

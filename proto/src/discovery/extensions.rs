@@ -118,6 +118,10 @@ impl Abilities {
     /// An operator has set stores aside on this node, so its record withdraws those that it lacks (GRP-167).
     pub(crate) const FORGOT_STORES: Self = Self(1 << 71);
 
+    /// Applies the commands, and reads the snapshots, of a log with an age limit (LOG-10). The driver adds
+    /// it to [`OURS`](Self::OURS).
+    pub(crate) const LOG_AGES: Self = Self(1 << 80);
+
     const NAMED: &[(&str, Self)] = &[
         ("BASELINE", Self::BASELINE),
         ("REACH", Self::REACH),
@@ -133,6 +137,7 @@ impl Abilities {
         ("REFUSED_LOG", Self::REFUSED_LOG),
         ("FOUNDED", Self::FOUNDED),
         ("FORGOT_STORES", Self::FORGOT_STORES),
+        ("LOG_AGES", Self::LOG_AGES),
     ];
 
     /// Returns true if all features in `others` are set.

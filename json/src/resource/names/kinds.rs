@@ -6,7 +6,7 @@ use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{DeleteError, When};
 use mosaik_driver::streams::producer::BuilderError;
 
-use super::{Entry, Names, note};
+use super::{AGED, Entry, LIMITED, Limits, Names, note};
 use crate::{
     document::Document,
     error::{Error, Result},
@@ -102,14 +102,19 @@ impl Names {
         })
     }
 
-    /// Sets the size beyond which a log removes its oldest entries, which completes these `steps`.
-    pub(super) async fn limit_log(&self, name: &str, bytes: u64, steps: u64) -> Result<()> {
+    /// Sets those limits of a log that the `steps` so far have not set.
+    pub(super) async fn limit_log(&self, name: &str, limits: Limits, steps: u64) -> Result<()> {
         // Opening the log of a name that was dropped meanwhile would create it again.
         if !self.is_listed(name)? {
             return Err(Error::unavailable("it was dropped"));
         }
         let log = self.store.log::<Document>(name).await.map_err(Error::unavailable)?;
-        note(steps);
+        if let Some(age) = limits.age.filter(|_| steps & AGED == 0) {
+            note(steps | AGED);
+            log.set_max_age(age).await.map_err(write_error)?;
+        }
+        let Some(bytes) = limits.bytes else { return Ok(()) };
+        note(steps | LIMITED);
         log.set_max_bytes(bytes).await.map(drop).map_err(write_error)
     }
 

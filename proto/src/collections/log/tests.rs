@@ -3,9 +3,27 @@ use alloc::{collections::VecDeque, vec, vec::Vec};
 use proptest::prelude::*;
 
 use super::*;
+use crate::collections::Lease;
 
 fn append(count: usize, bytes: usize) -> Command {
     Command::Append(vec![Blob::from(vec![7; bytes]); count])
+}
+
+fn apply(log: &mut Log, command: Command, at: Index) -> Option<u64> {
+    log.apply(command, at, &mut Expiry::new([0; 8]))
+}
+
+/// Returns the TTL and the first index of each lease: that of the period, and then by offset.
+fn leases(log: &Log) -> Vec<(u64, u64)> {
+    let leases = log.leases().into_iter().flat_map(Table::leases);
+    let ttl = |lease| if let Lease::For(ttl_ms) = lease { ttl_ms } else { panic!("{lease:?}") };
+    leases.map(|(_, leased)| (ttl(leased.lease), leased.since.0)).collect()
+}
+
+/// Returns the command that ends the first of the [`leases`].
+fn expire_first(log: &Log) -> Command {
+    let (key, leased) = log.leases().and_then(|it| it.leases().next()).expect("a lease");
+    Command::Expire(vec![(key.clone(), leased.since)])
 }
 
 fn snapshot(log: &Log) -> Vec<u8> {
@@ -19,22 +37,22 @@ fn restored(log: &Log) -> Log {
 #[test]
 fn log_01_offsets_follow_the_command_index_and_never_repeat() {
     let mut log = Log::default();
-    assert_eq!(log.apply(append(3, 1), Index(5)), Some(7));
-    assert_eq!(log.apply(append(1, 1), Index(6)), Some(8));
-    assert_eq!(log.apply(append(1, 1), Index(20)), Some(20));
+    assert_eq!(apply(&mut log, append(3, 1), Index(5)), Some(7));
+    assert_eq!(apply(&mut log, append(1, 1), Index(6)), Some(8));
+    assert_eq!(apply(&mut log, append(1, 1), Index(20)), Some(20));
     assert!(log.after(5).map(|(offset, _)| offset).eq([6, 7, 8, 20]));
 }
 
 #[test]
 fn log_03_a_command_removes_a_bounded_number_of_entries() {
     let mut log = Log::default();
-    log.apply(append(4 * REMOVALS, 0), Index(1));
-    assert_eq!(log.apply(Command::SetMaxBytes(0), Index(2)), Some(0));
+    apply(&mut log, append(4 * REMOVALS, 0), Index(1));
+    assert_eq!(apply(&mut log, Command::SetMaxBytes(0), Index(2)), Some(0));
     assert_eq!(log.len(), 3 * REMOVALS);
-    let last = log.apply(append(10, 0), Index(3));
+    let last = apply(&mut log, append(10, 0), Index(3));
     assert_eq!(log.len(), 2 * REMOVALS);
-    assert_eq!(log.apply(Command::Trim(u64::MAX), Index(4)), last);
-    assert_eq!(log.apply(Command::Trim(u64::MAX), Index(5)), None);
+    assert_eq!(apply(&mut log, Command::Trim(u64::MAX), Index(4)), last);
+    assert_eq!(apply(&mut log, Command::Trim(u64::MAX), Index(5)), None);
     assert!(log.is_empty());
 }
 
@@ -42,13 +60,13 @@ fn log_03_a_command_removes_a_bounded_number_of_entries() {
 fn log_04_an_emptied_log_keeps_its_position_and_its_limit() {
     let mut log = Log::default();
     assert_eq!(log.digest(), 0);
-    log.apply(Command::SetMaxBytes(1_000), Index(1));
-    log.apply(append(9, 1), Index(2));
-    log.apply(Command::Trim(10), Index(3));
+    apply(&mut log, Command::SetMaxBytes(1_000), Index(1));
+    apply(&mut log, append(9, 1), Index(2));
+    apply(&mut log, Command::Trim(10), Index(3));
     let mut log = restored(&log);
     assert_eq!((log.len(), log.trimmed(), log.max_bytes()), (0, 10, 1_000));
     assert_ne!(log.digest(), 0);
-    assert_eq!(log.apply(append(1, 1), Index(4)), Some(11));
+    assert_eq!(apply(&mut log, append(1, 1), Index(4)), Some(11));
 }
 
 #[test]
@@ -57,13 +75,79 @@ fn the_formats_are_fixed_and_a_truncated_snapshot_is_refused() {
     assert_eq!(wire::encode(&commands)[..], [0, 1, 2, 1, 7, 1, 7, 2, 3, 3, 99]);
     let mut log = Log::default();
     for (at, command) in (2..).zip(commands) {
-        log.apply(command, Index(at));
+        apply(&mut log, command, Index(at));
     }
     let bytes = snapshot(&log);
     assert_eq!(bytes, [1, 4, 3, 99, 4, 1, 7]);
     for length in 0..bytes.len() {
         assert!(Log::decode(&mut Decoder::of(&bytes[..length])).is_err(), "{length}");
     }
+}
+
+#[test]
+fn log_07_the_entries_of_a_period_share_a_lease_that_begins_after_the_last() {
+    let mut log = Log::default();
+    // Ages are kept by index, so a lease must not begin at the floor.
+    log.set_id_floor(1_000);
+    apply(&mut log, Command::SetMaxAge(Some(60_000)), Index(1));
+    apply(&mut log, append(0, 1), Index(2));
+    assert_eq!(leases(&log), []);
+    apply(&mut log, append(1, 1), Index(3));
+    apply(&mut log, append(1, 1), Index(4));
+    assert_eq!(leases(&log), [(600, 3)]);
+    let period = expire_first(&log);
+    apply(&mut log, period.clone(), Index(5));
+    let entries = expire_first(&log);
+    let later = apply(&mut log, append(1, 1), Index(6));
+    apply(&mut log, period, Index(7));
+    assert_eq!((leases(&log), log.len()), (vec![(600, 6), (60_000, 5)], 3));
+    assert_eq!((restored(&log).digest(), leases(&restored(&log))), (log.digest(), leases(&log)));
+    apply(&mut log, entries, Index(8));
+    assert!(log.after(0).map(|(offset, _)| offset).eq(later));
+}
+
+#[test]
+fn log_08_another_limit_keeps_the_ages_and_voids_a_removal_in_flight() {
+    let mut log = Log::default();
+    apply(&mut log, append(2, 1), Index(1));
+    apply(&mut log, Command::SetMaxAge(Some(1_000)), Index(5));
+    let in_flight = expire_first(&log);
+    apply(&mut log, Command::SetMaxAge(Some(1_000)), Index(6));
+    assert_eq!(leases(&log), [(1_000, 5)]);
+    apply(&mut log, Command::SetMaxAge(Some(9_000)), Index(7));
+    apply(&mut log, in_flight, Index(8));
+    assert_eq!((leases(&log), log.len()), (vec![(9_000, 5)], 2));
+    apply(&mut log, Command::SetMaxAge(None), Index(9));
+    apply(&mut log, append(1, 1), Index(10));
+    assert_eq!(leases(&log), []);
+    assert!(restored(&log).leases().is_some(), "the log stays gated");
+}
+
+#[test]
+fn log_09_a_large_period_expires_in_several_commands() {
+    let mut log = Log::default();
+    apply(&mut log, append(2 * REMOVALS, 0), Index(1));
+    apply(&mut log, Command::SetMaxAge(Some(1_000)), Index(2));
+    for (at, rest, left) in [(3, vec![(0, 3)], REMOVALS), (4, vec![], 0)] {
+        let command = expire_first(&log);
+        apply(&mut log, command, Index(at));
+        assert_eq!((leases(&log), log.len()), (rest, left));
+    }
+}
+
+#[test]
+fn log_10_the_formats_of_an_age_limit_are_fixed() {
+    let commands = [Command::SetMaxAge(Some(9)), Command::Expire(vec![(Blob::new(), Index(3))])];
+    assert_eq!(wire::encode(&commands)[..], [4, 1, 9, 5, 1, 0, 3]);
+    let mut log = Log::default();
+    for (at, command) in (1..).zip([Command::SetMaxBytes(99), append(1, 1), commands[0].clone()]) {
+        apply(&mut log, command, Index(at));
+    }
+    let key = [2, 9].map(u64::to_be_bytes).concat();
+    let expected = [&[2, 1, 9, 1, 16], &key[..], &[0, 9, 3], &[1, 2, 0, 99, 2, 1, 7]].concat();
+    assert_eq!(snapshot(&log), expected);
+    assert_eq!(restored(&log), log);
+    assert!(wire::decode_first::<Header>(&expected).is_err(), "0.1.7 would misread it");
 }
 
 fn command() -> impl Strategy<Value = Command> {
@@ -91,7 +175,7 @@ proptest! {
                 },
                 Command::Trim(offset) => through = *offset,
                 Command::SetMaxBytes(bytes) => expected.max_bytes = *bytes,
-                Command::Open => {}
+                Command::Open | Command::SetMaxAge(_) | Command::Expire(_) => {}
             }
             while let Some(&(offset, _)) = model.front() {
                 let bytes: u64 = model.iter().map(|(_, bytes)| bytes + ENTRY_OVERHEAD).sum();
@@ -101,7 +185,7 @@ proptest! {
                 expected.trimmed = offset;
                 model.pop_front();
             }
-            log.apply(command, Index(at));
+            apply(&mut log, command, Index(at));
             let entries: VecDeque<_> = log.after(0).map(|(at, it)| (at, it.len() as u64)).collect();
             prop_assert_eq!(&entries, &model);
             prop_assert_eq!(log.header, expected);
