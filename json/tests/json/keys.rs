@@ -177,7 +177,7 @@ fn a_key_or_value_without_an_encoding_is_refused_and_changes_nothing() {
         keys put {"key":{"a":1},"value":1,"dry_run":true} => Invalid
         keys del {"key":{"a":1}} => Invalid
         keys txn {"if":[{"key":{"a":1},"exists":false}],"then":[]} => Invalid
-        keys list {"from":{"a":1}} =>
+        keys list {"from":{"a":1}} => Invalid from
         values put {"entries":[{"key":1,"value":{"note":1}},{"key":2,"value":{}}]} => Invalid
         values txn {"then":[{"op":"put","key":1,"value":{}}]} => Invalid
         values list =>
