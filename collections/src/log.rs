@@ -212,7 +212,7 @@ impl<T: Value> Log<T, true> {
                     return Ok(log.version());
                 }
                 // A new group has its voters only after its first write.
-                if !log.read(|content| content.log.exists()) {
+                if log.read(|content| content.log.digest() == 0) {
                     log.write((), Ok(Command::Open)).await?;
                 }
                 let checked = log.admin().check_abilities(LOG_AGES).await;

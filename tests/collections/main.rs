@@ -24,6 +24,7 @@ mod late_tickets;
 mod leases;
 mod lock_shutdown;
 mod locks;
+mod log_ages;
 mod logs;
 #[cfg(unix)]
 mod lost_directory;

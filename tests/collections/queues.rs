@@ -2,6 +2,7 @@
 
 mod deadlines;
 mod deployments;
+mod failures;
 mod faults;
 mod first_use;
 mod refusals;

@@ -95,6 +95,10 @@ fn a_log_keeps_its_newest_events_within_its_limit() {
     assert_eq!(count(), 2);
     assert_eq!(host.ok("create log events --max-bytes 1.5k"), r#"{"created":false}"#);
     assert_eq!(count(), 1);
+    host.mosaik("create map events --max-age 1s").fails(2, &["only a log"]);
+    host.mosaik("create log events --max-age 0s").fails(2, &["at least 1"]);
+    host.ok("create log events --max-age 100ms --max-bytes 1M");
+    eventually(|| count() == 0);
 }
 
 #[test]

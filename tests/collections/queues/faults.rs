@@ -2,10 +2,10 @@
 
 use std::{array, time::Duration};
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use mosaik::{
     Bytes,
-    collections::{Error, Job, JobFailure, NewJob, Queue, Store, Worker},
+    collections::{Change, Error, Job, JobFailure, NewJob, Queue, Store, Worker},
 };
 use mosaik_sim::{Cluster, Fault, HostId, Role, level2::Bottleneck};
 
@@ -104,6 +104,21 @@ fn que_02_an_isolated_worker_loses_its_job_and_joins_again() {
     hosts.wait(queue.push(2)).expect("pushed");
     hosts.world().inject(Fault::Calm);
     assert_eq!(*next(&mut hosts, &mut worker), 2);
+}
+
+#[test]
+fn que_62_a_watch_sees_a_job_that_dies_of_its_lost_workers() {
+    let (mut hosts, [(_, queue), (far, remote), _voter]) = cluster();
+    let mut changes = queue.dead_letter_changes();
+    let id = hosts.wait(queue.push(1)).expect("pushed");
+    let mut worker = remote.worker(1).with_max_crashes(1);
+    let job = next(&mut hosts, &mut worker);
+    assert!(!job.is_last_attempt());
+    hosts.crash(HostId(far));
+    let Some(Change::Inserted { key, value, .. }) = hosts.wait(changes.next()) else {
+        panic!("no dead letter")
+    };
+    assert_eq!((key, value.job, value.cause), (id, Ok(1), JobFailure::WorkerLost));
 }
 
 /// As in rabbitmq-server#15473, where no consumer owned the jobs after an election.

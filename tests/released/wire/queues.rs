@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik::{
-    collections::{Lock, Log, NewJob, Queue, Store},
+    collections::{JobFailure, Lock, Log, NewJob, Queue, Store},
     *,
 };
 
@@ -38,7 +38,33 @@ impl Queues {
         let turns = (round + 1) * usize::from(MEMBERS);
         self.pass_job_on(turns).await?;
         self.use_sessions(round).await?;
-        self.take_turn(turns).await
+        self.take_turn(turns).await?;
+        #[cfg(not(feature = "writer"))]
+        {
+            self.fail_job().await?;
+            self.limit_ages(round).await?;
+        }
+        self.find_dead_letters(round).await
+    }
+
+    /// Opens the queue in which a member fails one job in each round after its upgrade.
+    async fn failures_of(&self, member: u8) -> Result<Queue<u8>, Failure> {
+        Ok(self.store.queue(UniqueId::from_u8(2 * MEMBERS + member)).await?)
+    }
+
+    /// QUE-61: released members apply a transaction that fails a job, and keep its reason.
+    async fn find_dead_letters(&self, round: usize) -> Result<(), Failure> {
+        for member in (0..MEMBERS).take(round) {
+            let queue = self.failures_of(member).await?;
+            until(|| queue.dead_letters().len() == round - usize::from(member)).await;
+            for letter in queue.dead_letters() {
+                assert_eq!(
+                    (letter.deliveries, letter.cause),
+                    (2, JobFailure::Rejected("2".into()))
+                );
+            }
+        }
+        Ok(())
     }
 
     /// QUE-23: sessions are enabled in a mixed cluster, and each version applies the other's commands.
@@ -117,6 +143,53 @@ impl Queues {
             previous = Some(end);
         }
         until(|| queue.is_empty()).await;
+        Ok(())
+    }
+}
+
+/// What only current members do. Only the released build has the feature `writer`.
+#[cfg(not(feature = "writer"))]
+impl Queues {
+    async fn fail_job(&self) -> Result<(), Failure> {
+        let queue = self.failures_of(self.number).await?.with_retries(1);
+        queue.push(self.number).await?;
+        let mut worker = queue.worker(1);
+        for attempt in 1..=2 {
+            let job = worker.next().await.ok_or("the worker ended")?;
+            assert_eq!(job.is_last_attempt(), attempt == 2);
+            self.store.transact().failing(&job, attempt).await?;
+        }
+        Ok(())
+    }
+
+    /// LOG-10: a limit by age is refused until the last member is upgraded, and then removes entries.
+    async fn limit_ages(&self, round: usize) -> Result<(), Failure> {
+        let is_mixed = round < usize::from(MEMBERS);
+        let aged = self.store.log::<u64>("aged").await?;
+        for (log, age) in
+            [(&self.log, Duration::from_secs(3_600)), (&aged, Duration::from_millis(300))]
+        {
+            loop {
+                match log.set_max_age(age).await {
+                    Ok(_) => break,
+                    Err(collections::Error::Unavailable((), why))
+                        if is_mixed && why.contains("older version") =>
+                    {
+                        break;
+                    }
+                    // The record of a member that has just restarted may not have arrived.
+                    Err(collections::Error::Unavailable(..)) => {
+                        tokio::time::sleep(Duration::from_millis(50)).await
+                    }
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            assert_eq!(log.max_age(), (!is_mixed).then_some(age));
+        }
+        if !is_mixed {
+            let offset = aged.append(0).await?;
+            until(|| aged.first_offset().is_none_or(|first| first > offset)).await;
+        }
         Ok(())
     }
 }
