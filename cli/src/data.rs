@@ -23,7 +23,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use mosaik::json::internal::Verb;
 
-pub(crate) use self::session::Nodes;
+pub(crate) use self::{read::has_tuple_keys, session::Nodes};
 use crate::process::Outcome;
 
 #[derive(Subcommand)]
@@ -54,7 +54,7 @@ pub(crate) enum Command {
     #[cfg(unix)]
     #[command(hide = true)]
     LockSupervisor(lock::Supervisor),
-    /// Prints the changes of a collection as they happen
+    /// Prints the changes of a collection, or of a queue's dead letters, as they happen
     Watch(read::Watch),
     /// Adds values to a queue, log or vector
     Push(write::Push),

@@ -1,6 +1,6 @@
 //! [`AnyMap`], the handle of a map as a trait object.
 
-use std::{ops::Bound, sync::Arc};
+use std::sync::Arc;
 
 use mosaik_driver::{groups::Group, internal::WriteScope};
 use mosaik_proto::collections::{Blob, Table, table::v2::Command};
@@ -11,8 +11,8 @@ use crate::{
     content::map::{Entries, Snapshot},
     handle::Handle,
     key::Raw,
-    key_order::known_order,
     origin::Origin,
+    prefix::Bounds,
     store_binding::Binding,
     store_machine::StoreMachine,
     store_transaction::{Encoded, encoded},
@@ -28,8 +28,8 @@ pub(crate) trait AnyMap: Source<Entries<Raw, Raw>> {
     fn call(&self, command: Command) -> WriteFuture<(), Exchange>;
     fn encoded(&self, command: Command) -> Encoded;
     fn stored_key(&self, key: Blob) -> Blob;
-    /// Returns the table, and its entries from a bound on.
-    fn list(&self, from: Bound<Blob>) -> (Table, Snapshot);
+    /// Returns the table, and its entries within the bounds.
+    fn list(&self, bounds: &Bounds) -> (Table, Snapshot);
 }
 
 impl dyn AnyMap + '_ {
@@ -72,18 +72,9 @@ impl<K: Key, V: Value> AnyMap for Handle<Entries<K, V>> {
         self.stored_key(key)
     }
 
-    fn list(&self, from: Bound<Blob>) -> (Table, Snapshot) {
-        let order = known_order::<K>();
-        // The start of a prefix is not a key.
-        let start = order.and_then(|_| match &from {
-            Bound::Included(key) => K::decode_ordered(key).ok().map(Bound::Included),
-            _ => Some(Bound::Unbounded),
-        });
-        self.read(|entries| match start {
-            Some(start) => {
-                (entries.table.clone(), entries.range(&(start, Bound::Unbounded), order))
-            }
-            None => (entries.table.clone(), entries.stored((from, Bound::Unbounded))),
+    fn list(&self, bounds: &Bounds) -> (Table, Snapshot) {
+        self.read(|entries| {
+            (entries.table.clone(), entries.scan(|index| index.listed(bounds), || bounds.clone()))
         })
     }
 }

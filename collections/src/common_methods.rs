@@ -359,10 +359,10 @@ macro_rules! cell_reads {
     };
 }
 
-/// Generates the read methods that the Raft and the eventual `Map` share. `$iterator` is the trait
-/// of their iterators, and the attributes are further documentation of `range`.
+/// Generates the read methods that the Raft and the eventual `Map` share. The attributes are
+/// further documentation of `range`.
 macro_rules! map_reads {
-    ($iterator:ident $(, $(#[$range_docs:meta])+ range)?) => {
+    ($($(#[$range_docs:meta])+ range)?) => {
         /// Returns `true` if the local replica has no entries.
         #[must_use]
         pub fn is_empty(&self) -> bool {
@@ -372,17 +372,17 @@ macro_rules! map_reads {
         /// Returns an iterator over a snapshot of the entries, in the [stored order](crate::Key) of
         /// their keys. That is not the order of `Ord` for `Reverse`, paths, and types that serialize as
         /// text, such as `DateTime`; use `range(..)` for those.
-        pub fn iter(&self) -> impl $iterator<Item = (K, V)> + use<K, V, IS_WRITER> {
+        pub fn iter(&self) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, IS_WRITER> {
             self.0.range(&.., None).filter_map($crate::key::decode_pair)
         }
 
         /// Returns an iterator over a snapshot of the keys, in the order of [`iter`](Self::iter).
-        pub fn keys(&self) -> impl $iterator<Item = K> + use<K, V, IS_WRITER> {
+        pub fn keys(&self) -> impl DoubleEndedIterator<Item = K> + use<K, V, IS_WRITER> {
             self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
         }
 
         /// Returns an iterator over a snapshot of the values, in the order of [`iter`](Self::iter).
-        pub fn values(&self) -> impl $iterator<Item = V> + use<K, V, IS_WRITER> {
+        pub fn values(&self) -> impl DoubleEndedIterator<Item = V> + use<K, V, IS_WRITER> {
             self.0.range(&.., None).filter_map(|(_, value)| $crate::key::decode_value(&value))
         }
 
@@ -397,11 +397,50 @@ macro_rules! map_reads {
         pub fn range<R: RangeBounds<K>>(
             &self,
             range: R,
-        ) -> impl $iterator<Item = (K, V)> + use<K, V, R, IS_WRITER>
+        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, R, IS_WRITER>
         where
             K: Ord,
         {
             self.0.range(&range, $crate::key_order::order_of()).filter_map($crate::key::decode_pair)
+        }
+
+        /// Like [`range`](Self::range), for the tuple keys that begin with `prefix`: their first element,
+        /// or a tuple of the first ones. It visits no other entries.
+        ///
+        /// # Examples
+        /// ```
+        /// # fn example(orders: mosaik_collections::Map<(String, u64, u32), String>) {
+        /// let latest: Vec<_> = orders.prefix("acme").rev().take(20).collect();
+        /// let of_one_day = orders.prefix(&(String::from("acme"), 20_270_131_u64)).count();
+        /// let of_january = orders.prefix_range("acme", 20_270_101..=20_270_131).count();
+        /// # }
+        /// ```
+        pub fn prefix<P>(
+            &self,
+            prefix: &P,
+        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, P, IS_WRITER>
+        where
+            P: ToOwned<Owned: $crate::Key> + ?Sized,
+            K: $crate::HasPrefix<P::Owned> + Ord,
+        {
+            self.prefix_range(prefix, ..)
+        }
+
+        /// Like [`prefix`](Self::prefix), for the keys whose next element is in `range`.
+        pub fn prefix_range<P, R>(
+            &self,
+            prefix: &P,
+            range: R,
+        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, P, R, IS_WRITER>
+        where
+            P: ToOwned<Owned: $crate::Key> + ?Sized,
+            K: $crate::HasPrefix<P::Owned> + Ord,
+            R: RangeBounds<<K as $crate::HasPrefix<P::Owned>>::Next>,
+        {
+            let prefix = prefix.to_owned();
+            let place = |key: &K| $crate::prefix::place(key, &prefix, &range);
+            let bounds = || $crate::prefix::bounds(&prefix, &range);
+            self.0.scan(|index| index.select(&place), bounds).filter_map($crate::key::decode_pair)
         }
 
         /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode
@@ -425,10 +464,9 @@ macro_rules! map_reads {
     };
 }
 
-/// Generates the read methods that the Raft and the eventual `Set` share. `$iterator` is the trait
-/// of their iterators.
+/// Generates the read methods that the Raft and the eventual `Set` share.
 macro_rules! set_reads {
-    ($iterator:ident) => {
+    () => {
         /// Returns `true` if the local replica has no elements.
         #[must_use]
         pub fn is_empty(&self) -> bool {
@@ -437,7 +475,7 @@ macro_rules! set_reads {
 
         /// Returns an iterator over a snapshot of the elements, in their stored order. See
         /// [`Map::iter`](crate::Map::iter).
-        pub fn iter(&self) -> impl $iterator<Item = T> + use<T, IS_WRITER> {
+        pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
             self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
         }
 
@@ -446,7 +484,7 @@ macro_rules! set_reads {
         pub fn range<R: RangeBounds<T>>(
             &self,
             range: R,
-        ) -> impl $iterator<Item = T> + use<T, R, IS_WRITER>
+        ) -> impl DoubleEndedIterator<Item = T> + use<T, R, IS_WRITER>
         where
             T: Ord,
         {

@@ -26,9 +26,11 @@ use crate::{
     },
     delete::{DeleteError, delete_bound},
     held::Held,
-    key::{Difference, EncodeError, encode_key, encode_value},
-    key_order::Order,
+    key::{Difference, EncodeError, bounds_or_none, encode_key, encode_value},
+    key_index::KeyIndex,
+    key_order::{Keys, Order},
     origin::Origin,
+    prefix::Bounds,
     replica::Replica,
     store_binding::{Binding, Refusal, Typed},
     store_machine::StoreMachine,
@@ -493,7 +495,16 @@ impl<C: Content> Handle<C> {
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
     /// Returns the encoded entries of a range in this order, or else in the stored one.
     pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
-        self.read(|entries| entries.range(range, order))
+        self.scan(|index| index.sorted(range, order), || bounds_or_none(range))
+    }
+
+    /// See [`Entries::scan`].
+    pub(crate) fn scan(
+        &self,
+        sorted: impl FnOnce(&KeyIndex<K, Blob>) -> Option<Keys>,
+        stored: impl FnOnce() -> Bounds,
+    ) -> Snapshot {
+        self.read(|entries| entries.scan(sorted, stored))
     }
 
     /// Returns the spelling with which the entry of an encoded key is stored.

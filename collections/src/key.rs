@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mosaik_driver::{Datum, internal::outlined};
 use mosaik_proto::collections::Blob;
 
-use crate::undecodable::log_skipped;
+use crate::{prefix, undecodable::log_skipped};
 
 /// A type that can be stored in a collection: any cloneable [`Datum`].
 pub trait Value: Datum + Clone + Sync {}
@@ -90,7 +90,7 @@ pub(crate) fn bounds<K: Key>(
 pub(crate) fn bounds_or_none<K: Key>(range: &impl RangeBounds<K>) -> (Bound<Blob>, Bound<Blob>) {
     bounds(range).unwrap_or_else(|error| {
         tracing::error!(%error, "cannot encode a range bound; returning an empty range");
-        (Bound::Unbounded, Bound::Excluded(Blob::new()))
+        prefix::NONE
     })
 }
 

@@ -5,9 +5,10 @@
 
 use std::{
     borrow::Borrow,
+    cmp::Ordering,
     collections::HashMap,
     hash::Hash,
-    ops::RangeBounds,
+    ops::{Bound, RangeBounds},
     sync::{Mutex, OnceLock},
 };
 
@@ -21,7 +22,8 @@ use crate::{
     Key,
     by_key::ByKey,
     key::{EncodeError, bounds, decode_key, is_plain},
-    key_order::{Keys, Order, Sorted, known_order},
+    key_order::{Keys, Order, Sorted, known_order, order_of},
+    prefix::Bounds,
 };
 
 /// Bounds the spellings that failed writes leave behind. It exceeds a full pipeline of writes.
@@ -128,14 +130,7 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
         range: &impl RangeBounds<K>,
         order: Option<Order<K>>,
     ) -> Option<Keys> {
-        let (extra, order) = self.extra.as_ref().zip(order)?;
-        let sorted = extra.sorted.get_or_init(|| {
-            let mut sorted = order();
-            for key in self.by_key.keys() {
-                self.spellings(key).iter().for_each(|(bytes, _)| sorted.set(key, bytes, true));
-            }
-            sorted
-        });
+        let (extra, sorted) = self.extra.as_ref().zip(self.in_order(order))?;
         // Keys that do not decode have only a stored order. They come last, for `try_range` to report.
         let stored = bounds(range).ok();
         let undecodable = extra
@@ -144,6 +139,26 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
             .filter(|bytes| stored.as_ref().is_none_or(|it| it.contains(*bytes)));
         let undecodable = Vec::from_iter(undecodable.cloned());
         Some(Box::new(sorted.range(range.start_bound(), range.end_bound()).chain(undecodable)))
+    }
+
+    /// Returns the keys that `place` selects by their `Ord`, or `None` if the stored order serves.
+    pub(crate) fn select(&self, place: &dyn Fn(&K) -> Ordering) -> Option<Keys>
+    where
+        K: Ord,
+    {
+        Some(self.in_order(order_of())?.select(place))
+    }
+
+    /// Like [`sorted`](Self::sorted) in the [known order](known_order), for JSON access.
+    pub(crate) fn listed(&self, (from, to): &Bounds) -> Option<Keys> {
+        // The bounds of a prefix are no keys.
+        let key = |bound: &Bound<Blob>| match bound {
+            Bound::Included(bytes) => K::decode_ordered(bytes).ok().map(Bound::Included),
+            Bound::Excluded(bytes) => K::decode_ordered(bytes).ok().map(Bound::Excluded),
+            Bound::Unbounded => Some(Bound::Unbounded),
+        };
+        let order = known_order()?;
+        self.sorted(&(key(from)?, key(to)?), Some(order))
     }
 
     /// COL-51: replaces an encoded key by the spelling of its entry, and returns any further ones.
@@ -185,6 +200,19 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
     pub(crate) fn respell_all(&self, keys: &mut Vec<Blob>) {
         let further = Vec::from_iter(keys.iter_mut().flat_map(|key| self.respell_removed(key)));
         keys.extend(further);
+    }
+
+    /// Returns the index in this order, which the first call builds.
+    fn in_order(&self, order: Option<Order<K>>) -> Option<&dyn Sorted<K>> {
+        let (extra, order) = self.extra.as_ref().zip(order)?;
+        let sorted = extra.sorted.get_or_init(|| {
+            let mut sorted = order();
+            for key in self.by_key.keys() {
+                self.spellings(key).iter().for_each(|(bytes, _)| sorted.set(key, bytes, true));
+            }
+            sorted
+        });
+        Some(&**sorted)
     }
 
     fn set_spelling(&mut self, key: K, bytes: &Blob, value: Option<R>) {

@@ -1,6 +1,10 @@
 //! An index of keys in the order of their `Ord`, for ranges (COL-49).
 
-use std::{any::Any, ops::Bound};
+use std::{
+    any::Any,
+    cmp::Ordering,
+    ops::{Bound, Range},
+};
 
 use chrono::{DateTime, Utc};
 use mosaik_proto::{collections::Blob, internal::Tree};
@@ -16,6 +20,8 @@ pub(crate) type Order<K> = fn() -> Box<dyn Sorted<K>>;
 pub(crate) trait Sorted<K>: Send + Sync {
     fn set(&mut self, key: &K, bytes: &Blob, is_present: bool);
     fn range(&self, from: Bound<&K>, to: Bound<&K>) -> Keys;
+    /// Returns the keys that `place` puts neither before nor after the wanted ones.
+    fn select(&self, place: &dyn Fn(&K) -> Ordering) -> Keys;
 }
 
 /// Returns the order of a type that has one.
@@ -41,8 +47,26 @@ impl<K: OrderedKey> Sorted<K> for Tree<(K, bool, Blob), ()> {
             Bound::Excluded(key) => self.locate(&(key.clone(), !is_end, Blob::new())).0,
             Bound::Unbounded => usize::from(is_end) * self.len(),
         };
-        let indexes = index(from, false)..index(to, true);
-        let tree = self.clone();
-        Box::new(indexes.filter_map(move |index| Some(tree.nth(index)?.0.2.clone())))
+        keys_at(self.clone(), index(from, false)..index(to, true))
     }
+
+    fn select(&self, place: &dyn Fn(&K) -> Ordering) -> Keys {
+        let first_above = |order: Ordering| {
+            let (mut low, mut high) = (0, self.len());
+            while low < high {
+                let middle = low.midpoint(high);
+                if self.nth(middle).is_some_and(|((key, ..), ())| place(key) <= order) {
+                    low = middle + 1;
+                } else {
+                    high = middle;
+                }
+            }
+            low
+        };
+        keys_at(self.clone(), first_above(Ordering::Less)..first_above(Ordering::Equal))
+    }
+}
+
+fn keys_at<K: OrderedKey>(tree: Tree<(K, bool, Blob), ()>, indexes: Range<usize>) -> Keys {
+    Box::new(indexes.filter_map(move |index| Some(tree.nth(index)?.0.2.clone())))
 }

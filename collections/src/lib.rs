@@ -53,6 +53,7 @@ mod open;
 mod origin;
 mod outcome;
 mod part_id;
+mod prefix;
 mod priority_order;
 mod priority_queue;
 mod pruning;
@@ -99,6 +100,7 @@ pub use self::{
     once::{Once, OnceReader, OnceWriter},
     open::OpenError,
     outcome::{Exchange, Taken, Version},
+    prefix::HasPrefix,
     priority_queue::{
         BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
         UnboundedPriorityQueue,

@@ -60,7 +60,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 
     map_reads! {
-        Iterator,
         /// # Examples
         /// ```
         /// # use mosaik_collections::*;

@@ -1,17 +1,27 @@
 //! [`RawMap`], with which the code that serves maps is compiled once, and not for each type.
 
-use std::{fmt, ops::Bound};
+use std::fmt;
 
 use mosaik_proto::collections::{
-    Blob, Lease, Table,
+    Blob, Table,
     table::v2::{Command, Condition, Step},
 };
 
 use crate::{
     Admin, Encoded, Exchange, Feed, Key, KeySelection, Map, ReadError, StoreTransaction, Ticks,
-    Undecodable, Value, Version, VersionError, When, WriteFuture, any_map::AnyMap, batch::Batch,
-    change::Decode, content::map::Entries, feed::feed, handle::readable, key::Raw,
-    store_transaction::address_in, undecodable::Entry, versioned::enable_versions, write::finished,
+    Undecodable, Value, Version, VersionError, When, WriteFuture,
+    any_map::AnyMap,
+    batch::Batch,
+    change::Decode,
+    content::map::{Entries, Snapshot},
+    feed::feed,
+    handle::readable,
+    key::Raw,
+    prefix::Bounds,
+    store_transaction::address_in,
+    undecodable::Entry,
+    versioned::enable_versions,
+    write::finished,
 };
 
 /// A handle of a map or a set whose keys and values stay encoded.
@@ -59,20 +69,10 @@ impl RawMap {
         self.0.read_table(Table::has_versions)
     }
 
-    /// Like [`Map::try_range`], with the lease of each entry. Without a start, there are no entries.
-    pub fn export(
-        &self,
-        from: Option<Bound<Blob>>,
-    ) -> impl Iterator<Item = Result<(Blob, Blob, Option<Lease>), ReadError>> + use<> {
-        let error = readable(self.when(), &self.admin(), &|| self.version()).err();
-        let entries =
-            from.map(|from| self.0.list(from)).into_iter().flat_map(|(table, entries)| {
-                entries.map(move |(key, value)| {
-                    let lease = table.leased(&key).map(|leased| leased.lease);
-                    Ok((key, value, lease))
-                })
-            });
-        error.map(Err).into_iter().chain(entries)
+    /// Returns the entries within the bounds (JSON-68), and the table that has their leases.
+    pub fn list(&self, bounds: &Bounds) -> Result<(Table, Snapshot), ReadError> {
+        readable(self.when(), &self.admin(), &|| self.version())?;
+        Ok(self.0.list(bounds))
     }
 
     /// Watches the selected keys after the version `since`.

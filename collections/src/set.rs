@@ -53,7 +53,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.read(Entries::len)
     }
 
-    set_reads!(Iterator);
+    set_reads!();
 
     /// Returns `true` if the local replica contains `element`.
     pub fn contains<Q>(&self, element: &Q) -> bool

@@ -20,7 +20,12 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use self::field_hash::fields;
 pub(crate) use self::layout::layout_of;
-pub use self::{canonical::Canonical, cbor::Cbor};
+pub use self::{
+    canonical::Canonical,
+    cbor::Cbor,
+    field_hash::{nth_placeholder, placeholder_count},
+    ordered::tuple_elements,
+};
 
 /// A type whose values can be sent between nodes.
 ///

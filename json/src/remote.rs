@@ -4,6 +4,7 @@
 //! need not be those of the service, as long as their JSON is the same. [`Client::request_as`]
 //! reaches all other operations and arguments.
 
+mod selection;
 mod transaction;
 
 use std::{borrow::Borrow, fmt, marker::PhantomData, time::Duration};
@@ -15,7 +16,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-pub use self::transaction::Transaction;
+pub use self::{selection::Selection, transaction::Transaction};
 pub use crate::client::lock::{Lease, Lock};
 use crate::{
     client::{Client, Lines, parse},
@@ -288,7 +289,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         self.list_selected(Object::default()).await
     }
 
-    /// Like [`list`](Self::list), for the keys that start with `prefix`. The keys must be strings.
+    /// Like [`list`](Self::list), for the keys that start with `prefix`. The keys must be strings; for
+    /// tuples, see [`select`](Self::select).
     pub async fn list_prefix(
         &self,
         prefix: &str,

@@ -3,6 +3,7 @@
 mod codec;
 mod comparison;
 mod eventual;
+mod listing;
 mod locks;
 mod log;
 mod maps;
@@ -15,6 +16,7 @@ mod selection;
 mod sequences;
 mod streams;
 mod transaction;
+mod tuples;
 mod values;
 mod watch;
 

@@ -34,6 +34,7 @@ mod membership;
 mod migration;
 #[cfg(mosaik_mutants)]
 mod mutants;
+mod prefixes;
 mod queues;
 mod readiness;
 mod recovery;

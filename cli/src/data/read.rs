@@ -11,11 +11,11 @@ use std::{
 use clap::Args;
 use mosaik::{
     futures::{FutureExt as _, StreamExt as _},
-    json::{ErrorKind, Kind, Lines, internal::Verb},
+    json::{Description, ErrorKind, Kind, Lines, internal::Verb},
 };
 
 use super::{
-    arguments::Arguments,
+    arguments::{self, Arguments},
     print::{self, Progress},
     session::{Nodes, Session, Target},
 };
@@ -41,7 +41,7 @@ pub(crate) struct Get {
     /// The key, as text or as JSON [default: everything; of a queue, its statistics]
     #[arg(allow_negative_numbers = true)]
     key: Option<String>,
-    /// Print the entries whose keys start with KEY
+    /// Print the entries whose keys start with KEY; of a tuple, with the elements of an array
     #[arg(long, requires = "key")]
     prefix: bool,
     /// Print the entry's version too, for --if-version
@@ -50,6 +50,12 @@ pub(crate) struct Get {
     /// Start at this key
     #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
     from: Option<String>,
+    /// End before this key
+    #[arg(long, value_name = "KEY", allow_negative_numbers = true)]
+    to: Option<String>,
+    /// Print the same entries from the highest key down
+    #[arg(long)]
+    reverse: bool,
     /// Print at most this many entries
     #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
@@ -81,7 +87,7 @@ pub(crate) struct Watch {
     /// The key, as text or as JSON [default: everything]
     #[arg(allow_negative_numbers = true)]
     key: Option<String>,
-    /// Watch the keys that start with KEY
+    /// Watch the keys that start with KEY; of a tuple, with the elements of an array
     #[arg(long, requires = "key")]
     prefix: bool,
     /// Start after this version, or after this offset of a log
@@ -120,16 +126,21 @@ impl Ls {
 
 impl Get {
     pub(super) fn run(&self) -> Fallible<()> {
-        if self.key.is_some() && !self.prefix && (self.from.is_some() || self.limit.is_some()) {
+        let lists =
+            self.from.is_some() || self.to.is_some() || self.reverse || self.limit.is_some();
+        if self.key.is_some() && !self.prefix && lists {
+            let options = "--to, --reverse, --from and --limit";
             return Err(
-                "--from and --limit cannot be used with a key, unless it is a --prefix".into()
+                format!("{options} cannot be used with a key, unless it is a --prefix").into()
             );
         }
         let target = self.nodes.find(&self.name, Verb::Get, Stay::Brief)?;
+        let keys = keys(&target, self.key.as_deref(), self.prefix)?;
         let arguments = |with_version| {
-            Arguments::default()
-                .keys(self.key.as_deref(), self.prefix)
+            keys.clone()
                 .string("from_text", self.from.as_deref())
+                .string("to_text", self.to.as_deref())
+                .flag("reverse", self.reverse)
                 .json("limit", self.limit)
                 .flag("stale", self.stale)
                 .flag("with_version", with_version)
@@ -165,8 +176,7 @@ impl Watch {
     pub(super) fn run(&self) -> Fallible<()> {
         let target = self.nodes.find(&self.name, Verb::Watch, Stay::Long)?;
         let verb = target.choose(&[Verb::Watch, Verb::Read])?;
-        let arguments =
-            Arguments::default().keys(self.key.as_deref(), self.prefix).flag("stale", self.stale);
+        let arguments = keys(&target, self.key.as_deref(), self.prefix)?.flag("stale", self.stale);
         let arguments = match target.kind {
             Kind::Log => arguments.json("after", self.since).flag("follow", true),
             _ => arguments.json("since", self.since).flag("reset", self.reset),
@@ -181,6 +191,24 @@ impl Tail {
         let arguments = Arguments::default().flag("follow", target.kind == Kind::Log);
         follow(&target, target.choose(&[Verb::Tail, Verb::Read])?, &arguments.to_string())
     }
+}
+
+/// Returns true if the keys of a map or a set are tuples, whose prefix is an array.
+pub(crate) fn has_tuple_keys(name: &Description) -> bool {
+    name.rust_type.split_once('<').is_some_and(|(_, key)| key.starts_with('('))
+}
+
+/// Returns the argument for a key or a prefix.
+fn keys(target: &Target<'_>, key: Option<&str>, is_prefix: bool) -> Fallible<Arguments> {
+    // The prefix of a string can look like an array too.
+    let array = key.filter(|key| is_prefix && key.trim_start().starts_with('['));
+    if let Some(array) = array
+        && target.session.list()?.iter().any(|it| it.name == target.name && has_tuple_keys(it))
+    {
+        let array = arguments::json(array).map_err(|why| format!("invalid prefix: {why}"))?;
+        return Ok(Arguments::default().json("prefix", Some(array)));
+    }
+    Ok(Arguments::default().keys(key, is_prefix))
 }
 
 /// Prints all lines of a response. Fails unless they are complete.

@@ -14,6 +14,7 @@ use super::{
     idempotency,
     response::{JSON, JSON_LINES, TEXT},
 };
+use crate::data::has_tuple_keys;
 
 /// The error statuses, with the operations that can have them.
 const ERRORS: [(u16, Scope, &str); 12] = [
@@ -140,10 +141,10 @@ fn key_effect() -> Value {
     header(&text, ArgumentType::String)
 }
 
-fn request_body(kind: Kind, verb: Verb, operation: &Operation) -> Value {
+fn request_body(name: &Description, verb: Verb, operation: &Operation) -> Value {
     let arguments = operation.arguments.iter();
     let required = Vec::from_iter(arguments.clone().filter(|it| it.required).map(|it| it.name));
-    let properties = Map::from_iter(arguments.map(|it| (it.name.to_owned(), argument(kind, it))));
+    let properties = Map::from_iter(arguments.map(|it| (it.name.to_owned(), argument(name, it))));
     let mut schema = json!({
         "type": "object",
         "properties": properties,
@@ -197,7 +198,7 @@ fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
         "operationId": format!("{}/{}", name.name, operation.name),
         "tags": [name.name],
         "summary": operation.summary,
-        "requestBody": request_body(name.kind, verb, operation),
+        "requestBody": request_body(name, verb, operation),
         "responses": responses(result, Some(verb)),
     });
     if verb.takes_key() {
@@ -212,10 +213,14 @@ fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
 }
 
 /// Returns the schema of an argument, without the values that its operation always refuses.
-fn argument(kind: Kind, argument: &Argument) -> Value {
+fn argument(name: &Description, argument: &Argument) -> Value {
     let mut schema = schema(argument.ty);
     match argument.name {
-        "ttl_ms" if kind == Kind::Lock => exclude_below(&mut schema, 1_000),
+        // Only `del_prefix` requires it, and takes no tuple.
+        "prefix" if has_tuple_keys(name) && !argument.required => {
+            schema = json!({ "type": "array", "items": {}, "description": "The first elements of a key" });
+        }
+        "ttl_ms" if name.kind == Kind::Lock => exclude_below(&mut schema, 1_000),
         "ttl_ms" | "timeout_ms" | "max_bytes" | "max_age_ms" => exclude_below(&mut schema, 1),
         "once" => schema["minLength"] = 1.into(),
         "kind" => schema["enum"] = json!(CREATED_KINDS),
@@ -304,7 +309,7 @@ fn schemas() -> Map<String, Value> {
     });
     let mut schemas = results::schemas();
     schemas["JobInfo"]["properties"]["state"]["enum"] = json!(JOB_STATES);
-    for line in ["Entry", "WatchLine", "LogLine", "StreamLine"] {
+    for line in ["Entry", "WatchLine", "DeadLetterLine", "LogLine", "StreamLine"] {
         schemas[line]["properties"]["error"] = error.clone();
     }
     schemas.extend([

@@ -20,9 +20,10 @@ const HARMLESS: [&str; 10] = [
     // The setup of a member. Kubernetes leaves the zone empty on a node that has none.
     "data-dir name tag founders autopilot existing failure-domain",
     // Resources and times.
-    "memory-limit relay-rate max-connections client-timeout max-bytes max-age timeout wait interval",
+    "memory-limit relay-rate max-connections client-timeout max-bytes timeout wait interval \
+     MOSAIK_CREATE_MAX_AGE",
     // What is read.
-    "prefix from since reset with-version after state at MOSAIK_GET_LIMIT MOSAIK_JOBS_LIMIT \
+    "prefix from reverse since reset with-version after state at MOSAIK_GET_LIMIT MOSAIK_JOBS_LIMIT \
      MOSAIK_GROUPS_GROUP MOSAIK_MEMBERS_GROUP",
     // What is written.
     "ttl priority delay order-key once idempotency-key to save-to",

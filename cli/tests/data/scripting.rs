@@ -67,7 +67,8 @@ fn the_commands_of_the_manual_succeed() {
     let guide = include_str!("../../../docs/guides/scripts.md");
     let blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let script = String::from_iter(blocks).replace("config", "notes").replace("sent", "events");
-    let script = script.replace("lock deploy", "lock till") + "mosaik get notes last-mail";
+    let script = script.replace("orders", "pairs").replace("lock deploy", "lock till");
+    let script = script + "mosaik get notes last-mail";
     let mosaik = host.cli("");
     let directory = Path::new(mosaik.get_program()).parent().expect("a directory");
     let mut bash = Command::new("bash");
@@ -76,4 +77,22 @@ fn the_commands_of_the_manual_succeed() {
     bash.env("PATH", format!("{}:{}", directory.display(), env::var("PATH").unwrap()));
     let printed = CommandOutput::of(&mut bash).success();
     assert!(printed.contains("deploying with token") && printed.ends_with(r#""ada""#), "{printed}");
+}
+
+#[test]
+fn tuple_keys_are_read_and_watched_by_their_first_elements() {
+    let host = Host::new();
+    let _service = Service::start(&host, "a");
+    let watch = host.follow(r#"watch pairs ["a"] --prefix"#);
+    for key in [r#"["ab",1]"#, r#"["a",1]"#, r#"["a",2]"#, r#"["a",3]"#] {
+        host.ok(&format!("put pairs {key} 0.5"));
+    }
+    assert!(watch.next_line().contains(r#""key":["a",1]"#));
+    let latest = host.ok(r#"get pairs ["a"] --prefix --to ["a",3] --reverse --limit 1"#);
+    assert_eq!(latest, r#"{"key":["a",2],"value":0.5}"#);
+    assert_eq!(host.ok(r#"get pairs --from ["ab"]"#), r#"{"key":["ab",1],"value":0.5}"#);
+    host.mosaik("get pairs a --prefix").fails(2, &["tuples", r#"["a"]"#]);
+    host.mosaik(r#"get pairs ["a",1] --reverse"#).fails(2, &["--prefix"]);
+    host.ok(r#"put notes ["a"]x "text""#);
+    assert_eq!(parse(&host.ok(r#"get notes ["a"] --prefix"#))["value"], "text");
 }

@@ -4,7 +4,7 @@ use std::{
     any::type_name,
     marker::PhantomData,
     mem::{swap, take},
-    ops::{Bound, RangeBounds},
+    ops::Bound,
     time::Duration,
 };
 
@@ -25,9 +25,10 @@ use mosaik_proto::{
 use super::{Content, Kind, RawChange, RawEntries, SessionNumber, leases::Leases};
 use crate::{
     Key, KeySelection, Value,
-    key::{Difference, EncodeError, bounds_or_none, is_plain},
+    key::{Difference, EncodeError, is_plain},
     key_index::KeyIndex,
-    key_order::Order,
+    key_order::Keys,
+    prefix::Bounds,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -53,7 +54,7 @@ impl<K, V> Entries<K, V> {
 }
 
 /// A snapshot of encoded entries.
-pub(crate) type Snapshot = Box<dyn Iterator<Item = (Blob, Blob)> + Send + Sync>;
+pub type Snapshot = Box<dyn DoubleEndedIterator<Item = (Blob, Blob)> + Send + Sync>;
 
 impl<K: Key, V: Value> Entries<K, V> {
     /// Returns the number of distinct keys.
@@ -61,11 +62,16 @@ impl<K: Key, V: Value> Entries<K, V> {
         self.table.len() - self.by_key.hidden_len()
     }
 
-    /// Returns the entries of a range in this order, or else in the stored one.
-    pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
-        let Some(keys) = self.by_key.sorted(range, order) else {
-            return self.stored(bounds_or_none(range));
-        };
+    /// Returns the entries of the keys that the index has `sorted`, or else those within the `stored` bounds.
+    pub(crate) fn scan(
+        &self,
+        sorted: impl FnOnce(&KeyIndex<K, Blob>) -> Option<Keys>,
+        stored: impl FnOnce() -> Bounds,
+    ) -> Snapshot {
+        sorted(&self.by_key).map_or_else(|| self.stored(stored()), |keys| self.with_keys(keys))
+    }
+
+    fn with_keys(&self, keys: Keys) -> Snapshot {
         let table = self.table.clone();
         let entries =
             keys.filter_map(move |key| table.get(&key).cloned().map(|value| (key, value)));
@@ -73,7 +79,7 @@ impl<K: Key, V: Value> Entries<K, V> {
     }
 
     /// Returns the entries between two bounds in the stored order.
-    pub(crate) fn stored(&self, bounds: (Bound<Blob>, Bound<Blob>)) -> Snapshot {
+    fn stored(&self, bounds: Bounds) -> Snapshot {
         Box::new(between(self.table.clone(), bounds).filter(self.by_key.is_shown()))
     }
 
@@ -307,7 +313,7 @@ fn holders(table: &Table) -> Vec<PeerId> {
 }
 
 /// The range that contains every key.
-const ALL: (Bound<Blob>, Bound<Blob>) = (Bound::Unbounded, Bound::Unbounded);
+const ALL: Bounds = (Bound::Unbounded, Bound::Unbounded);
 
 /// Returns a step that inserts an entry with a TTL.
 pub(crate) fn ttl_step(key: Blob, value: Blob, ttl: Duration) -> Step {
@@ -315,23 +321,36 @@ pub(crate) fn ttl_step(key: Blob, value: Blob, ttl: Duration) -> Step {
 }
 
 /// Iterates over the entries of `table` between two bounds, copying one page at a time.
-fn between(
-    table: Table,
-    (from, to): (Bound<Blob>, Bound<Blob>),
-) -> impl Iterator<Item = (Blob, Blob)> {
-    let mut next = Some(from);
-    page_sizes().map_while(move |size| next_page(&table, &mut next, &to, size)).flatten()
+fn between(table: Table, (from, to): Bounds) -> impl DoubleEndedIterator<Item = (Blob, Blob)> {
+    Pages { table, from, to, sizes: page_sizes() }.flatten()
 }
 
-fn next_page(
-    table: &Table,
-    next: &mut Option<Bound<Blob>>,
-    to: &Bound<Blob>,
-    size: usize,
-) -> Option<Vec<(Blob, Blob)>> {
-    let entries = table.range(next.take()?, to.clone()).take(size);
-    let page: Vec<_> = entries.map(|(key, value)| (key.clone(), value.clone())).collect();
-    let last = page.last().filter(|_| page.len() == size);
-    *next = last.map(|(key, _)| Bound::Excluded(key.clone()));
-    Some(page)
+/// The entries that are left between two bounds.
+struct Pages<S> {
+    table: Table,
+    from: Bound<Blob>,
+    to: Bound<Blob>,
+    sizes: S,
+}
+
+impl<S: Iterator<Item = usize>> Iterator for Pages<S> {
+    type Item = Vec<(Blob, Blob)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let entries = self.table.range(self.from.clone(), self.to.clone()).take(self.sizes.next()?);
+        let page = Vec::from_iter(entries.map(|(key, value)| (key.clone(), value.clone())));
+        self.from = Bound::Excluded(page.last()?.0.clone());
+        Some(page)
+    }
+}
+
+impl<S: Iterator<Item = usize>> DoubleEndedIterator for Pages<S> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        let entries = self.table.range(self.from.clone(), self.to.clone()).rev();
+        let entries = entries.take(self.sizes.next()?);
+        let mut page = Vec::from_iter(entries.map(|(key, value)| (key.clone(), value.clone())));
+        self.to = Bound::Excluded(page.last()?.0.clone());
+        page.reverse();
+        Some(page)
+    }
 }

@@ -19,9 +19,11 @@ use mosaik_proto::{
 use super::{keys::Follower, when::When};
 use crate::{
     CollectionConfig, Error, Key, ReadError, Undecodable, Value,
+    content::map::Snapshot,
     key::{EncodeError, bounds_or_none, decode_value, is_plain, search_key},
     key_index::KeyIndex,
-    key_order::Order,
+    key_order::{Keys, Order},
+    prefix::Bounds,
     types::Types,
 };
 
@@ -61,9 +63,6 @@ pub(super) struct Handle<K = ()> {
     /// `None` for a [plain](is_plain) key type.
     keys: Option<Arc<Follower<K>>>,
 }
-
-/// A snapshot of encoded entries.
-type Snapshot = Box<dyn DoubleEndedIterator<Item = (Blob, Blob)> + Send + Sync>;
 
 impl<K: Key> Handle<K> {
     pub(super) fn open(
@@ -110,11 +109,26 @@ impl<K: Key> Handle<K> {
 
     /// Returns the encoded entries of a range in this order, or else in the stored one.
     pub(super) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
-        let (sorted, is_shown) = self.index(|it| (it.sorted(range, order), it.is_shown())).unzip();
+        self.scan(|index| index.sorted(range, order), || bounds_or_none(range))
+    }
+
+    /// Returns the entries within the bounds, in the order of JSON access (JSON-68).
+    pub(super) fn list(&self, bounds: &Bounds) -> Result<Snapshot, ReadError> {
+        self.available()?;
+        Ok(self.scan(|index| index.listed(bounds), || bounds.clone()))
+    }
+
+    /// Returns the entries of the keys that the index has `sorted`, or else those within the `stored` bounds.
+    pub(super) fn scan(
+        &self,
+        sorted: impl FnOnce(&KeyIndex<K, ()>) -> Option<Keys>,
+        stored: impl FnOnce() -> Bounds,
+    ) -> Snapshot {
+        let (sorted, is_shown) = self.index(|it| (sorted(it), it.is_shown())).unzip();
         let is_shown = move |entry: &_| is_shown.as_ref().is_none_or(|is_shown| is_shown(entry));
         let content = self.read(Content::clone);
         let Some(keys) = sorted.flatten() else {
-            let (from, to) = bounds_or_none(range);
+            let (from, to) = stored();
             return Box::new(content.into_range(from.as_ref(), to.as_ref()).filter(is_shown));
         };
         let entries =

@@ -1,11 +1,6 @@
 //! The eventual map.
 
-use std::{
-    any::type_name,
-    borrow::Borrow,
-    marker::PhantomData,
-    ops::{Bound, RangeBounds},
-};
+use std::{any::type_name, borrow::Borrow, marker::PhantomData, ops::RangeBounds};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
@@ -23,9 +18,10 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, Key, KeySelection, ReadError, Undecodable, Value,
     common_methods::{impl_into_iterator, map_reads},
+    content::map::Snapshot,
     feed::FeedKeys,
     key::{decode_value, encode_key, encode_value, search_key},
-    key_order::known_order,
+    prefix::Bounds,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -76,17 +72,12 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.len()
     }
 
-    map_reads!(DoubleEndedIterator);
+    map_reads!();
 
-    /// Like `try_range(from..)`, for JSON access, which cannot require `Ord`.
+    /// Returns the encoded entries within the bounds, for JSON access, which cannot require `Ord`.
     #[doc(hidden)]
-    pub fn try_list(
-        &self,
-        from: Bound<K>,
-    ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
-        self.0.try_iter(&|| {
-            self.0.range(&(from.as_ref(), Bound::Unbounded), known_order()).map(Entry::pair)
-        })
+    pub fn try_list(&self, bounds: &Bounds) -> Result<Snapshot, ReadError> {
+        self.0.list(bounds)
     }
 
     /// Returns `true` if the local replica contains `key`.

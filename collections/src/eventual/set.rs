@@ -1,12 +1,6 @@
 //! The eventual set.
 
-use std::{
-    any::type_name,
-    borrow::Borrow,
-    future::ready,
-    marker::PhantomData,
-    ops::{Bound, RangeBounds},
-};
+use std::{any::type_name, borrow::Borrow, future::ready, marker::PhantomData, ops::RangeBounds};
 
 use futures_util::StreamExt;
 use mosaik_driver::Network;
@@ -26,9 +20,10 @@ use crate::{
     CollectionConfig, CollectionFromDef, Feed, FeedEvent, Key, KeySelection, ReadError,
     Undecodable,
     common_methods::{impl_into_iterator, set_reads},
+    content::map::Snapshot,
     feed::FeedKeys,
     key::{encode_key, search_key},
-    key_order::known_order,
+    prefix::Bounds,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -74,17 +69,12 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.len()
     }
 
-    set_reads!(DoubleEndedIterator);
+    set_reads!();
 
-    /// Like `try_range(from..)`, for JSON access, which cannot require `Ord`.
+    /// Returns the encoded entries within the bounds, for JSON access, which cannot require `Ord`.
     #[doc(hidden)]
-    pub fn try_list(
-        &self,
-        from: Bound<T>,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-        self.0.try_iter(&|| {
-            self.0.range(&(from.as_ref(), Bound::Unbounded), known_order()).map(Entry::element)
-        })
+    pub fn try_list(&self, bounds: &Bounds) -> Result<Snapshot, ReadError> {
+        self.0.list(bounds)
     }
 
     /// Returns `true` if the local replica contains `element`.

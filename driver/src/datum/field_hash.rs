@@ -87,6 +87,24 @@ pub(super) fn placeholder<'de, T: DeserializeSeed<'de>>(
     seed.deserialize(Recorder { list, depth: DEPTH / 2 })
 }
 
+/// Deserializes a made-up value, from one of the samples that a part of a key may accept.
+pub fn nth_placeholder<'de, T: DeserializeSeed<'de>>(seed: T, number: usize) -> Option<T::Value> {
+    let sample = key_samples().nth(number)?;
+    TypeProbe.catch(|| placeholder(seed, sample)).ok()?.ok()
+}
+
+/// Returns the number of values that [`nth_placeholder`] offers.
+#[must_use]
+pub fn placeholder_count() -> usize {
+    key_samples().count()
+}
+
+/// Adds a ULID and a 32-byte id. Stored layouts depend on [`Sample::all`], so that cannot grow.
+fn key_samples() -> impl Iterator<Item = Sample> {
+    let id = Sample { text: "00000000000000000000000000", bytes: &[0; 32], ..Sample::default() };
+    Sample::all().chain([id])
+}
+
 /// The deserializer calls that a type has made, and the limits of the current run.
 #[derive(Default)]
 struct List {

@@ -17,9 +17,12 @@
 mod read;
 mod write;
 
-use std::fmt;
+use std::{any::type_name, fmt, ops::Range};
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Serialize,
+    de::{DeserializeOwned, DeserializeSeed, SeqAccess, value::SeqAccessDeserializer},
+};
 
 /// The value has no order-preserving encoding, or the bytes are not a valid one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +63,39 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unordered> 
     let mut reader = read::Reader(bytes);
     let value = T::deserialize(&mut reader)?;
     if reader.0.is_empty() { Ok(value) } else { Err(Unordered) }
+}
+
+/// Returns the type name and the place of each element of an encoded tuple, or `None` for anything else.
+#[must_use]
+pub fn tuple_elements<T: DeserializeOwned>(
+    bytes: &[u8],
+) -> Option<Vec<(&'static str, Range<usize>)>> {
+    let mut tuple =
+        Tuple { reader: read::Reader(bytes), length: bytes.len(), elements: Vec::new() };
+    let is_tuple = type_name::<T>().starts_with('(');
+    (is_tuple && T::deserialize(SeqAccessDeserializer::new(&mut tuple)).is_ok())
+        .then_some(tuple.elements)
+}
+
+/// Reads the elements of a tuple, and notes where they are.
+struct Tuple<'a> {
+    reader: read::Reader<'a>,
+    length: usize,
+    elements: Vec<(&'static str, Range<usize>)>,
+}
+
+impl<'de> SeqAccess<'de> for Tuple<'_> {
+    type Error = Unordered;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Unordered> {
+        let start = self.length - self.reader.0.len();
+        let element = seed.deserialize(&mut self.reader)?;
+        self.elements.push((type_name::<T::Value>(), start..self.length - self.reader.0.len()));
+        Ok(Some(element))
+    }
 }
 
 #[cfg(test)]

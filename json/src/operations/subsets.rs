@@ -36,7 +36,7 @@ subsets! {
     MapRead(is_read): Get, List, Watch, Ttl;
     EntryRead(is_read): Get, List, Watch;
     ValueRead(is_read): Get, Watch;
-    QueueRead(is_read): Stats, DeadLetters, Jobs;
+    QueueRead(is_read): Stats, DeadLetters, Jobs, Watch;
     LogRead(is_read): Read, Lag;
     LockRead(is_read): Get;
     StreamRead(is_read): Tail;

@@ -68,7 +68,7 @@ kinds! {
         EntryRead { Get: GET, List: LIST, Watch: WATCH },
         RankedWrite { Put: RANKED_PUT, Del: DEL, Pop: RANKED_POP, Clear: CLEAR };
     Queue:
-        QueueRead { Stats: STATS, DeadLetters: DEAD_LETTERS, Jobs: JOBS },
+        QueueRead { Stats: STATS, DeadLetters: DEAD_LETTERS, Jobs: JOBS, Watch: DEAD_WATCH },
         QueueWrite {
             Push: PUSH, Take: TAKE, Confirm: CONFIRM, Release: RELEASE, Reject: REJECT,
             Extend: EXTEND, Revive: REVIVE, Remove: REMOVE, Postpone: POSTPONE, Replace: REPLACE,
@@ -111,8 +111,8 @@ operations! {
     GET = Get(key: Json, key_text: String, stale: Bool) "Reads the value of a key.";
     MAP_GET = Get(key: Json, key_text: String, stale: Bool, with_version: Bool) "Reads the value of a key.";
     LIST = List(limit: Unsigned, stale: Bool) "Reads a snapshot of the entries.";
-    LIST_FROM = List(from: Json, from_text: String, prefix: String, limit: Unsigned, stale: Bool)
-        "Reads a snapshot of the entries, in key order.";
+    LIST_FROM = List(from: Json, from_text: String, to: Json, to_text: String, prefix: String, reverse: Bool,
+        limit: Unsigned, stale: Bool) "Reads a snapshot of the entries, in key order. It includes `from`, but not `to`.";
     WATCH = Watch(since: Unsigned, reset: Bool, stale: Bool) "Follows the changes, one version per line.";
     EVENTUAL_WATCH = Watch(reset: Bool, stale: Bool) "Follows the changes.";
     KEY_WATCH = Watch(key: Json, key_text: String, prefix: String, since: Unsigned, reset: Bool, stale: Bool)
@@ -158,6 +158,7 @@ operations! {
 
     STATS = Stats(stale: Bool) "Counts the jobs and workers.";
     DEAD_LETTERS = DeadLetters(limit: Unsigned, stale: Bool) "Lists the jobs that have failed for good.";
+    DEAD_WATCH = Watch(since: Unsigned, reset: Bool, stale: Bool) "Follows the dead letters, one version per line.";
     PUSH = Push(value: Json, values: Values, delay_ms: Unsigned, order_key: String, once: String, dry_run: Bool)
         "Adds one job, or several atomically.";
     TAKE = Take(timeout_ms: Unsigned, wait_ms: Unsigned)

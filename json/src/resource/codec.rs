@@ -1,14 +1,12 @@
 //! [`Codec`], the only part of serving a map or a set that is compiled for each type.
 
-use std::ops::Bound;
-
 use mosaik_collections::{
     self as collections, Key, ReadError, Undecodable, Value,
     internal::{KeySelection, RawMap, encode_key, encode_value},
 };
 use mosaik_proto::collections::Blob;
 
-use super::{comparison::Comparisons, read_error, selection, write_error};
+use super::{comparison::Comparisons, listing::Listing, read_error, selection, write_error};
 use crate::{
     arguments::{Arguments, Json},
     convert::Object,
@@ -25,12 +23,12 @@ pub(super) struct Codec {
     /// Reads the value with this name, which a condition compares.
     pub(super) expected: fn(&Arguments<'_>, &str) -> Result<Option<Expected>>,
     pub(super) watched: Read<KeySelection>,
-    /// The start is `None` if it cannot be encoded, and so matches nothing.
-    pub(super) listed: Read<(Option<Bound<Blob>>, KeySelection)>,
-    pub(super) prefix: Read<KeySelection>,
+    pub(super) listed: Read<Listing>,
+    pub(super) prefix: Read<Blob>,
     pub(super) line: Decode<Object>,
     pub(super) entry: Decode<(Fields, ())>,
-    pub(super) check_key: Decode<()>,
+    /// Returns the encoded key, if it decodes.
+    pub(super) check_key: Decode<Blob>,
     pub(super) read_error: fn(ReadError) -> Error,
 }
 
@@ -58,12 +56,8 @@ impl Codec {
                 Ok(Some(Box::new(move |comparisons, stored| comparisons.bytes(&value, stored))))
             },
             watched: selection::of_watch::<K>,
-            listed: |arguments| {
-                let (from, selection) = selection::of_list::<K>(arguments)?;
-                let included = |key: K| Some(Bound::Included(key.encode_ordered().ok()?.into()));
-                Ok((from.map_or(Some(Bound::Unbounded), included), selection))
-            },
-            prefix: |arguments| Ok(selection::required_prefix::<K>(arguments)?.1),
+            listed: Listing::parse::<K>,
+            prefix: selection::prefix::<K>,
             line: |key, value| {
                 let (key, value) = decode(key, value)?;
                 Ok(with_entry::<K, V, IS_SET>(Object::default(), &key, &value))
@@ -72,7 +66,7 @@ impl Codec {
                 let (key, value) = decode(key, value)?;
                 Ok((Box::new(move |object| with_entry::<K, V, IS_SET>(object, &key, &value)), ()))
             },
-            check_key: |key, value| RawMap::decode_key::<K>(key, value).map(drop),
+            check_key: |key, value| RawMap::decode_key::<K>(key, value).map(|_| key.clone()),
             read_error: read_error::<K>,
         }
     }

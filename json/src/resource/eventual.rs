@@ -1,16 +1,16 @@
 //! The operations of the eventual collections.
 
-use std::ops::Bound;
-
 use mosaik_collections::{
     Key, ReadError, Value,
     eventual::{self, Cell, Counter, Dot, Map, Set},
+    internal::{Bounds, RawMap, Snapshot},
 };
 
 use super::{
     NO_KEY, NO_VALUE, Replica, Request, Resource, Response, RustType, Write, collection, count,
-    rust_type,
-    selection::{self, has_entry, remove_prefix},
+    listing::Listing,
+    read_error, rust_type,
+    selection::{Keys, remove_prefix},
     sequences::{list_values, pushed_values, put_values},
     watch, write,
 };
@@ -41,14 +41,7 @@ fn map_reads<K: Key + Json, V: Value + Json, const W: bool>(map: Map<K, V, W>) -
     let resource = resource(Kind::EventualMap, rust_type::<(K, V)>("Map"), map.when());
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => Response::value(map.try_get::<K>(&request.arguments.key()?), NO_KEY),
-        EntryRead::List => {
-            let (from, selection) = selection::of_list::<K>(&request.arguments)?;
-            let entries = map.try_list(from.map_or(Bound::Unbounded, Bound::Included));
-            let entries = entries
-                .take_while(move |entry| has_entry(&selection, entry.as_ref().map(|(key, _)| key)));
-            let lines = entries.map(|entry| watch::entry(entry, watch::keyed));
-            Ok(Response::all(lines.take(request.arguments.limit()?)))
-        }
+        EntryRead::List => list::<K, V>(request, |bounds| map.try_list(bounds), watch::keyed),
         EntryRead::Watch => watch::eventual(request, watch::of_keys(map.clone()), watch::keyed),
     })
 }
@@ -74,9 +67,11 @@ fn map_write<K: Key + Json, V: Value + Json>(
         EventualMapWrite::DelPrefix => {
             let replica = Replica::Eventual(map.when().clone());
             let read = map.clone();
-            let keys = move |first: K| read.try_list(Bound::Included(first)).map(key_of);
-            let remove = move |keys| map.remove_many(keys);
-            remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
+            let list = move |bounds: &Bounds| read.try_list(bounds);
+            let remove = move |keys: Vec<K>| map.remove_many(keys);
+            remove_prefix(arguments, replica, Keys::<K>::DECODED, list, remove, |_| {
+                Ok(Object::default())
+            })
         }
         EventualMapWrite::Clear => write(move || map.clear(), done(None)),
     }
@@ -84,19 +79,12 @@ fn map_write<K: Key + Json, V: Value + Json>(
 
 fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let resource = resource(Kind::EventualSet, rust_type::<(K,)>("Set"), set.when());
-    let entry = |key: Result<K, ReadError>| key.map(|key| (key, ()));
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => {
             let is_present = set.contains::<K>(&request.arguments.key()?);
             Response::value(Ok(is_present.then_some(true)), NO_KEY)
         }
-        EntryRead::List => {
-            let (from, selection) = selection::of_list::<K>(&request.arguments)?;
-            let keys = set.try_list(from.map_or(Bound::Unbounded, Bound::Included));
-            let keys = keys.take_while(move |key| has_entry(&selection, key.as_ref()));
-            let lines = keys.map(move |key| watch::entry(entry(key), watch::key_only));
-            Ok(Response::all(lines.take(request.arguments.limit()?)))
-        }
+        EntryRead::List => list::<K, ()>(request, |bounds| set.try_list(bounds), watch::key_only),
         EntryRead::Watch => watch::eventual(request, watch::of_keys(set.clone()), watch::key_only),
     })
 }
@@ -120,9 +108,11 @@ fn set_write<K: Key + Json>(
         EventualMapWrite::DelPrefix => {
             let replica = Replica::Eventual(set.when().clone());
             let read = set.clone();
-            let keys = move |first: K| read.try_list(Bound::Included(first));
-            let remove = move |keys| set.remove_many(keys);
-            remove_prefix(arguments, replica, keys, remove, |_| Ok(Object::default()))
+            let list = move |bounds: &Bounds| read.try_list(bounds);
+            let remove = move |keys: Vec<K>| set.remove_many(keys);
+            remove_prefix(arguments, replica, Keys::<K>::DECODED, list, remove, |_| {
+                Ok(Object::default())
+            })
         }
         EventualMapWrite::Clear => write(move || set.clear(), done(None)),
     }
@@ -203,13 +193,19 @@ fn counter_write(
     write(move || counter.add(delta), done(None))
 }
 
-/// Returns the key of an entry, even if its value does not decode.
-fn key_of<K: Key, V>(entry: Result<(K, V), ReadError>) -> Result<K, ReadError> {
-    match entry {
-        Ok((key, _)) => Ok(key),
-        Err(ReadError::Undecodable(entry)) => entry.key().ok_or(ReadError::Undecodable(entry)),
-        Err(error) => Err(error),
-    }
+/// Responds to a `list` of a map or a set.
+fn list<K: Key + Json, V: Value>(
+    request: &Request<'_>,
+    entries: impl FnOnce(&Bounds) -> Result<Snapshot, ReadError>,
+    shape: watch::Shape<K, V>,
+) -> Result<Response> {
+    let listing = Listing::parse::<K>(&request.arguments)?;
+    let entries = entries(&listing.bounds()).map_err(read_error::<()>)?;
+    Ok(Response::all(listing.arrange(entries).map(move |(key, value)| {
+        let decode =
+            || Ok((RawMap::decode_key(&key, &value)?, RawMap::decode_value(&key, &value)?));
+        watch::entry(decode(), shape)
+    })))
 }
 
 fn done(count: Option<usize>) -> impl FnOnce(Dot) -> Result<Object> {

@@ -1,11 +1,11 @@
 //! The operations of `Map` and `Set`. A set is served as a map whose values are `()`.
 
-use std::{ops::Bound, time::Duration};
+use std::time::Duration;
 
 use futures::{FutureExt, stream};
 use mosaik_collections::{
     Exchange, Key, Map, Set, Value, Version, VersionError, Versioned,
-    internal::{Feed, FeedSince, KeySelection, RawMap, Ticks},
+    internal::{Bounds, Feed, FeedSince, KeySelection, RawMap, Ticks},
 };
 use mosaik_proto::{
     collections::{
@@ -196,23 +196,13 @@ impl Served {
     }
 
     fn list(&self, arguments: &Arguments<'_>) -> Result<Response> {
-        let (from, selection) = (self.codec.listed)(arguments)?;
         let codec = self.codec;
-        let entries = self.selected(from, selection).take(arguments.limit()?);
-        Ok(Response::all(entries.map(move |entry| {
-            let (key, value, lease) = entry?;
+        let listing = (codec.listed)(arguments)?;
+        let (table, entries) = self.map.list(&listing.bounds()).map_err(read_error::<()>)?;
+        Ok(Response::all(listing.arrange(entries).map(move |(key, value)| {
             let line = (codec.line)(&key, &value).map_err(|it| (codec.read_error)(it.into()))?;
-            with_lease(line, lease).finish()
+            with_lease(line, table.leased(&key).map(|leased| leased.lease)).finish()
         })))
-    }
-
-    fn selected(
-        &self,
-        from: Option<Bound<Blob>>,
-        selection: KeySelection,
-    ) -> impl Iterator<Item = Result<(Blob, Blob, Option<Lease>)>> + use<> {
-        let entries = self.map.export(from).map(|entry| entry.map_err(read_error::<()>));
-        entries.take_while(move |entry| entry.as_ref().map_or(true, |it| selection.contains(&it.0)))
     }
 
     fn write_with_versions(self, verb: MapWrite, arguments: &Arguments<'_>) -> Result<Write> {
@@ -285,21 +275,12 @@ impl Served {
     }
 
     fn remove_prefix(self, arguments: &Arguments<'_>) -> Result<Write> {
-        let limit = selection::removal_limit(arguments)?;
-        let prefix = (self.codec.prefix)(arguments)?;
-        let replica = self.replica();
-        let read = self.clone();
-        let keys = move || {
-            let (KeySelection::Key(from) | KeySelection::Prefix(from)) = prefix.clone();
-            let codec = read.codec;
-            read.selected(Some(Bound::Included(from)), prefix).map(move |entry| {
-                let (key, value, _) = entry?;
-                (codec.check_key)(&key, &value).map_err(|it| (codec.read_error)(it.into()))?;
-                Ok((key.len(), key))
-            })
-        };
+        let Codec { prefix, check_key: decode, read_error, .. } = *self.codec;
+        let keys = selection::Keys { prefix, decode, read_error };
+        let (replica, read) = (self.replica(), self.map.clone());
+        let list = move |bounds: &Bounds| Ok(read.list(bounds)?.1);
         let remove = move |keys| self.map.write(Command::Remove(keys));
-        Ok(selection::remove_keys(limit, replica, keys, remove, versioned))
+        selection::remove_prefix(arguments, replica, keys, list, remove, versioned)
     }
 }
 

@@ -99,6 +99,7 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
         QueueRead::Stats => Response::one(stats(&queue)),
         QueueRead::DeadLetters => dead_letters(&queue, &request.arguments),
         QueueRead::Jobs => steering::list(&queue, &request.arguments),
+        QueueRead::Watch => steering::watch_dead_letters(&queue, request),
     })
 }
 

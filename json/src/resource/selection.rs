@@ -1,14 +1,16 @@
 //! The keys that a request concerns: all, one, or those with a prefix (JSON-20).
 
+use std::ops::Bound;
+
 use futures::FutureExt;
 use mosaik_collections::{
-    ReadError, WriteFuture,
-    internal::{Attempt, KeySelection},
+    Key, ReadError, Undecodable, WriteFuture,
+    internal::{Attempt, Bounds, KeySelection, RawMap, Snapshot, after_prefix},
 };
 use mosaik_driver::Datum;
-use mosaik_proto::limits::COMMAND_BYTES;
+use mosaik_proto::{collections::Blob, limits::COMMAND_BYTES};
 
-use super::{Replica, Write, read_error, write_error};
+use super::{Replica, Write, read_error, tuples, write_error};
 use crate::{
     arguments::{Arguments, Json},
     convert::Object,
@@ -24,7 +26,7 @@ const BURST_KEYS: usize = 1_024;
 /// Reads the `key` or `prefix` of a watch.
 pub(super) fn of_watch<K: Datum + Json>(arguments: &Arguments<'_>) -> Result<KeySelection> {
     let Some(key) = arguments.key_or_text::<K>("key", "key_text")? else {
-        return Ok(of_prefix::<K>(arguments)?.map_or(KeySelection::ALL, |(_, prefix)| prefix));
+        return Ok(KeySelection::Prefix(prefix::<K>(arguments)?));
     };
     if arguments.has("prefix") {
         return Err(arguments.invalid("prefix", "cannot be combined with `key`"));
@@ -33,70 +35,31 @@ pub(super) fn of_watch<K: Datum + Json>(arguments: &Arguments<'_>) -> Result<Key
     Ok(KeySelection::Key(bytes.into()))
 }
 
-/// Reads the `from` and `prefix` of a `list`, and returns the key at which it starts.
-pub(super) fn of_list<K: Datum + Json>(
-    arguments: &Arguments<'_>,
-) -> Result<(Option<K>, KeySelection)> {
-    let from = arguments.key_or_text::<K>("from", "from_text")?;
-    let Some((lowest, prefix)) = of_prefix::<K>(arguments)? else {
-        return Ok((from, KeySelection::ALL));
-    };
-    let from = from.filter(|from| from.encode_ordered().ok() > lowest.encode_ordered().ok());
-    Ok((Some(from.unwrap_or(lowest)), prefix))
-}
-
-/// Reads `prefix`, and returns the lowest key that has it.
-fn of_prefix<K: Datum + Json>(arguments: &Arguments<'_>) -> Result<Option<(K, KeySelection)>> {
-    let Some(text) = arguments.optional::<String>("prefix")? else { return Ok(None) };
+/// Reads `prefix`, and returns the bytes with which the selected keys begin.
+pub(super) fn prefix<K: Datum + Json>(arguments: &Arguments<'_>) -> Result<Blob> {
+    let Some(json) = arguments.text("prefix") else { return Ok(Blob::new()) };
+    if tuples::is_tuple::<K>() {
+        let (key, length) =
+            tuples::first_elements::<K>(json).map_err(|why| arguments.invalid("prefix", why))?;
+        return Ok(key[..length].into());
+    }
     let encode = |text: String| text.encode_ordered().expect("a string has an encoding");
-    let bytes = encode(text);
+    let bytes = encode(arguments.required("prefix")?);
     // An address or an id is a string in JSON too, but does not sort like one.
     let lowest = arguments.required::<K>("prefix").ok();
-    let lowest = lowest.filter(|key| key.encode_ordered().is_ok_and(|key| key == bytes));
-    let lowest = lowest.ok_or_else(|| {
-        arguments.invalid("prefix", "needs a collection whose keys can be any string")
-    })?;
-    let terminator = encode(String::new()).len();
-    Ok(Some((lowest, KeySelection::Prefix(bytes[..bytes.len() - terminator].into()))))
-}
-
-/// Returns true if an entry is selected. An error that has no key concerns every selection.
-pub(super) fn has_entry<K: Datum>(selection: &KeySelection, key: Result<&K, &ReadError>) -> bool {
-    match key {
-        _ if *selection == KeySelection::ALL => true,
-        Ok(key) => key.encode_ordered().is_ok_and(|key| selection.contains(&key)),
-        Err(ReadError::Undecodable(entry)) => {
-            entry.key_bytes().is_none_or(|key| selection.contains(key))
-        }
-        Err(_) => true,
+    if !lowest.is_some_and(|key| key.encode_ordered().is_ok_and(|key| key == bytes)) {
+        let why = "needs a collection whose keys are tuples, or can be any string";
+        return Err(arguments.invalid("prefix", why));
     }
-}
-
-/// Converts a `del_prefix`, which reads the keys and removes them in one write.
-pub(super) fn remove_prefix<K, I, R: 'static>(
-    arguments: &Arguments<'_>,
-    replica: Replica,
-    keys_from: impl FnOnce(K) -> I + Send + 'static,
-    remove: impl FnOnce(Vec<K>) -> WriteFuture<Vec<K>, R> + Send + 'static,
-    result: fn(R) -> Result<Object>,
-) -> Result<Write>
-where
-    K: Datum + Json,
-    I: Iterator<Item = Result<K, ReadError>> + Send,
-{
-    let limit = removal_limit(arguments)?;
-    let (lowest, prefix) = required_prefix(arguments)?;
-    let keys = move || {
-        keys_from(lowest).take_while(move |key| has_entry(&prefix, key.as_ref())).map(|key| {
-            let key = key.map_err(read_error::<K>)?;
-            Ok((key.encode_ordered().map_or(0, |key| key.len()), key))
-        })
-    };
-    Ok(remove_keys(limit, replica, keys, remove, result))
+    let terminator = encode(String::new()).len();
+    Ok(bytes[..bytes.len() - terminator].into())
 }
 
 /// Checks the arguments of a `del_prefix` as far as no type is needed, and returns its `limit`.
-pub(super) fn removal_limit(arguments: &Arguments<'_>) -> Result<Option<usize>> {
+fn removal_limit(arguments: &Arguments<'_>) -> Result<Option<usize>> {
+    if arguments.text("prefix").is_some_and(|json| json.starts_with('[')) {
+        return Err(arguments.invalid("prefix", "`del_prefix` needs keys that are strings"));
+    }
     // Usually an unset shell variable.
     if arguments.required::<String>("prefix")?.is_empty() {
         return Err(arguments.invalid("prefix", "must not be empty; `clear` removes all keys"));
@@ -108,31 +71,38 @@ pub(super) fn removal_limit(arguments: &Arguments<'_>) -> Result<Option<usize>> 
     Ok(limit)
 }
 
-pub(super) fn required_prefix<K: Datum + Json>(
-    arguments: &Arguments<'_>,
-) -> Result<(K, KeySelection)> {
-    of_prefix(arguments)?.ok_or_else(|| arguments.invalid("prefix", "missing"))
+/// How a `del_prefix` reads the keys of one type, which it removes as `K`.
+pub(super) struct Keys<K> {
+    pub(super) prefix: fn(&Arguments<'_>) -> Result<Blob>,
+    pub(super) decode: fn(&Blob, &Blob) -> Result<K, Undecodable>,
+    pub(super) read_error: fn(ReadError) -> Error,
 }
 
-/// Returns the write of a `del_prefix`. `selected` yields each key after its encoded length.
-pub(super) fn remove_keys<K: Send, T: 'static, R: 'static, I>(
-    limit: Option<usize>,
+impl<K: Key + Json> Keys<K> {
+    pub(super) const DECODED: Self =
+        Self { prefix: prefix::<K>, decode: RawMap::decode_key, read_error: read_error::<K> };
+}
+
+/// Converts a `del_prefix`, which reads the keys with `list` and removes them in one write.
+pub(super) fn remove_prefix<K: Send + 'static, T: 'static, R: 'static>(
+    arguments: &Arguments<'_>,
     replica: Replica,
-    selected: impl FnOnce() -> I + Send + 'static,
+    Keys { prefix, decode, read_error }: Keys<K>,
+    list: impl FnOnce(&Bounds) -> Result<Snapshot, ReadError> + Send + 'static,
     remove: impl FnOnce(Vec<K>) -> WriteFuture<T, R> + Send + 'static,
     result: fn(R) -> Result<Object>,
-) -> Write
-where
-    I: Iterator<Item = Result<(usize, K)>> + Send,
-{
-    async move {
+) -> Result<Write> {
+    let limit = removal_limit(arguments)?;
+    let prefix = prefix(arguments)?;
+    let end = after_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
+    Ok(async move {
         replica.sync().await?;
+        let entries = list(&(Bound::Included(prefix), end)).map_err(read_error)?;
         let mut keys = Vec::new();
         let mut bytes = 0;
-        for key in selected().take(limit.unwrap_or(PREFIX_KEYS + 1)) {
-            let (length, key) = key?;
-            bytes += length;
-            keys.push(key);
+        for (key, value) in entries.take(limit.unwrap_or(PREFIX_KEYS + 1)) {
+            bytes += key.len();
+            keys.push(decode(&key, &value).map_err(|entry| read_error(entry.into()))?);
             if bytes > COMMAND_BYTES {
                 let why = format_args!(
                     "the keys with this prefix have more than {COMMAND_BYTES} bytes; nothing \
@@ -157,5 +127,5 @@ where
         }
         result(remove(keys).await.map_err(write_error)?)?.with("count", &count).finish()
     }
-    .boxed()
+    .boxed())
 }

@@ -16,6 +16,7 @@ mod hedging;
 mod imports;
 mod input;
 mod keys;
+mod listings;
 mod locks;
 mod lost_members;
 mod members;

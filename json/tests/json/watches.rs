@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
-    collections::{Cell, Map, Store},
+    collections::{Cell, Map, Queue, Store},
     json::ErrorKind,
 };
 
@@ -95,5 +95,29 @@ fn a_deleted_collection_ends_its_watch() {
         let last = watch.collect::<Vec<_>>().await.pop().unwrap();
         assert_eq!(last.unwrap_err().kind(), ErrorKind::NotFound);
         script(&client, r#"map get {"key":1} => NotFound"#).await;
+    });
+}
+
+#[test]
+fn json_71_a_watch_of_a_queue_has_its_dead_letters() {
+    simulate(|[service, tool]| async move {
+        let jobs = Queue::<u8>::new(&service.network, "jobs").with_retries(0);
+        service.serve(service.api().with("jobs", jobs.clone()));
+        let client = tool.client();
+        let mut watch = client.request("jobs", "watch", "").await.unwrap();
+        let ids = jobs.push_many([1_u8, 2]).await.unwrap();
+        jobs.worker(1).next().await.unwrap().confirm().await.unwrap();
+        client.request_one("jobs", "take", r#"{"timeout_ms":1000,"wait_ms":5000}"#).await.unwrap();
+        let letter = r#""id":_,"deliveries":1,"cause":"the worker missed the deadline","value":2"#;
+        let change = |name| format!(r#"{{"version":_,"changes":[{{"type":"{name}",{letter}}}]}}"#);
+        assert_eq!(next(&mut watch, 1).await, change("inserted"));
+        let mut late = client.request("jobs", "watch", r#"{"reset":true}"#).await.unwrap();
+        let reset = format!(r#"{{"reset":"begin"}} {{{letter}}} {{"reset":"end","version":_}}"#);
+        assert_eq!(next(&mut late, 3).await, reset);
+        jobs.revive(ids[1]).await.unwrap();
+        for watch in [&mut watch, &mut late] {
+            assert_eq!(next(watch, 1).await, change("removed"));
+        }
+        script(&client, r#"jobs watch {"key":1} => Invalid key"#).await;
     });
 }

@@ -35,6 +35,15 @@ const SCHEMAS: &[(&str, &str)] = &[
     ),
     ("DeadLetter", "id:integer deliveries:integer cause:string value:any"),
     (
+        "DeadLetterLine",
+        "version?:integer changes?:DeadLetterChange[] reset?:string id?:integer deliveries?:integer \
+         cause?:string value?:any undecodable?:string",
+    ),
+    (
+        "DeadLetterChange",
+        "type:string id:integer deliveries:integer cause:string value?:any undecodable?:string",
+    ),
+    (
         "JobInfo",
         "id:integer state:string deliveries:integer crashes:integer due_ms:integer node?:string \
          cause?:string value?:any undecodable?:string",
@@ -67,6 +76,7 @@ pub(super) fn name(kind: Kind, verb: Verb) -> &'static str {
         Verb::Get => value_name(kind),
         Verb::Call => "Value",
         Verb::List => "Entry",
+        Verb::Watch if kind == Kind::Queue => "DeadLetterLine",
         Verb::Watch => "WatchLine",
         Verb::DelPrefix => "Removed",
         Verb::Ttl => "Ttl",

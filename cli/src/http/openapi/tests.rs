@@ -60,6 +60,21 @@ fn the_manual_lists_every_route_and_status() {
     }
 }
 
+#[test]
+fn json_69_a_prefix_is_an_array_only_for_tuple_keys() {
+    let types = [("Map<(String, u8), u8>", "array"), ("Map<String, Vec<(u8, u8)>>", "string")];
+    for (rust_type, expected) in types {
+        let operations = ["list", "watch", "del_prefix"];
+        let name = json!({ "name": "m", "kind": "map", "type": rust_type, "operations": operations, "nodes": [] });
+        let description = describe(&[serde_json::from_value(name).unwrap()]);
+        let prefixes = operations.map(|operation| {
+            let body = &description["paths"][format!("/v1/m/{operation}")]["post"]["requestBody"];
+            &body["content"][JSON]["schema"]["properties"]["prefix"]["type"]
+        });
+        assert_eq!(prefixes.map(Value::as_str), [expected, expected, "string"].map(Some));
+    }
+}
+
 /// Returns the names of an object's fields, with those of the objects inside.
 fn fields(schemas: &Map<String, Value>, object: &Value) -> String {
     let field = |(name, schema): (&String, &Value)| {

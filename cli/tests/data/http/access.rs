@@ -45,6 +45,7 @@ const ROWS: &[Row] = &[
     ("app.queue", "stats", "{}", READ),
     ("app.queue", "jobs", "{}", READ),
     ("app.queue", "dead_letters", "{}", READ),
+    ("app.queue", "watch", "{}", READ),
     ("app.queue", "push", r#"{"value":1}"#, WRITE),
     ("app.queue", "take", "{}", BOTH),
     ("app.queue", "extend", r#"{"receipt":RECEIPT,"timeout_ms":1}"#, WRITE),

@@ -3,11 +3,13 @@
 use std::time::UNIX_EPOCH;
 
 use futures::StreamExt;
-use mosaik_collections::{JobInfo, JobState, Queue, Value, internal::QueueScan};
+use mosaik_collections::{
+    DeadLetter, JobId, JobInfo, JobState, Queue, Undecodable, Value, internal::QueueScan,
+};
 use mosaik_proto::{collections::queue::Command, limits};
 
 use super::{
-    super::{Response, Write, versioned, write},
+    super::{Request, Response, Write, versioned, watch, write},
     millis, new_jobs, receipt,
 };
 use crate::{
@@ -50,10 +52,25 @@ fn line<T: Json>(job: JobInfo<T>) -> Result<String> {
         .with("due_ms", &millis(job.due.duration_since(UNIX_EPOCH).unwrap_or_default()))
         .with_some("node", job.node.map(|node| node.to_string()))
         .with_some("cause", job.cause.map(|cause| cause.to_string()));
-    // A job of a newer program still has to be found, and removed.
-    match job.job {
-        Ok(value) => line.with("value", &value).finish(),
-        Err(why) => line.with("undecodable", &why.to_string()).finish(),
+    with_job(line, &job.job).finish()
+}
+
+pub(super) fn watch_dead_letters<T: Value + Json, const W: bool>(
+    queue: &Queue<T, W>,
+    request: &Request<'_>,
+) -> Result<Response> {
+    let shape = |line: Object, id: &JobId, letter: &DeadLetter<T>| {
+        let line = line.with("id", id).with("deliveries", &letter.deliveries);
+        with_job(line.with("cause", &letter.cause.to_string()), &letter.job)
+    };
+    watch::raft::<JobId, DeadLetter<T>>(request, queue.version(), queue.clone(), shape)
+}
+
+/// A job of a newer program still has to be found, and removed.
+fn with_job<T: Json>(line: Object, job: &Result<T, Undecodable>) -> Object {
+    match job {
+        Ok(value) => line.with("value", value),
+        Err(why) => line.with("undecodable", &why.to_string()),
     }
 }
 
