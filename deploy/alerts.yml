@@ -180,7 +180,7 @@ groups:
 
       # A single large write, or a burst, can be refused while there is room for others.
       - alert: MosaikWritesRefused
-        expr: sum by (cluster, namespace, job, reason) (increase(mosaik_storage_writes_refused[5m])) > 0
+        expr: sum by (cluster, namespace, job, reason) (increase(mosaik_storage_writes_refused_total[5m])) > 0
         for: 6m
         labels:
           severity: critical
@@ -218,13 +218,56 @@ groups:
           description: "Its local reads are stale. Run `mosaik groups DIR` there, and check its state machine, processor and network."
 
       - alert: MosaikSlowDisk
-        expr: sum by (cluster, namespace, job, instance) (increase(mosaik_groups_disk_slow_syncs[5m])) > 5
+        expr: sum by (cluster, namespace, job, instance) (increase(mosaik_groups_disk_slow_syncs_total[5m])) > 5
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Syncs of the log on {{ $labels.instance }} keep taking 250 ms or longer."
           description: "Writes may wait for them. Check the disk, and what else uses it."
+
+      # --- job queues: every replica reports the same jobs, and one that is offline reports old ones ---
+
+      # A series that is first scraped above zero shows no increase.
+      - alert: MosaikDeadLetters
+        expr: >-
+          max by (cluster, namespace, job, network, name, queue) (increase(mosaik_queues_dead_letters_total[1h])) > 0
+          or (
+            max by (cluster, namespace, job, network, name, queue) (mosaik_queues_dead_letters_total) > 0
+            unless max by (cluster, namespace, job, network, name, queue) (mosaik_queues_dead_letters_total offset 1h)
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "Jobs of the queue {{ $labels.queue }} of {{ $labels.name }} have become dead letters within the last hour."
+          description: "The log has the cause of each. Fix it, and revive or remove them. `mosaik jobs QUEUE --state dead` lists those of an exposed queue."
+
+      - alert: MosaikOldBacklog
+        expr: >-
+          max by (cluster, namespace, job, network, name, queue) (
+            mosaik_queues_oldest_seconds and mosaik_queues_backlog > 0
+            unless on (cluster, namespace, job, instance, network, name) mosaik_groups_online == 0
+          ) > 15 * 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The oldest job in the queue {{ $labels.queue }} of {{ $labels.name }} was due {{ $value | humanizeDuration }} ago."
+          description: "Run `mosaik why QUEUE`. Add workers if they cannot keep up, or resume the queue if it is paused."
+
+      # Clients of JSON access and HTTP are not counted as workers, so a running job shows that there is one.
+      - alert: MosaikQueueWithoutWorkers
+        expr: >-
+          max by (cluster, namespace, job, network, name, queue) (
+            mosaik_queues_backlog > 0 and mosaik_queues_workers == 0 and mosaik_queues_unacknowledged == 0
+            unless on (cluster, namespace, job, instance, network, name) mosaik_groups_online == 0
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} jobs wait in the queue {{ $labels.queue }} of {{ $labels.name }}, and no worker takes them."
+          description: "Start a worker. If one runs, `mosaik why QUEUE` shows whether it has opened another name."
 
       # --- credentials ---
 

@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::{connection::TOKEN, waiting::wait_until};
 
-const ELECTIONS: &str = "mosaik_groups_raft_elections";
+const ELECTIONS: &str = "mosaik_groups_raft_elections_total";
 const IS_LEADER: &str = "mosaik_groups_is_leader";
 
 pub(crate) struct Members {

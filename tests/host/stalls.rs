@@ -174,10 +174,10 @@ fn probes_gauges_and_lock_guards_expire_without_the_runtime() {
         soon(lost).await.expect("no panic");
         eventually(|| probes() == [503; 2]).await;
     });
-    assert_eq!((gauges(), metric("loop_stalls")), ([Some(0); 3], Some(1)));
+    assert_eq!((gauges(), metric("loop_stalls_total")), ([Some(0); 3], Some(1)));
     assert_eq!(log::lines("Keep the node's runtime running"), 1);
 
     own.block_on(async { soon(lock.when().online()).await });
     assert_eq!((probes(), gauges()), ([200; 2], [Some(1); 3]));
-    assert_eq!((log::lines("runs again after"), metric("loop_stalls")), (1, Some(1)));
+    assert_eq!((log::lines("runs again after"), metric("loop_stalls_total")), (1, Some(1)));
 }

@@ -19,7 +19,7 @@ async fn metrics_are_served_over_http() -> anyhow::Result<()> {
         let mut stream = TcpStream::connect(addr).expect("the endpoint listens");
         write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").expect("the request is sent");
         let response = std::io::read_to_string(stream).expect("a response");
-        response.contains("mosaik_network_connections_opened")
+        response.contains("mosaik_network_connections_opened_total")
     })
     .await;
     Ok(())

@@ -4,6 +4,7 @@
 mod behind;
 mod expiry;
 mod failures;
+mod queues;
 mod recorder;
 mod site;
 
@@ -26,6 +27,7 @@ fn every_alert_has_a_scenario() {
     let scenarios = concat!(
         include_str!("alerts/expiry.rs"),
         include_str!("alerts/failures.rs"),
+        include_str!("alerts/queues.rs"),
         include_str!("../../cli/tests/data/http/expiry.rs"),
     );
     let alerts: Vec<_> =

@@ -4,7 +4,9 @@
 use std::{collections::BTreeMap, env, fs, net::SocketAddr, process::Command, time::Duration};
 
 use mosaik::*;
-use mosaik_testkit::{Process, TempDir, alone::in_own_process, eventually, reserved_addr, soon};
+use mosaik_testkit::{
+    CommandOutput, Process, TempDir, alone::in_own_process, eventually, reserved_addr, soon,
+};
 use serde_json::Value;
 
 use crate::{
@@ -74,7 +76,8 @@ fn rows(page: &str) -> BTreeMap<&str, String> {
             let help = behind(format!("# HELP {name} ")).unwrap_or_else(|| {
                 panic!("{name} needs a line in driver/src/telemetry/metrics/help.rs")
             });
-            let sample = behind(format!("{name}{{")).or_else(|| behind(format!("{name} ")));
+            let sample =
+                ["{", "_count{", " "].iter().find_map(|end| behind(format!("{name}{end}")));
             let sample = sample.expect("a sample");
             let labels = sample.split(',').filter_map(|label| Some(label.split_once('=')?.0));
             let labels: Vec<_> = labels.filter(|label| *label != "network").collect();
@@ -100,6 +103,18 @@ async fn the_manual_lists_what_is_exported() {
         made == manual,
         "docs/reference/metrics.md is out of date; run this test with REWRITE=1"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_follows_the_conventions_of_prometheus() {
+    if !in_own_process(module_path!(), "the_page_follows_the_conventions_of_prometheus") {
+        return;
+    }
+    let page = scrape(busy_network().await, "/metrics");
+    if Command::new("promtool").arg("--version").output().is_err() {
+        return mosaik_testkit::skip("needs `promtool` to check the metrics");
+    }
+    CommandOutput::with_input(Command::new("promtool").args(["check", "metrics"]), page).success();
 }
 
 /// Every query of the dashboard, as Grafana would send it, with the title of its panel and its legend.
@@ -163,6 +178,7 @@ async fn every_panel_has_data() {
     let exported = rows(&page);
     for [title, query, _] in &queries {
         for name in query.split(['(', '{']).filter(|word| word.starts_with("mosaik")) {
+            let name = name.trim_end_matches("_bucket");
             assert!(exported.contains_key(name), "{title}: {name} is not exported");
         }
     }

@@ -106,7 +106,7 @@ async fn group_metrics_have_their_documented_names() {
         soon(group.execute(1)).await.expect("the command commits");
         status_where(group, |status| status.tolerates == 1).await;
     }
-    let of_group = |name: &str| format!("mosaik.groups.{name}[\"group\", \"network\"]");
+    let of_group = |name: &str| format!("mosaik.groups.{name}[\"group\", \"name\", \"network\"]");
     let seen = |name: &str| board.get(&of_group(name));
     for name in [
         "bonds.bytes.sent",

@@ -128,11 +128,11 @@ async fn slow_syncs_are_counted() {
     for _ in 0..20 {
         soon(group.execute(1)).await.expect("committed");
     }
-    let before = value(addr, "disk_slow_syncs", "log").expect("exported from the start");
+    let before = value(addr, "disk_slow_syncs_total", "log").expect("exported from the start");
     assert!(before < 20, "fast syncs are not counted");
     is_slow.store(true, Ordering::SeqCst);
     soon(group.execute(1)).await.expect("committed");
-    eventually(|| value(addr, "disk_slow_syncs", "log") > Some(before)).await;
+    eventually(|| value(addr, "disk_slow_syncs_total", "log") > Some(before)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,8 +221,8 @@ async fn the_room_is_exported_and_refusals_are_counted() {
     let mut keys = 1..=u8::MAX;
     let refused = eventually_async(async || map.insert(keys.next()?, 0).await.err()).await;
     assert!(matches!(refused, collections::Error::Refused(_, groups::Rejection::MemoryFull)));
-    assert_eq!(metric("storage_writes_refused", "\"memory\""), Some(1));
-    assert_eq!(metric("groups_commands_rejected", ""), Some(1));
+    assert_eq!(metric("storage_writes_refused_total", "\"memory\""), Some(1));
+    assert_eq!(metric("groups_commands_rejected_total", ""), Some(1));
 
     drop(ballast);
     eventually_async(async || map.insert(u8::MAX, 0).await).await;

@@ -20,7 +20,7 @@ async fn the_metrics_follow_the_jobs_of_a_consumer_group() -> anyhow::Result<()>
         let page = scrape(addr, "/metrics");
         page.lines().find(|line| line.starts_with(&series))?.rsplit(' ').next()?.parse::<f64>().ok()
     };
-    let counts = || ["backlog", "unacknowledged", "workers", "dead_letters"].map(value);
+    let counts = || ["backlog", "unacknowledged", "workers", "dead_letters_total"].map(value);
     let jobs = nodes[0].streams().producer::<u8>().with_stream_id("jobs");
     let jobs = jobs.with_max_deliveries(2).build()?;
     let worker = nodes[1].streams().consumer::<u8>().with_stream_id("jobs");
@@ -59,7 +59,7 @@ async fn the_metrics_follow_the_jobs_of_a_durable_queue() -> anyhow::Result<()> 
         let page = scrape(addr, "/metrics");
         page.lines().find(|line| line.starts_with(&series))?.rsplit(' ').next()?.parse::<f64>().ok()
     };
-    let counts = || ["backlog", "unacknowledged", "workers", "dead_letters"].map(value);
+    let counts = || ["backlog", "unacknowledged", "workers", "dead_letters_total"].map(value);
     let shop = <Store>::new(&node, "shop");
     soon(shop.when().online()).await;
     let mails = soon(shop.queue::<u8>("mails")).await?;

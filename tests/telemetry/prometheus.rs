@@ -53,29 +53,29 @@ async fn metrics_are_served() {
 
     assert_eq!(scrape(addr, "/health"), "OK");
     let names = [
-        "mosaik_network_connections_opened",
-        "mosaik_network_egress_bytes",
-        "mosaik_network_ingress_bytes",
+        "mosaik_network_connections_opened_total",
+        "mosaik_network_egress_bytes_total",
+        "mosaik_network_ingress_bytes_total",
         "mosaik_discovery_catalog_size",
-        "mosaik_discovery_peers_discovered",
-        "mosaik_discovery_catalog_syncs",
+        "mosaik_discovery_peers_discovered_total",
+        "mosaik_discovery_catalog_syncs_total",
         "mosaik_discovery_gossip_neighbors",
         "mosaik_streams_producers_active",
         "mosaik_streams_producer_consumers",
-        "mosaik_streams_producer_consumers_accepted",
-        "mosaik_streams_producer_items_sent",
-        "mosaik_streams_producer_bytes_sent",
-        "mosaik_streams_connections_accepted",
+        "mosaik_streams_producer_consumers_accepted_total",
+        "mosaik_streams_producer_items_sent_total",
+        "mosaik_streams_producer_bytes_sent_total",
+        "mosaik_streams_connections_accepted_total",
         "mosaik_streams_consumers_active",
         "mosaik_streams_consumer_producers",
-        "mosaik_streams_consumer_items_received",
-        "mosaik_streams_consumer_bytes_received",
+        "mosaik_streams_consumer_items_received_total",
+        "mosaik_streams_consumer_bytes_received_total",
         "mosaik_streams_datums_total",
         "mosaik_streams_bytes_total",
-        "mosaik_functions_calls",
+        "mosaik_functions_calls_total",
         "mosaik_functions_calls_active",
         "mosaik_functions_call_seconds",
-        "mosaik_functions_handler_served",
+        "mosaik_functions_handler_served_total",
     ];
     // Bytes are counted when the transport reports them, a moment later than items.
     let body = eventually(|| {
@@ -86,6 +86,9 @@ async fn metrics_are_served() {
     .await;
     let label = format!("network=\"{}\"", primitives::Short(network));
     assert!(body.contains(&label), "{body}");
+    for name in ["double\"", "u64#"] {
+        assert!(body.contains(&format!("name=\"{name}")), "{name} in {body}");
+    }
     metrics_of_closed_topics_are_removed(&second, addr).await;
 }
 

@@ -54,7 +54,8 @@ fn json_65_lost_lines_are_a_metric() {
         server.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         let mut page = String::new();
         server.read_to_string(&mut page).unwrap();
-        let mut counts = page.lines().filter(|line| line.starts_with("mosaik_log_lines_dropped"));
+        let mut counts =
+            page.lines().filter(|line| line.starts_with("mosaik_log_lines_dropped_total"));
         counts.any(|line| !line.ends_with(" 0"))
     });
 }

@@ -180,7 +180,9 @@ async fn the_metrics_count_each_kind_of_mismatch() {
             let mut stream = TcpStream::connect(addr).unwrap();
             write!(stream, "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
             read_to_string(stream).unwrap().lines().any(|it| {
-                it.starts_with("mosaik_links_refused") && it.contains(reason) && !it.ends_with(" 0")
+                it.starts_with("mosaik_links_refused_total")
+                    && it.contains(reason)
+                    && !it.ends_with(" 0")
             })
         };
         eventually(is_counted).await;

@@ -314,6 +314,7 @@ impl Running {
             metrics: Metrics::new(
                 &registry.shared.metrics,
                 &member.settings.id,
+                member.settings.name.as_deref(),
                 &member.writes.space,
             ),
             member,

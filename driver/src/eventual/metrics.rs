@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use metrics::{Counter, Gauge, SharedString, counter, gauge};
+use metrics::{Counter, Gauge, counter, gauge};
 use mosaik_proto::{
     Short,
     eventual::{Content, Status},
@@ -10,7 +10,10 @@ use mosaik_proto::{
 };
 use mosaik_storage::internal::{Exported, SizeGauges, Space};
 
-use crate::telemetry::metrics::{NodeMetrics, RareFlag};
+use crate::telemetry::{
+    id_names::NAME_BYTES,
+    metrics::{Labels, NodeMetrics, RareFlag},
+};
 
 /// The metrics of one collection.
 pub(super) struct Metrics {
@@ -22,9 +25,20 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    pub(super) fn new(node: &NodeMetrics, id: &GroupId, space: &Arc<Space>) -> Self {
-        let collection = SharedString::from(Short(id).to_string());
-        let labels = || [("collection", collection.clone()), ("network", node.network.clone())];
+    pub(super) fn new(
+        node: &NodeMetrics,
+        id: &GroupId,
+        name: Option<&str>,
+        space: &Arc<Space>,
+    ) -> Self {
+        let id = Short(id).to_string();
+        let name = name.filter(|name| (1..=NAME_BYTES).contains(&name.len())).unwrap_or(&id);
+        let labels: Labels = [
+            ("collection", id.clone().into()),
+            ("name", name.to_owned().into()),
+            ("network", node.network.clone()),
+        ];
+        let labels = || labels.clone();
         let counters = [
             counter!("mosaik.eventual.writes", &labels()),
             counter!("mosaik.eventual.merges", &labels()),

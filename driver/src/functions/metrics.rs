@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, Histogram, SharedString, counter, gauge, histogram};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use mosaik_proto::{
-    Short,
     functions::{Failure, Returned},
     ids::FunctionId,
     inspect::LOCAL_FUNCTION,
@@ -30,16 +29,18 @@ pub(super) struct CallerMetrics {
 impl CallerMetrics {
     /// `type_path` names the function in logs, and is `None` in a zone.
     pub(super) fn new(node: &NodeMetrics, function: &FunctionId, type_path: Option<&str>) -> Self {
-        let label = || labels(node, function);
+        let title = type_path.map(|path| HeldTitle::of_type(*function, path));
+        let labels = node.topic_labels("function", function);
+        let label = || labels.clone();
         let reasons = ["application", "busy", "lost", "rejected", "timeout", "unavailable"];
         Self {
             _name: HeldName::new(function),
-            _title: type_path.map(|path| HeldTitle::of_type(*function, path)),
+            _title: title,
             calls: counter!("mosaik.functions.calls", &label()),
             active: gauge!("mosaik.functions.calls.active", &label()),
             failed: ByReason::new(reasons.map(|reason| (reason, reason)), |reason| {
-                let [function, network] = label();
-                let labels = [function, network, ("reason", reason.into())];
+                let [function, name, network] = label();
+                let labels = [function, name, network, ("reason", reason.into())];
                 counter!("mosaik.functions.calls.failed", &labels)
             }),
             seconds: histogram!("mosaik.functions.call.seconds", &label()),
@@ -86,16 +87,11 @@ impl HandlerMetrics {
         };
         // Nearly every node has this handler, although its program has not asked for it.
         if *function != LOCAL_FUNCTION {
-            let label = labels(node, function);
+            let label = node.topic_labels("function", function);
             metrics.served = counter!("mosaik.functions.handler.served", &label);
             metrics.failed = counter!("mosaik.functions.handler.failed", &label);
             metrics.active = gauge!("mosaik.functions.handler.active", &label);
         }
         metrics
     }
-}
-
-fn labels(node: &NodeMetrics, function: &FunctionId) -> [(&'static str, SharedString); 2] {
-    let function = Short(function).to_string().into();
-    [("function", function), ("network", node.network.clone())]
 }

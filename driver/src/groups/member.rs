@@ -137,7 +137,7 @@ impl LocalMember {
     pub(crate) fn new(start: Start, shared: &Shared) -> Self {
         let Start { config, settings, machine_lock, runner, store, zone: _ } = start;
         let clock = &shared.clock;
-        let metrics = shared.metrics.group(&config.id);
+        let metrics = shared.metrics.group(&settings);
         let committed = metrics.committed();
         let published = Arc::new(Published::new(&config, &shared.monitor));
         let out = Arc::new(Outbox::new(config.id, Arc::clone(&shared.inbox)));

@@ -107,11 +107,10 @@ impl Registry {
         }
         assert!(is_refused || producers.len() < limits::STREAMS, "too many producers on one node");
         let stream = config.stream;
-        let metrics = shared.metrics.stream(&stream, true);
-        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
         let item_type = zone.is_none().then(item.path);
-        let subscriptions =
-            Subscriptions::new(stream, shared.me, true, clock, budget, metrics).titled(item_type);
+        let metrics = shared.metrics.stream(&stream, item_type, true);
+        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
+        let subscriptions = Subscriptions::new(stream, shared.me, true, clock, budget, metrics);
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);
@@ -209,13 +208,12 @@ impl Registry {
         zone: Option<&Zone>,
     ) -> Arc<ConsumerState> {
         let shared = &self.shared;
-        let metrics = shared.metrics.stream(&config.stream, false);
+        let item_type = zone.is_none().then(item.path);
+        let metrics = shared.metrics.stream(&config.stream, item_type, false);
         metrics.consumers_active.increment(1.0);
         let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
-        let item_type = zone.is_none().then(item.path);
         let subscriptions =
-            Subscriptions::new(config.stream, shared.me, false, clock, budget, metrics)
-                .titled(item_type);
+            Subscriptions::new(config.stream, shared.me, false, clock, budget, metrics);
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);

@@ -24,11 +24,7 @@ use mosaik_proto::{
 use crate::{
     runtime::clock::Clock,
     sync::{broadcast::Broadcast, budget::Budget, watch::Watched},
-    telemetry::{
-        id_names::{self, HeldTitle},
-        metrics::StreamMetrics,
-        trace::Tracer,
-    },
+    telemetry::{id_names, metrics::StreamMetrics, trace::Tracer},
 };
 
 pub use super::event::StreamEvent;
@@ -354,7 +350,6 @@ pub(crate) struct Subscriptions {
     /// Further names under which `why` finds the stream.
     aliases: OnceLock<Vec<String>>,
     pub(crate) tracer: Tracer,
-    title: Option<HeldTitle>,
 }
 
 /// The totals of missed items and producer restarts over all subscriptions.
@@ -394,14 +389,7 @@ impl Subscriptions {
             undecodable_peers: Mutex::default(),
             lag_source: OnceLock::new(),
             aliases: OnceLock::new(),
-            title: None,
         }
-    }
-
-    /// Lets the log name the stream. `item_type` is `None` in a zone, whose streams keep their ids.
-    pub(crate) fn titled(mut self, item_type: Option<&str>) -> Self {
-        self.title = item_type.map(|path| HeldTitle::of_type(self.stream, path));
-        self
     }
 
     /// Sets the owner that computes lags, and goes online if the condition is met without any

@@ -122,6 +122,11 @@ pub(crate) fn title(id: &Digest) -> String {
     known_title(id).unwrap_or_else(|| id.to_string())
 }
 
+/// Returns the `name` label of a stream or function: its name, its title, or else its short id.
+pub(crate) fn label(id: &Digest) -> String {
+    of(id).or_else(|| known_title(id)).unwrap_or_else(|| Short(id).to_string())
+}
+
 fn known_title(id: &Digest) -> Option<String> {
     let held = lock(&TITLES).names.get(id).map(|(title, _)| title.clone());
     held.or_else(|| escaped(id))

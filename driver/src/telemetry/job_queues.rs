@@ -1,7 +1,7 @@
 //! The metrics of job queues, which mirror the queues of an inspection report.
 
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
-use mosaik_proto::{Digest, Short, inspect::JobQueue, internal::sorted::SortedMap};
+use mosaik_proto::{Digest, inspect::JobQueue, internal::sorted::SortedMap};
 
 use super::id_names;
 
@@ -15,8 +15,7 @@ pub struct QueueMetrics {
 
 impl QueueMetrics {
     pub(crate) fn new(network: SharedString, topic: &Digest) -> Self {
-        let name = id_names::of(topic).unwrap_or_else(|| Short(topic).to_string()).into();
-        Self::named(network, name)
+        Self::named(network, id_names::label(topic).into())
     }
 
     pub(crate) const fn named(network: SharedString, name: SharedString) -> Self {

@@ -9,11 +9,17 @@ use std::sync::OnceLock;
 
 use metrics::{Counter, Gauge, SharedString, counter, gauge};
 use mosaik_proto::{
-    NetworkId, Short, discovery::Refused, ids::StreamId, tickets::Refusal, wire::CloseCode,
+    Digest, NetworkId, Short, discovery::Refused, ids::StreamId, tickets::Refusal, wire::CloseCode,
 };
 use mosaik_storage::internal::RefusedWrites;
 
-use super::{expiry::ExpiringInputs, id_names::HeldName};
+use super::{
+    expiry::ExpiringInputs,
+    id_names::{self, HeldName, HeldTitle},
+};
+
+/// The labels of a stream, function, group or collection: its id, its name and its network.
+pub(crate) type Labels = [(&'static str, SharedString); 3];
 
 /// A set of counters with the same name and different `reason` labels.
 #[derive(Debug)]
@@ -245,13 +251,26 @@ impl NodeMetrics {
         }
     }
 
-    /// Registers the metrics of one stream for a local producer or consumer.
-    pub(crate) fn stream(&self, stream: &StreamId, produces: bool) -> StreamMetrics {
-        let name = HeldName::new(stream);
-        let stream = SharedString::from(Short(stream).to_string());
-        let label = || [("stream", stream.clone()), ("network", self.network.clone())];
+    /// Returns the labels of a stream or function. `kind` is the label that has its id.
+    pub(crate) fn topic_labels(&self, kind: &'static str, id: &Digest) -> Labels {
+        let name = id_names::label(id).into();
+        [(kind, Short(id).to_string().into()), ("name", name), ("network", self.network.clone())]
+    }
+
+    /// Registers the metrics of one stream for a local producer or consumer. `item_type` names a stream
+    /// that has no name, also in logs. It is `None` in a zone, whose streams keep their ids.
+    pub(crate) fn stream(
+        &self,
+        stream: &StreamId,
+        item_type: Option<&str>,
+        produces: bool,
+    ) -> StreamMetrics {
+        let title = item_type.map(|path| HeldTitle::of_type(*stream, path));
+        let labels = self.topic_labels("stream", stream);
+        let label = || labels.clone();
         StreamMetrics {
-            _name: name,
+            _name: HeldName::new(stream),
+            _title: title,
             labels: label(),
             connected: if produces {
                 gauge!("mosaik.streams.producer.consumers", &label())
@@ -310,7 +329,8 @@ fn entries_refused(network: &SharedString) -> ByReason<&'static str> {
 #[derive(Debug)]
 pub(crate) struct StreamMetrics {
     _name: HeldName,
-    labels: [(&'static str, SharedString); 2],
+    _title: Option<HeldTitle>,
+    labels: Labels,
     connected: Gauge,
     pub(crate) consumers_active: Gauge,
     pub(crate) accepted: Counter,

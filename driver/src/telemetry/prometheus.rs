@@ -80,6 +80,12 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), String>
     thread.map(drop).map_err(|error| error.to_string())
 }
 
+/// Adds the suffix that Prometheus expects of a counter. The application's own keep their names.
+fn counter_name(name: &str) -> String {
+    let lacks_suffix = name.starts_with("mosaik.") && !name.ends_with("total");
+    format!("{name}{}", if lacks_suffix { ".total" } else { "" })
+}
+
 /// A recorder that sends the metrics of streams, functions and groups to [`TopicRegistry`], which removes
 /// unused series, and all others to the standard Prometheus recorder.
 struct SplitRecorder {
@@ -89,7 +95,7 @@ struct SplitRecorder {
 
 impl Recorder for SplitRecorder {
     fn describe_counter(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
-        self.standard.describe_counter(key, unit, text);
+        self.standard.describe_counter(counter_name(key.as_str()).into(), unit, text);
     }
 
     fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
@@ -104,7 +110,8 @@ impl Recorder for SplitRecorder {
         if TopicRegistry::owns(key) {
             self.topics.counter(key)
         } else {
-            self.standard.register_counter(key, metadata)
+            let key = Key::from_parts(counter_name(key.name()), key.labels());
+            self.standard.register_counter(&key, metadata)
         }
     }
 

@@ -22,6 +22,8 @@ pub(super) struct NodeRecorder {
 }
 
 struct Series {
+    /// The name that the exporter gives it.
+    name: String,
     bits: Weak<AtomicU64>,
     decode: fn(u64) -> f64,
 }
@@ -38,7 +40,7 @@ impl NodeRecorder {
             let Some(bits) = series.bits.upgrade().filter(|_| *owner == node) else { continue };
             let mut labels = up(node).1;
             labels.extend(key.labels().map(|it| format!(",{}={:?}", it.key(), it.value())));
-            scrape.insert((exported_name(key), labels), (series.decode)(bits.load(Relaxed)));
+            scrape.insert((series.name.clone(), labels), (series.decode)(bits.load(Relaxed)));
         }
         scrape
     }
@@ -48,15 +50,15 @@ impl NodeRecorder {
         self.series.lock().expect("not poisoned").retain(|(owner, _), _| *owner != node);
     }
 
-    fn register(&self, key: &Key, decode: fn(u64) -> f64) -> Arc<AtomicU64> {
-        let name = exported_name(key);
+    fn register(&self, key: &Key, suffix: &str, decode: fn(u64) -> f64) -> Arc<AtomicU64> {
+        let name = key.name().replace('.', "_") + suffix;
         if !metrics_of_rules().any(|metric| metric == name) {
             return Arc::default();
         }
         let id = ((self.current_node)(), key.clone());
         let mut all = self.series.lock().expect("not poisoned");
         let bits = all.get(&id).and_then(|series| series.bits.upgrade()).unwrap_or_default();
-        all.insert(id, Series { bits: Arc::downgrade(&bits), decode });
+        all.insert(id, Series { name, bits: Arc::downgrade(&bits), decode });
         bits
     }
 }
@@ -67,11 +69,11 @@ impl Recorder for NodeRecorder {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(self.register(key, |count| count as f64))
+        Counter::from_arc(self.register(key, "_total", |count| count as f64))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        Gauge::from_arc(self.register(key, f64::from_bits))
+        Gauge::from_arc(self.register(key, "", f64::from_bits))
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
@@ -82,8 +84,4 @@ impl Recorder for NodeRecorder {
 /// Returns the series in which Prometheus records whether a node has answered.
 pub(super) fn up(node: usize) -> (String, String) {
     ("up".into(), format!("instance=\"{node}\""))
-}
-
-fn exported_name(key: &Key) -> String {
-    key.name().replace('.', "_")
 }

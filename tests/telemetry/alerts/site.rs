@@ -1,11 +1,12 @@
 //! Simulated servers with one map, which a Prometheus scrapes.
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
 };
 
-use mosaik::collections::Map;
+use mosaik::collections::{Map, Store};
 use mosaik_sim::{
     Cluster, HostId, Role,
     level2::{Host, NetworkBuilder},
@@ -19,6 +20,11 @@ use crate::{
 };
 
 pub(super) type Stock = Map<u32, Vec<u8>>;
+
+thread_local! {
+    /// The host on which a scenario opens something, from outside of its program.
+    static OPENING: Cell<Option<usize>> = const { Cell::new(None) };
+}
 
 pub(super) struct Site {
     pub(super) cluster: Cluster,
@@ -37,7 +43,8 @@ impl Site {
         configure: fn(NetworkBuilder) -> NetworkBuilder,
         scenario: impl FnOnce(&mut Self),
     ) {
-        let recorder = NodeRecorder::new(|| Host::current().id().0);
+        let recorder =
+            NodeRecorder::new(|| OPENING.get().unwrap_or_else(|| Host::current().id().0));
         let _installed = metrics::set_default_local_recorder(&recorder);
         let mut site = Self {
             cluster: modelled(1),
@@ -103,6 +110,15 @@ impl Site {
 
     pub(super) fn map(&self, host: usize) -> Stock {
         self.maps.lock().expect("not poisoned")[&host].clone()
+    }
+
+    /// Opens the store `shop` on a host.
+    pub(super) fn store(&mut self, host: usize) -> Store {
+        OPENING.set(Some(host));
+        let store = <Store>::new(&self.cluster.network(HostId(host)).expect("it runs"), "shop");
+        OPENING.set(None);
+        self.cluster.wait(store.when().online());
+        store
     }
 
     pub(super) fn write(&mut self, host: usize, key: u32) {

@@ -12,7 +12,7 @@ use crate::{
     sync::watch::lock,
     telemetry::{
         id_names::NAME_BYTES,
-        metrics::{NodeMetrics, RareFlag},
+        metrics::{Labels, NodeMetrics, RareFlag},
     },
 };
 
@@ -41,8 +41,6 @@ struct BlockedGauge {
     reason: &'static str,
     series: Gauge,
 }
-
-type Labels = [(&'static str, SharedString); 3];
 
 impl HealthGauges {
     pub(crate) fn new(node: &NodeMetrics, settings: &GroupConfig, space: &Arc<Space>) -> Self {

@@ -2,9 +2,8 @@
 
 use std::{collections::VecDeque, sync::Mutex};
 
-use metrics::{Counter, Gauge, Histogram, SharedString, counter, gauge, histogram};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use mosaik_proto::{
-    Short,
     groups::{self, Outcome, Status},
     ids::GroupId,
     raft::Role,
@@ -12,6 +11,7 @@ use mosaik_proto::{
 };
 
 use crate::{
+    groups::config::GroupConfig,
     sync::watch::lock,
     telemetry::{id_names::title, metrics::NodeMetrics},
 };
@@ -62,9 +62,9 @@ struct CommandMetrics {
 
 impl NodeMetrics {
     /// Registers the metrics of one group.
-    pub(crate) fn group(&self, group: &GroupId) -> GroupMetrics {
-        let group = SharedString::from(Short(group).to_string());
-        let label = || [("group", group.clone()), ("network", self.network.clone())];
+    pub(crate) fn group(&self, settings: &GroupConfig) -> GroupMetrics {
+        let labels = super::health_metrics::labels(self, settings);
+        let label = || labels.clone();
         GroupMetrics {
             bonds: BondMetrics {
                 active: gauge!("mosaik.groups.bonds.active", &label()),

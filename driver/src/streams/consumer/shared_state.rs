@@ -600,7 +600,7 @@ mod tests {
 
     fn state() -> ConsumerState {
         let stream = StreamId::zero();
-        let metrics = NodeMetrics::new(&NetworkId::zero()).stream(&stream, false);
+        let metrics = NodeMetrics::new(&NetworkId::zero()).stream(&stream, None, false);
         let me = PeerId::from_bytes([1; 32]);
         let monitor =
             LoopMonitor::new(Box::new(Clock::frozen()), false, ::metrics::Counter::noop());

@@ -9,14 +9,13 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
 };
 
 use metrics::{Counter, Gauge, Histogram, Key};
 use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_metric_name};
 use mosaik_proto::internal::sorted::SortedMap;
 
-use super::histogram::Samples;
+use super::{counter_name, histogram::Samples};
 use crate::{sync::watch::lock, telemetry::metrics::help};
 
 #[derive(Debug)]
@@ -39,7 +38,7 @@ impl Metric {
         match self {
             Self::Counter(_) => "counter",
             Self::Gauge(_) => "gauge",
-            Self::Histogram(_) => "summary",
+            Self::Histogram(_) => "histogram",
         }
     }
 }
@@ -91,21 +90,18 @@ impl TopicRegistry {
     /// Appends all present metrics in Prometheus' text format.
     pub(super) fn render(&self, page: &mut String) {
         self.sweep();
-        // The lines of a metric family must be contiguous, so buckets are appended at the end.
-        let (mut last, mut buckets, now) = (String::new(), String::new(), Instant::now());
+        let mut last = String::new();
         for (key, metric) in &*lock(&self.0) {
-            let name = sanitize_metric_name(key.name());
+            let name = match metric {
+                Metric::Counter(_) => sanitize_metric_name(&counter_name(key.name())),
+                Metric::Gauge(_) | Metric::Histogram(_) => sanitize_metric_name(key.name()),
+            };
             if name != last {
                 // Writing to a `String` does not fail, here and below.
                 if let Some(help) = help::of(key.name()) {
                     let _ = writeln!(page, "# HELP {name} {help}");
                 }
                 let _ = writeln!(page, "# TYPE {name} {}", metric.kind());
-                if let Metric::Histogram(_) = metric {
-                    let help = format!("Samples of {name} up to the bound le.");
-                    let _ = writeln!(buckets, "# HELP {name}_bucket {help}");
-                    let _ = writeln!(buckets, "# TYPE {name}_bucket counter");
-                }
                 last.clone_from(&name);
             }
             let labels: Vec<_> = key
@@ -124,13 +120,9 @@ impl TopicRegistry {
                     let value = f64::from_bits(value.load(Ordering::Relaxed));
                     writeln!(page, "{name}{{{labels}}} {value}")
                 }
-                Metric::Histogram(samples) => {
-                    let _ = samples.buckets(&mut buckets, &name, &labels);
-                    samples.summary(page, &name, &labels, now)
-                }
+                Metric::Histogram(samples) => samples.render(page, &name, &labels),
             };
         }
-        page.push_str(&buckets);
     }
 }
 
@@ -174,17 +166,15 @@ mod tests {
         };
         let page = render();
         assert!(
-            page.contains("# TYPE mosaik_a counter\nmosaik_a{stream=\"x\\\"y\",network=\"n\"} 5\n"),
+            page.contains(
+                "# TYPE mosaik_a_total counter\nmosaik_a_total{stream=\"x\\\"y\",network=\"n\"} 5\n"
+            ),
             "{page}"
         );
         assert!(page.contains("mosaik_b{stream=\"z\",network=\"n\"} 1.5\n"), "{page}");
-        assert!(
-            page.contains("quantile=\"0.99\"} 99\n")
-                && page.contains("_count{stream=\"z\",network=\"n\"} 100\n"),
-            "{page}"
-        );
-        assert!(page.ends_with("mosaik_c_bucket{stream=\"z\",network=\"n\",le=\"+Inf\"} 100\n"));
-        assert_eq!(page.matches("# TYPE mosaik_a ").count(), 1);
+        assert!(page.contains("# TYPE mosaik_c histogram\nmosaik_c_bucket{"), "{page}");
+        assert!(page.ends_with("mosaik_c_count{stream=\"z\",network=\"n\"} 100\n"), "{page}");
+        assert_eq!(page.matches("# TYPE mosaik_a_total ").count(), 1);
         drop((counted, other, gauge, times));
         assert_eq!(render().lines().count(), 2, "one handle keeps the series alive");
         drop(again);
