@@ -98,8 +98,9 @@ pub enum Rejection {
     /// The collection is not created; see [`Blocked::NameTaken`](super::Blocked::NameTaken).
     #[error(
         "the collection is not created, because a node has data of other types under its name; `mosaik \
-         top` shows them. If a type was renamed, use `CollectionConfig::with_renamed_type`; otherwise \
-         migrate to a new name as docs/guides/changing-types.md describes, or delete the old collection"
+         top` shows them, or `mosaik groups` on a node where they are closed. If a type was renamed, use \
+         `CollectionConfig::with_renamed_type`; otherwise migrate to a new name as \
+         docs/guides/changing-types.md describes, or delete the old collection"
     )]
     NameTaken,
 }

@@ -44,6 +44,12 @@ impl RootCause<'_> {
             (None, Blocked::UnstatedFounders) if self.config.is_name_taken(cx.env.catalog) => {
                 Blocked::NameTaken
             }
+            // The stores that are awaited have the other types, so `recover` is the wrong advice.
+            (None, Blocked::AwaitingStores { departed, .. })
+                if departed.is_empty() && self.config.is_name_taken(cx.env.catalog) =>
+            {
+                Blocked::NameTaken
+            }
             (None, blocked) => blocked,
         }
     }

@@ -2,7 +2,7 @@
 
 use mosaik::{
     collections::{Error, Lock, Map, ReadError, Step, Store},
-    groups::{Awaited, Blocked, Rejection},
+    groups::{Blocked, Rejection},
 };
 use mosaik_sim::Role;
 
@@ -73,12 +73,9 @@ fn col_53_a_peer_that_has_restarted_still_has_the_name() {
         let fresh = sim.add_node(Role::Server, |builder| builder.with_founders(1));
         let new = Map::<u8, String>::new(&sim.start(fresh), "stock");
         let error = sim.wait(new.insert(1, String::new())).expect_err("refused");
-        // GRP-91 comes first, because the peer claims a store of this name.
-        assert!(
-            matches!(error, Error::Refused(_, Rejection::Awaiting(Awaited::Stores))),
-            "{error}"
-        );
-        assert!(new.try_get(&1).is_err());
+        // The peer claims a store of this name too (GRP-91), which `recover` must not give up.
+        assert!(matches!(error, Error::Refused(_, Rejection::NameTaken)), "{error}");
+        assert_eq!(new.try_get(&1), Err(ReadError::Unavailable(Blocked::NameTaken)));
     }
 }
 

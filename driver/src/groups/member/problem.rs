@@ -94,6 +94,7 @@ pub(crate) const fn timeout_cause(status: &Status) -> Rejection {
     match &status.blocked {
         Some(Blocked::Refused { refusal, .. }) => Rejection::NotAdmitted(*refusal),
         Some(Blocked::Alone) if !status.can_vote => Rejection::NoMembers,
+        Some(Blocked::NameTaken) => Rejection::NameTaken,
         Some(Blocked::AwaitingSeeds(_)) => Rejection::Awaiting(Awaited::Seeds),
         Some(Blocked::AwaitingStores { .. }) => Rejection::Awaiting(Awaited::Stores),
         Some(Blocked::AwaitingMembers(_)) => Rejection::Awaiting(Awaited::Members),
