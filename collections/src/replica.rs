@@ -48,6 +48,8 @@ pub(crate) struct Replica<C: Content> {
     session: SessionNumber,
     /// The index of the last command applied since the latest restore.
     written: Index,
+    /// The number of commands applied, from which monitoring clients derive a rate.
+    pub(crate) applied: u64,
     /// The types of a standalone collection. `None` for a collection in a store.
     types: Option<Arc<Types>>,
 }
@@ -67,6 +69,7 @@ impl<C: Content> Replica<C> {
             generation,
             session,
             written: Index::ZERO,
+            applied: 0,
             types: None,
         }
     }
@@ -145,6 +148,7 @@ impl<C: Content> Replica<C> {
     ) -> Option<C::Answer> {
         let at = context.index();
         self.written = at;
+        self.applied += 1;
         let from = context.committed().index();
         let mut marked_bytes = self.replaced.is_marked().then(|| self.content.bytes());
         let is_large = self.content.entry_count() > LARGE_ENTRIES;

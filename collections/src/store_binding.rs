@@ -286,7 +286,12 @@ impl Binding {
         let (part, declared) = match machine.catalog(|catalog| self.declaration.look_up(catalog)) {
             Lookup::Declared(part) => (part, true),
             Lookup::Compatible(part) => (part, false),
-            Lookup::Incompatible(why) => return Err(why),
+            Lookup::Incompatible(why) => {
+                if self.has_caught_up() {
+                    self.generation.mismatch.get_or_init(|| why.clone());
+                }
+                return Err(why);
+            }
             Lookup::Unknown => {
                 let guess = &mut *self.guess.lock().unwrap_or_else(PoisonError::into_inner);
                 if !machine.has_data(guess) {

@@ -46,6 +46,8 @@ pub(crate) struct Generation {
     found: AtomicU64,
     /// The name and type under which this node has opened the collection.
     pub(crate) description: OnceLock<Collection>,
+    /// How those types differ from the stored ones, once a handle has found them incompatible.
+    pub(crate) mismatch: OnceLock<String>,
 }
 
 impl StoreHandles {
@@ -81,7 +83,10 @@ impl StoreHandles {
     pub(crate) fn opened(&self, limit: usize) -> Vec<(Blob, Collection)> {
         let generations = lock(&self.generations);
         let opened = generations.iter().filter_map(|(family, generation)| {
-            Some((family.clone(), generation.upgrade()?.description.get()?.clone()))
+            let generation = generation.upgrade()?;
+            let mut collection = generation.description.get()?.clone();
+            collection.mismatch = generation.mismatch.get().cloned();
+            Some((family.clone(), collection))
         });
         opened.take(limit).collect()
     }

@@ -178,6 +178,7 @@ trait AnyReplica: Any + Send + Sync {
     fn growth(&self, commands: &[&[u8]]) -> i64;
     fn queue(&self) -> Option<&Queue>;
     fn written(&self) -> Index;
+    fn applied(&self) -> u64;
     fn start_journal(&self, from: Index, budget: &HistoryBudget);
     fn take_recent(&mut self) -> Recent;
     /// Returns the [`Content::State`].
@@ -279,6 +280,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn written(&self) -> Index {
         Self::written(self)
+    }
+
+    fn applied(&self) -> u64 {
+        self.applied
     }
 
     fn start_journal(&self, from: Index, budget: &HistoryBudget) {

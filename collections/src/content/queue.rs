@@ -61,6 +61,7 @@ impl<T> Jobs<T> {
         report.oldest_ms = counts.oldest.and_then(|due| now.0.checked_sub(due.0));
         report.workers = self.queue.worker_count();
         report.dead_letters = counts.dead;
+        report.paused = self.queue.is_paused();
         report
     }
 

@@ -78,6 +78,8 @@ pub struct JobQueue {
     pub workers: u64,
     /// The number of jobs that became dead letters.
     pub dead_letters: u64,
+    /// True if the queue is paused, so that workers get no jobs.
+    pub paused: bool,
 }
 
 /// A collection in a store.
@@ -91,6 +93,15 @@ pub struct Collection {
     pub name: Option<String>,
     /// The type of the collection, without modules.
     pub type_name: String,
+    /// The number of entries in this node's replica. `None` if its version does not report figures.
+    pub entries: Option<u64>,
+    /// The encoded size of that replica.
+    pub bytes: u64,
+    /// The number of commands that the replica has applied since it was loaded or opened.
+    pub writes: u64,
+    /// Why this node cannot use the collection with its types.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
 }
 
 /// The role of a node in a stream, function or group.
@@ -195,7 +206,8 @@ impl Collection {
     #[doc(hidden)]
     #[must_use]
     pub fn new(id: Digest, name: Option<String>, path: &str) -> Self {
-        Self { key: GroupKey::from_secret(id).trace(), name, type_name: TypeMark::name_of(path) }
+        let key = GroupKey::from_secret(id).trace();
+        Self { key, name, type_name: TypeMark::name_of(path), ..Self::default() }
     }
 }
 

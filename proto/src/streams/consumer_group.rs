@@ -463,6 +463,7 @@ impl ConsumerGroup {
         let oldest = self.jobs.values().next().map(|job| job.offered_at);
         let oldest = oldest.or_else(|| log.offered_at(next));
         JobQueue {
+            paused: false,
             name: name.into(),
             backlog: (log.next() - next + self.jobs.len() as u64).saturating_sub(unacknowledged),
             unacknowledged,
