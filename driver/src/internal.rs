@@ -147,7 +147,7 @@ pub mod room {
 }
 
 pub mod saved_members {
-    pub use crate::bootstrap::saved_members::addresses;
+    pub use crate::bootstrap::saved_members::{addresses, names};
 }
 
 pub mod store_removal {

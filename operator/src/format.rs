@@ -93,9 +93,10 @@ pub fn join(items: impl IntoIterator<Item = impl Display>) -> String {
     list_at_most(usize::MAX, items)
 }
 
-/// The escaped name and the short id of a group.
+/// The escaped name or else the type of a group, and its short id.
 pub fn title(group: &GroupState) -> String {
-    format!("{}#{}", clean(group.name.as_deref().unwrap_or("")), short(group.id))
+    let name = group.name.as_deref().or(group.type_name.as_deref());
+    format!("{}#{}", clean(name.unwrap_or("")), short(group.id))
 }
 
 /// Returns the word for the condition of a group.

@@ -8,9 +8,10 @@ pub use crate::{
     deletion::delete,
     failure::Failure,
     forgetting::forget,
-    listing::{Goal, Listing, groups, members, online_and_corrupt_groups},
+    listing::{Goal, groups, members, online_and_corrupt_groups},
     membership::{remove_member, retire, transfer},
     recovery::{recover, yield_saving_to, yield_to},
+    session::Listing,
     target::Target,
 };
 pub use mosaik_driver::internal::data_dir::RestoreMark;

@@ -1,9 +1,8 @@
 //! `mosaik groups` and `mosaik members`.
 
-use mosaik_driver::{
-    groups::control::{Addresses, GroupState},
-    internal::saved_members,
-};
+use std::path::Path;
+
+use mosaik_driver::{groups::control::GroupState, internal::saved_members};
 use mosaik_proto::internal::sorted::sort_by;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +11,7 @@ use super::{
     failure::Failure,
     format::{self, title},
     redundancy,
-    session::Session,
+    session::{Listing, Session},
     target::{Target, is_stored},
 };
 
@@ -28,24 +27,17 @@ pub enum Goal {
     Redundant,
 }
 
-/// Groups with their members.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Listing {
-    /// The selected groups.
-    pub groups: Vec<GroupState>,
-    /// The last known addresses of their members.
-    pub addresses: Addresses,
-}
-
 /// Returns the selected groups, and where their members are.
 pub async fn members(console: &dyn Console, target: &Target) -> Result<Listing, Failure> {
     let session = Session { console, target };
     warn_if_unfinished(&session).await?;
-    let (groups, advertised) = session.all_with_addresses().await?;
+    let live = session.listing().await?;
     // Only the file still has a member that is lost.
-    let mut addresses = session.on_disk(|target| Ok(saved_members::addresses(&target.dir))).await?;
-    addresses.extend(advertised.into_iter().filter(|(_, addresses)| !addresses.is_empty()));
-    Ok(Listing { groups: with_damage(&session, groups).await?, addresses })
+    let saved = |dir: &Path| (saved_members::addresses(dir), saved_members::names(dir));
+    let (mut addresses, mut names) = session.on_disk(move |target| Ok(saved(&target.dir))).await?;
+    addresses.extend(live.addresses.into_iter().filter(|(_, addresses)| !addresses.is_empty()));
+    names.extend(live.names);
+    Ok(Listing { groups: with_damage(&session, live.groups).await?, addresses, names })
 }
 
 /// Returns the selected groups with their members, whether they are open or only on disk.

@@ -1,9 +1,10 @@
 //! The steps that commands share: find the groups, wait for their state, and run a plan.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use mosaik_driver::groups::control::{Addresses, GroupState, Operation, Response};
 use mosaik_proto::PeerId;
+use serde::{Deserialize, Serialize};
 
 use super::{
     connection::Connection,
@@ -30,6 +31,18 @@ pub(super) struct Session<'a> {
     pub(super) target: &'a Target,
 }
 
+/// Groups with their members.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Listing {
+    /// The selected groups.
+    pub groups: Vec<GroupState>,
+    /// The last known addresses of their members.
+    pub addresses: Addresses,
+    /// The last known names of their members, not escaped.
+    #[serde(default)]
+    pub names: BTreeMap<PeerId, String>,
+}
+
 impl<'a> Session<'a> {
     /// Connects to the node. Returns `None` if nothing serves the control channel.
     pub(super) fn connect(&self) -> Fallible<Option<Connection<'a>>> {
@@ -52,18 +65,19 @@ impl<'a> Session<'a> {
 
     /// The selected groups, whether they are open or only on disk.
     pub(super) async fn all(&self) -> Fallible<Vec<GroupState>> {
-        Ok(self.all_with_addresses().await?.0)
+        Ok(self.listing().await?.groups)
     }
 
-    /// Like [`all`](Self::all), with the addresses that a running node reports.
-    pub(super) async fn all_with_addresses(&self) -> Fallible<(Vec<GroupState>, Addresses)> {
+    /// Like [`all`](Self::all), with the addresses and names that a running node reports.
+    pub(super) async fn listing(&self) -> Fallible<Listing> {
         let Some(node) = self.connect()? else {
             if let Err(why) = self.target.stopped() {
                 self.console.err(&format!("Showing the state on disk: {why}."));
             }
-            return Ok((self.target.select(self.target.stored()?)?, Addresses::new()));
+            let groups = self.target.select(self.target.stored()?)?;
+            return Ok(Listing { groups, ..Listing::default() });
         };
-        let Response { mut groups, addresses, replicas, .. } = {
+        let Response { mut groups, addresses, names, replicas, .. } = {
             let _waiting = self.console.waiting("the node");
             node.call(Vec::new()).await?
         };
@@ -76,7 +90,7 @@ impl<'a> Session<'a> {
             }
         }
         groups.extend(stored);
-        Ok((self.target.select(groups)?, addresses))
+        Ok(Listing { groups: self.target.select(groups)?, addresses, names })
     }
 
     /// The id of the node.

@@ -167,6 +167,7 @@ pub(super) const fn named(id: GroupId, name: Option<String>, is_eventual: bool) 
     GroupState {
         id,
         name,
+        type_name: None,
         lineage: None,
         leader: None,
         committed: 0,

@@ -86,6 +86,9 @@ pub struct Report {
     pub host: Option<String>,
     /// The id of the node's process on that host, if it is known.
     pub pid: Option<u32>,
+    /// The saved names of the voters that this node is not connected to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub absent: Vec<(PeerId, String)>,
 }
 
 /// One connection of the reporting node.

@@ -12,7 +12,7 @@ use mosaik::{
         self, Failure, Listing,
         format::{join, state, title},
     },
-    groups::control::{Addresses, Condition, GroupState, MemberState},
+    groups::control::{Condition, GroupState, MemberState},
 };
 use serde_json::{Value, json};
 
@@ -109,25 +109,31 @@ impl Members {
             },
             None => access.run(&terminal, group.clone(), async |remote| remote.members().await)?,
         };
-        let Listing { groups, addresses } = result?;
+        let listing = result?;
         if self.json {
-            print_json(node, &groups, Some(&addresses));
+            print_json(node, &listing.groups, Some(&listing));
         } else {
-            self.print(node, &groups, &addresses);
+            self.print(node, &listing);
         }
-        require_readable(&groups)?;
+        require_readable(&listing.groups)?;
         Ok(ExitCode::SUCCESS)
     }
 
-    fn print(&self, node: Option<PeerId>, groups: &[GroupState], addresses: &Addresses) {
-        // Scripts may take the last column for the state.
+    fn print(&self, node: Option<PeerId>, Listing { groups, addresses, names }: &Listing) {
         let has_addresses = self.addresses || io::stdout().is_terminal();
+        let has_names =
+            groups.iter().flat_map(|it| &it.members).any(|it| names.contains_key(&it.id));
         let mut head = vec!["GROUP", "PEER", "ROLE", "STATE"];
+        head.extend(has_names.then_some("NAME"));
         head.extend(has_addresses.then_some("ADDRESSES"));
         let mut rows = Vec::new();
         for group in groups {
             for member in &group.members {
                 let mut row = member_row(group, member, node);
+                if has_names {
+                    let name = names.get(&member.id).map_or("-", String::as_str);
+                    row.push(format::clean(name).replace(' ', "_"));
+                }
                 if has_addresses {
                     let known = addresses.get(&member.id).map(|known| known.join(","));
                     row.push(format::clean(known.as_deref().unwrap_or("-")));
@@ -234,10 +240,11 @@ fn print_table(head: &[&'static str], rows: impl Iterator<Item = Vec<String>>) {
     outln!("{}", table::lines(&columns, &rows, usize::MAX).join("\n"));
 }
 
-fn print_json(me: Option<PeerId>, groups: &[GroupState], addresses: Option<&Addresses>) {
+fn print_json(me: Option<PeerId>, groups: &[GroupState], listing: Option<&Listing>) {
     let member = |member: &MemberState| {
         let mut object = json!(member);
-        if let Some(addresses) = addresses {
+        if let Some(Listing { addresses, names, .. }) = listing {
+            object["name"] = json!(names.get(&member.id));
             object["addresses"] = json!(addresses.get(&member.id).map_or(&[][..], Vec::as_slice));
         }
         object

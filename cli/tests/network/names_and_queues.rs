@@ -3,7 +3,10 @@
 use mosaik::collections::{Map, Store, StoreReader};
 use mosaik_testkit::soon;
 
-use crate::{host::Host, network::diagnosis::Order};
+use crate::{
+    host::Host,
+    network::{diagnosis::Order, mistakes::scenes::Ledger},
+};
 
 #[tokio::test]
 async fn a_job_queue_is_shown_with_its_jobs_and_workers() {
@@ -77,4 +80,32 @@ async fn top_shows_clients_as_workers_and_hides_the_functions_of_json_access() {
     assert_eq!(waits["failed"], 0);
     let top = host.expect_output("top --once", 0, &["QUEUES"]).await;
     assert!(!top.out.contains("mosaik.json/"), "{}", top.out);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ins_12_members_and_groups_have_names_also_while_they_are_down() {
+    let host = Host::new();
+    let start = async |name: &str, dir: &str, seeds: Vec<_>| -> mosaik::Network {
+        let builder = host.builder(name).with_data_dir(host.0.join(dir)).with_founders(3);
+        // Without automatic bootstrap, a node saves no members.
+        let builder = builder.with_discovery(mosaik::discovery::Config::builder());
+        builder.with_bootstrap(seeds).build().await.unwrap()
+    };
+    let first = start("a name that takes two fragments", "a", Vec::new()).await;
+    let second = start("db-2", "b", vec![first.local().addr()]).await;
+    let third = start("db-3 # 1\nname", "c", vec![first.local().addr()]).await;
+    let key = mosaik::GroupKey::from_secret("hush");
+    let groups = [&first, &second, &third].map(|node| {
+        let groups = node.groups().clone();
+        tokio::spawn(async move { groups.singleton(key, |_| std::future::pending::<()>()).await });
+        node.groups().with_key(key).with_state_machine(Ledger(0)).join()
+    });
+    soon(groups[0].when().online()).await;
+    soon(groups[0].execute(true)).await.unwrap();
+    soon(groups[0].when().redundant()).await;
+    let names = ["a_name_that_takes_two_fragments", "db-2", "db-3_#_1", "Ledger#", "Singleton#"];
+    assert!(!host.expect_output("members a", 0, &names).await.out.contains("hush"));
+
+    soon(third.shutdown()).await;
+    host.expect_output("members a", 0, &["unreachable  db-3_#_1_name"]).await;
 }

@@ -15,7 +15,7 @@ use std::{
 use futures_util::future::select;
 use mosaik_proto::{
     PeerId,
-    discovery::{Candidate, CandidateSource, EndpointAddr, SearchEvent},
+    discovery::{Candidate, CandidateSource, EndpointAddr, PeerEntry, SearchEvent},
     internal::address::Address,
     limits,
     node::NodeCore,
@@ -61,7 +61,8 @@ impl SavedMembers {
         if std::mem::replace(&mut self.version, node.saved_version()) != self.version {
             let saved = |id, in_group| {
                 let addrs = BTreeSet::from_iter(node.last_addresses(&id));
-                (!addrs.is_empty()).then_some(Member { id, addrs, in_group })
+                let name = node.catalog().get(&id).filter(|_| in_group).and_then(PeerEntry::name);
+                (!addrs.is_empty()).then_some(Member { id, addrs, in_group, name })
             };
             let members = node.members().filter_map(|member| saved(member.id, true));
             let others = node.peers_to_save().into_iter().filter_map(|id| saved(id, false));
@@ -77,6 +78,12 @@ pub fn addresses(dir: &Path) -> BTreeMap<PeerId, Vec<String>> {
     members
         .map(|member| (member.id, member.addrs.iter().map(Address::to_string).collect()))
         .collect()
+}
+
+/// Returns the names of members that the node of a data directory has saved. Blocks.
+pub fn names(dir: &Path) -> BTreeMap<PeerId, String> {
+    let members = file::read(&dir.join(FILE)).unwrap_or_default().into_iter();
+    members.filter_map(|member| Some((member.id, member.name?))).collect()
 }
 
 /// Returns a saved member of a group that runs on another host, as `id@address`. Blocks.
@@ -129,7 +136,10 @@ fn merge(current: Vec<Member>, earlier: &[Member]) -> Vec<Member> {
     let mut merged: Vec<Member> = Vec::new();
     for member in current.into_iter().chain(earlier.iter().cloned()) {
         match merged.iter_mut().find(|newer| newer.id == member.id) {
-            Some(newer) => newer.in_group |= member.in_group,
+            Some(newer) => {
+                newer.in_group |= member.in_group;
+                newer.name = newer.name.take().or(member.name);
+            }
             None => merged.push(member),
         }
     }

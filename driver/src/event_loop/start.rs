@@ -108,6 +108,8 @@ fn first_entry(
         entry.addrs().extend(advert.addrs);
         entry.set_access(&advert.access);
         entry.set_location(config.location);
+        let inspection = config.identity.inspection.as_ref();
+        entry.set_name(inspection.and_then(Inspection::public_name).unwrap_or_default());
         let is_restored = config.identity.opened_dir.as_ref().is_some_and(|dir| dir.is_restored);
         let extra = [
             traverses.then_some(Abilities::REACH),

@@ -62,11 +62,16 @@ impl GroupConfig {
     /// The escaped name or else the type of the state machine, and the short id, for logs and errors.
     pub(crate) fn title(&self) -> String {
         let id = Short(&self.id);
-        match (&self.name, self.reported) {
+        match (&self.name, self.type_name()) {
             (Some(name), _) => format!("{name:?}#{id}"),
-            (None, Some(topic)) => format!("{}#{id}", topic(self.id, &()).type_name),
+            (None, Some(type_name)) => format!("{type_name}#{id}"),
             (None, None) => id.to_string(),
         }
+    }
+
+    /// The type of the state machine, unless the group is in a zone.
+    pub(crate) fn type_name(&self) -> Option<String> {
+        Some(self.reported?(self.id, &()).type_name)
     }
 
     /// The id that all versions of the group's types share, if they can change.

@@ -254,7 +254,7 @@ impl JoinOptions {
             durable: store.is_some(),
             store_dir,
             clock: shared.clock.clone(),
-            reported: self.zone.is_none().then_some(new.topic),
+            reported: self.zone.is_none().then(|| new.topic(self.retires_on_leave)),
         };
         if let Err(why) = settings.timing.check() {
             let group = settings.title();
@@ -315,6 +315,11 @@ impl NewMachine {
             layouts,
             is_collection,
         }
+    }
+
+    /// Returns the function that creates the group's entry in reports.
+    fn topic(&self, is_singleton: bool) -> fn(GroupId, &dyn Any) -> Topic {
+        if is_singleton { Registry::singleton_topic } else { self.topic }
     }
 
     /// Returns true for a lock, and for a group without state, such as a singleton.

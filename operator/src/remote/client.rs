@@ -17,11 +17,8 @@ use mosaik_proto::{
 
 use super::wire::{self, Command, FUNCTION, Frame, Request};
 use crate::{
-    console::Console,
-    failure::Failure,
-    format::printable,
-    listing::{Goal, Listing},
-    output::Download,
+    console::Console, failure::Failure, format::printable, listing::Goal, output::Download,
+    session::Listing,
 };
 
 /// The time in which a node must accept a call. It exceeds `CALL_GRACE`, after which a refusal is final.

@@ -34,8 +34,9 @@ use super::{
 use crate::{
     backups,
     failure::Fallible,
-    listing::{self, Goal, Listing},
+    listing::{self, Goal},
     membership,
+    session::Listing,
     session::Session,
     target::Target,
 };

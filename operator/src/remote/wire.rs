@@ -7,10 +7,7 @@ use bytes::Bytes;
 use mosaik_proto::PeerId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{
-    failure::Failure,
-    listing::{Goal, Listing},
-};
+use crate::{failure::Failure, listing::Goal, session::Listing};
 
 /// The name of the function.
 pub const FUNCTION: &str = "mosaik.admin";

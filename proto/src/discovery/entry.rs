@@ -136,6 +136,13 @@ impl PeerEntry {
         self.0.functions.location()
     }
 
+    /// Returns the name that the peer declares, if any (INS-12). Nothing verifies or escapes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name(&self) -> Option<alloc::string::String> {
+        self.0.functions.name()
+    }
+
     /// Returns true if the peer currently produces `stream`.
     #[must_use]
     pub fn produces(&self, stream: &StreamId) -> bool {

@@ -7,7 +7,7 @@
 //! MAGIC (8 bytes) ‖ kind (1) ‖ content (23)
 //! ```
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
@@ -41,6 +41,10 @@ pub(super) const KEPT_STORES: u8 = 9;
 pub(super) const DEPARTED_STORE: u8 = 10;
 /// The extension kind that lists the names of the collections that have data on the node.
 pub(super) const USED_NAMES: u8 = 11;
+/// The extension kind that holds one numbered fragment of the node's name.
+const NAME: u8 = 12;
+/// The most fragments of a name, which hold 66 bytes.
+const NAME_FRAGMENTS: usize = 3;
 /// The length of an overflowing group's hash prefix. Four fit in one extension, so all of a node's
 /// groups fit in its record.
 const GROUP_PREFIX: usize = 5;
@@ -223,22 +227,41 @@ impl Functions {
 
     /// Decodes the NAT and relay information from the extensions.
     pub(super) fn access(&self) -> Access {
-        Access::read(
-            &self.of_kind(ACCESS).flat_map(|content| &content[1..]).copied().collect::<Vec<_>>(),
-        )
+        Access::read(&self.fragments(ACCESS).collect::<Vec<_>>())
     }
 
     /// Replaces the extensions with NAT and relay information, omitting them for the default.
     pub(super) fn set_access(&mut self, access: &Access) {
-        self.notes.retain(|note| kind(note) != ACCESS);
-        if *access != Access::default() {
-            for (number, piece) in (0..=u8::MAX).zip(access.encode().chunks(CONTENT - 1)) {
-                let mut content = [0; CONTENT];
-                content[0] = number;
-                content[1..=piece.len()].copy_from_slice(piece);
-                self.notes.insert(note(ACCESS, content));
-            }
-        }
+        let bytes =
+            if *access == Access::default() { Vec::new() } else { access.encode().to_vec() };
+        self.set_fragments(ACCESS, &bytes);
+    }
+
+    pub(super) fn name(&self) -> Option<String> {
+        let bytes = self.fragments(NAME).take(NAME_FRAGMENTS * (CONTENT - 1));
+        let name = String::from_utf8(bytes.take_while(|byte| *byte != 0).collect());
+        name.ok().filter(|name| !name.is_empty())
+    }
+
+    /// Omits a name that does not fit, because a part of it could be another node's.
+    pub(super) fn set_name(&mut self, name: &str) {
+        let fits = name.len() <= NAME_FRAGMENTS * (CONTENT - 1);
+        self.set_fragments(NAME, if fits { name.as_bytes() } else { &[] });
+    }
+
+    /// Returns the bytes of the numbered fragments of one kind, with the zeros that fill the last.
+    fn fragments(&self, kind: u8) -> impl Iterator<Item = u8> {
+        self.of_kind(kind).flat_map(|content| &content[1..]).copied()
+    }
+
+    fn set_fragments(&mut self, kind: u8, bytes: &[u8]) {
+        let fragments = (0..=u8::MAX).zip(bytes.chunks(CONTENT - 1)).map(|(number, piece)| {
+            let mut content = [0; CONTENT];
+            content[0] = number;
+            content[1..=piece.len()].copy_from_slice(piece);
+            content
+        });
+        self.set_kind(kind, fragments);
     }
 
     pub(super) fn location(&self) -> Option<Location> {

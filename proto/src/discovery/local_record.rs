@@ -74,6 +74,12 @@ impl Draft<'_> {
         self.0.functions.set_location(location);
     }
 
+    /// Sets the name that this node declares.
+    #[doc(hidden)]
+    pub fn set_name(&mut self, name: &str) {
+        self.0.functions.set_name(name);
+    }
+
     /// Returns the streams that this node advertises as a producer.
     pub fn streams(&mut self) -> &mut BTreeSet<StreamId> {
         &mut self.0.streams

@@ -1,7 +1,8 @@
 //! The file of saved members, with one `id@addr,addr` per line. The line of a peer that has shared no
 //! group with this node starts with `peer `.
 //!
-//! TCP addresses have lines of their own at the end.
+//! TCP addresses have lines of their own at the end, followed by a line `name ID NAME` for each member
+//! that declares one.
 //!
 //! If no seeds are recorded, a comment on the last line has the file's own identity, by which a copy is
 //! recognized (STORE-90). A further file would cost such a directory another block.
@@ -21,6 +22,7 @@ use crate::data_dir::SEEDS;
 /// The maximum number of bytes read from the file.
 const FILE_BYTES: u64 = 2_048 * (limits::SAVED_MEMBERS + limits::SAVED_PEERS) as u64;
 const PEER_PREFIX: &str = "peer ";
+const NAME_PREFIX: &str = "name ";
 const COMMENT: &str = " # ";
 
 /// A member of the network and its last known addresses.
@@ -30,6 +32,7 @@ pub(super) struct Member {
     pub(super) addrs: BTreeSet<Address>,
     /// True if it has shared a group with this node.
     pub(super) in_group: bool,
+    pub(super) name: Option<String>,
 }
 
 pub(super) fn read(path: &Path) -> io::Result<Vec<Member>> {
@@ -79,7 +82,17 @@ fn parse(text: &str) -> Vec<Member> {
         }
     }
     truncate(&mut members);
+    for (id, name) in text.lines().filter_map(parse_name) {
+        if let Some(member) = members.iter_mut().find(|member| member.id == id) {
+            member.name = Some(name.into());
+        }
+    }
     members
+}
+
+fn parse_name(line: &str) -> Option<(PeerId, &str)> {
+    let mut words = line.strip_prefix(NAME_PREFIX)?.split_whitespace();
+    Some((words.next()?.parse().ok()?, words.next()?))
 }
 
 fn parse_line(line: &str) -> Option<Member> {
@@ -87,7 +100,7 @@ fn parse_line(line: &str) -> Option<Member> {
     let of_peer = line.strip_prefix(PEER_PREFIX);
     let (id, addrs) = of_peer.unwrap_or(line).trim().split_once('@')?;
     let addrs = addrs.split(',').map(|addr| addr.trim().parse().ok()).collect::<Option<_>>()?;
-    Some(Member { id: id.parse().ok()?, addrs, in_group: of_peer.is_none() })
+    Some(Member { id: id.parse().ok()?, addrs, in_group: of_peer.is_none(), name: None })
 }
 
 fn format(members: &[Member]) -> String {
@@ -101,6 +114,11 @@ fn format(members: &[Member]) -> String {
                 lines.push(format!("{prefix}{}@{}\n", member.id, addrs.join(",")));
             }
         }
+    }
+    for Member { id, name, .. } in members {
+        // As one word, a peer's name can begin neither a line nor a comment.
+        let word = name.iter().map(|name| name.replace(char::is_whitespace, "_"));
+        lines.extend(word.map(|word| format!("{NAME_PREFIX}{id} {word}\n")));
     }
     lines.concat()
 }
@@ -116,7 +134,8 @@ mod tests {
         let id = PeerId::from_bytes([1; 32]);
         let udp = "10.0.0.1:4400".parse().unwrap();
         let tcp = Address::Tcp("[::1]:443".parse().unwrap());
-        let members = [Member { id, addrs: [Address::Udp(udp), tcp].into(), in_group: true }];
+        let addrs = [Address::Udp(udp), tcp].into();
+        let members = [Member { id, addrs, in_group: true, name: Some("db-1".into()) }];
         let text = format(&members);
         assert_eq!(parse(&format!("corrupt\n{text}{id}@\n")), members);
         assert_eq!(parse(&format!("{}{COMMENT}1 2\n", text.trim_end())), members);
@@ -125,7 +144,7 @@ mod tests {
         let released = EndpointAddr::new(id, [udp]);
         let kept: Vec<EndpointAddr> = text.lines().filter_map(|line| line.parse().ok()).collect();
         assert_eq!(kept, std::slice::from_ref(&released));
-        let upgraded = Member { id, addrs: [Address::Udp(udp)].into(), in_group: true };
+        let upgraded = Member { id, addrs: [Address::Udp(udp)].into(), in_group: true, name: None };
         assert_eq!(parse(&format!("{released}\n")), [upgraded]);
     }
 }

@@ -111,6 +111,9 @@ pub struct Response {
     /// The addresses of the members that the node sees.
     #[serde(default)]
     pub addresses: Addresses,
+    /// The names that those members declare, not escaped.
+    #[serde(default)]
+    pub names: BTreeMap<PeerId, String>,
     /// What quorums have confirmed for [`Operation::Sync`].
     #[serde(default)]
     pub confirmations: Vec<Confirmation>,
@@ -140,6 +143,9 @@ pub struct GroupState {
     pub id: GroupId,
     /// The declared name, not escaped.
     pub name: Option<String>,
+    /// The type of the state machine, if the group is open, has no name and is not in a zone.
+    #[serde(default)]
+    pub type_name: Option<String>,
     /// The cluster that the member belongs to.
     pub lineage: Option<Lineage>,
     /// The leader, if one is known.
@@ -260,6 +266,7 @@ impl GroupState {
         Self {
             id: *admin.id(),
             name: admin.name().map(str::to_owned),
+            type_name: admin.member.settings.type_name().filter(|_| admin.name().is_none()),
             lineage: status.lineage,
             leader: status.leader,
             // The status is not published for every write.

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, fmt, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
-use mosaik_proto::{PeerId, ids::GroupId, limits, time::Now};
+use mosaik_proto::{PeerId, discovery::PeerEntry, ids::GroupId, limits, time::Now};
 use mosaik_storage::internal::Background;
 
-use super::message::{Addresses, Findings, GroupState, Operation, Request, Response, Scope};
+use super::message::{Findings, GroupState, Operation, Request, Response, Scope};
 use crate::{
     backup::confirmation::Confirmation,
     functions::suspension::Suspension,
@@ -89,9 +89,12 @@ impl Responder {
         }
         let groups = self.registry.members().into_iter().map(|member| self.state(Admin { member }));
         let groups = join_all(groups).await;
+        let members = self.records(&groups);
+        let addresses = |entry: &PeerEntry| entry.addresses().map(|at| at.to_string()).collect();
         Response {
             results,
-            addresses: self.addresses(&groups),
+            addresses: members.iter().map(|entry| (entry.id(), addresses(entry))).collect(),
+            names: members.iter().filter_map(|entry| Some((entry.id(), entry.name()?))).collect(),
             groups,
             findings,
             confirmations,
@@ -110,15 +113,12 @@ impl Responder {
         self.registry.shared.background.sleep(time).await;
     }
 
-    /// Returns the addresses that the members of these groups advertise.
-    fn addresses(&self, groups: &[GroupState]) -> Addresses {
+    /// Returns the records of the members of these groups.
+    fn records(&self, groups: &[GroupState]) -> Vec<PeerEntry> {
         let catalog = self.registry.shared.catalog();
         let members = groups.iter().flat_map(|group| &group.members);
         let members: BTreeSet<_> = members.map(|member| member.id).collect();
-        let entries = catalog.iter().filter(|entry| members.contains(&entry.id()));
-        entries
-            .map(|entry| (entry.id(), entry.addresses().map(|at| at.to_string()).collect()))
-            .collect()
+        catalog.iter().filter(|entry| members.contains(&entry.id())).cloned().collect()
     }
 
     async fn audit(&self, scope: Scope) -> Findings {

@@ -162,10 +162,12 @@ pub(super) fn slow_syncs(node: &NodeMetrics, settings: &GroupConfig) -> Counter 
     counter!("mosaik.groups.disk.slow_syncs", &labels(node, settings))
 }
 
-/// Returns the labels of a group. One without a name, or with a very long one, is named by its id.
+/// Returns the labels of a group. One without a name, or with a very long one, is named by its type and id.
 pub(super) fn labels(node: &NodeMetrics, settings: &GroupConfig) -> Labels {
     let id = SharedString::from(Short(&settings.id).to_string());
     let name = settings.name.clone().filter(|name| (1..=NAME_BYTES).contains(&name.len()));
-    let name = name.map_or_else(|| id.clone(), SharedString::from);
+    let typed =
+        || settings.type_name().map_or_else(|| id.clone(), |it| format!("{it}#{id}").into());
+    let name = name.map_or_else(typed, SharedString::from);
     [("group", id), ("name", name), ("network", node.network.clone())]
 }

@@ -28,6 +28,11 @@ impl Registry {
         topic
     }
 
+    /// Like [`topic`](Self::topic), for a singleton, whose state machine is not the program's choice.
+    pub(in crate::groups) fn singleton_topic(id: GroupId, _: &dyn Any) -> Topic {
+        Topic::new(Role::Member, id, "Singleton")
+    }
+
     /// Returns the type, name and key of each group that is not in a zone. It locks no state
     /// machine, so the event loop may call it.
     pub(crate) fn outlines(&self) -> Vec<Topic> {

@@ -1,9 +1,10 @@
 //! Builds a node's inspection report, and serves it to peers as an RPC function.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use mosaik_host::internal::{fs, process, simulation};
 use mosaik_proto::{
+    PeerId,
     inspect::{FUNCTION, LOCAL_FUNCTION, Report, Request, Topic},
     limits,
     reach::Way,
@@ -11,6 +12,7 @@ use mosaik_proto::{
 
 use super::settings::{Audience, Inspection};
 use crate::{
+    bootstrap::saved_members,
     datum::Cbor,
     eventual,
     functions::{Functions, Handler},
@@ -106,7 +108,24 @@ impl Reporter {
             report.topics.extend(filled.await?);
         }
         report.topics = self.with_disks(report.topics).await;
+        report.absent = self.absent_voters(&report.topics).await;
         Some(report)
+    }
+
+    /// Returns the saved names of missing voters, which a client that starts now cannot ask.
+    async fn absent_voters(&self, topics: &[Topic]) -> Vec<(PeerId, String)> {
+        let mut absent = BTreeSet::new();
+        for topic in topics {
+            let voters = topic.membership.iter().flat_map(|member| &member.voters).copied();
+            absent.extend(voters.filter(|voter| topic.partners.iter().all(|it| it.peer != *voter)));
+        }
+        absent.remove(&self.shared.me);
+        let Some(data_dir) = self.shared.data_dir.clone().filter(|_| !absent.is_empty()) else {
+            return Vec::new();
+        };
+        let read = move || saved_members::names(data_dir.dir());
+        let names = self.shared.background.run_and_wait(read).await;
+        names.into_iter().filter(|(peer, _)| absent.contains(peer)).collect()
     }
 
     /// Fills in the on-disk size of each group that is stored in the node's data directory.

@@ -75,7 +75,16 @@ impl Inspection {
         matches!(self.audience, Audience::Peers(_) | Audience::Ticket(_))
     }
 
+    /// INS-12: returns the name for the node's record, unless the operator has restricted inspection.
+    pub(crate) fn public_name(&self) -> Option<&str> {
+        let is_public = matches!(self.audience, Audience::Local(_) | Audience::Anybody);
+        self.name.as_deref().filter(|_| is_public)
+    }
+
     /// Sets the node's name in reports. The default is the name of the executable.
+    ///
+    /// With [`local`](Self::local) or [`anybody`](Self::anybody), every admitted peer learns this name,
+    /// so that `mosaik members` can show it.
     pub fn named(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
