@@ -40,6 +40,16 @@ pub(crate) fn cut(text: &str, columns: usize) -> String {
     text.chars().take_while(fits).chain(['…']).collect()
 }
 
+/// Like [`cut`], but keeps the end too, because that is where similar names differ.
+pub(crate) fn cut_middle(text: &str, columns: usize) -> String {
+    if width(text) <= columns {
+        return text.into();
+    }
+    let mut starts = text.char_indices().map(|(at, _)| at);
+    let end = starts.find(|at| width(&text[*at..]) <= columns / 2).map_or("", |at| &text[at..]);
+    cut(text, columns - width(end)) + end
+}
+
 /// Wraps `text` at a display width of `columns`, with a hanging indent.
 pub(crate) fn wrap(text: &str, columns: usize) -> Vec<String> {
     let indent = " ".repeat(text.len() - text.trim_start().len() + 2);
@@ -63,6 +73,7 @@ mod tests {
     #[test]
     fn text_is_measured_in_columns() {
         assert_eq!([cut("東京都庁", 6), cut("東京都", 6)], ["東京…", "東京都"]);
+        assert_eq!(cut_middle("orders-db-eu-west-1", 12), "order…west-1");
         assert_eq!(wrap(" one two three", 8), [" one two", "   three"]);
     }
 }

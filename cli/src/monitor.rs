@@ -6,6 +6,7 @@ mod clients;
 mod demo;
 mod poller;
 mod reports;
+mod retention;
 mod trend;
 
 #[cfg(feature = "sim")]

@@ -32,7 +32,8 @@ pub(crate) fn lines(columns: &[Column], rows: &[Vec<String>], room: usize) -> Ve
     let widths = widths(columns, rows, room);
     let line = |row: &Vec<String>| {
         let cells = widths.iter().map(|&(at, width)| {
-            let cell = format::cut(&row[at], width);
+            let is_name = at == 0 && columns.len() > 1;
+            let cell = if is_name { format::cut_middle } else { format::cut }(&row[at], width);
             let blanks = " ".repeat(width.saturating_sub(format::width(&cell)));
             if columns[at].digits.is_some() { blanks + &cell } else { cell + &blanks }
         });

@@ -15,7 +15,10 @@ use serde::Serialize;
 use crate::{
     connect, format, input,
     monitor::{Clients, State},
-    overview::{Kind, Node, Overview, Part, Problem, QueueSummary, TopicSummary},
+    overview::{
+        Content, ENABLE_INSPECTION, Node, Overview, Part, Problem, QueueSummary, TopicSummary,
+        Warning,
+    },
     process::{self, NO_ANSWER, Outcome},
 };
 
@@ -41,8 +44,11 @@ struct Answer<'a> {
     verdict: Verdict,
     summary: String,
     troubles: Vec<&'a Problem>,
+    warnings: Vec<&'a Problem>,
     subjects: Vec<&'a TopicSummary>,
-    /// The job queues of the subjects.
+    /// The collections and queues that match the name, or all of a subject that does.
+    contents: Vec<&'a Content>,
+    /// The job queues among them.
     queues: Vec<&'a QueueSummary>,
     /// The nodes that match the name, if no topic does.
     nodes: Vec<&'a Node>,
@@ -102,100 +108,155 @@ fn one_node<'a>(overview: &'a Overview, text: &str) -> Result<&'a Node, String> 
 
 impl<'a> Answer<'a> {
     fn of(overview: &'a Overview, name: &str, from: Option<&Node>) -> Self {
-        let all = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
-        let has_queue = |subject: &TopicSummary| {
-            overview.queues.iter().any(|it| it.jobs.name == name && it.belongs_to(subject))
-        };
-        let subjects: Vec<_> = all.filter(|it| it.matches_name(name) || has_queue(it)).collect();
-        let queues = overview.queues.iter();
-        let queues =
-            queues.filter(|it| subjects.iter().any(|topic| it.belongs_to(topic))).collect();
+        let named = Vec::from_iter(overview.named_topics().filter(|it| it.matches_name(name)));
+        let is_asked =
+            |it: &&Content| it.matches_name(name) || named.iter().any(|topic| it.belongs_to(topic));
+        let contents = Vec::from_iter(overview.contents.iter().filter(is_asked));
+        let subjects = Vec::from_iter(overview.named_topics().filter(|topic| {
+            topic.matches_name(name) || contents.iter().any(|it| it.belongs_to(topic))
+        }));
+        let queues = overview.queues.iter().filter(|queue| {
+            let label = queue.label();
+            contents.iter().any(|it| {
+                (it.subject, &it.network, &it.label) == (queue.id, &queue.network, &label)
+            })
+        });
         let nodes =
             overview.nodes.iter().filter(|node| subjects.is_empty() && node.matches_name(name));
-        let nodes: Vec<_> = nodes.collect();
-        let asked = |peer: &PeerId| from.is_none_or(|from| from.id == *peer);
-        let parts = || subjects.iter().flat_map(|subject| &subject.parts);
-        let mut concerned: BTreeSet<_> = parts().map(|part| part.id).collect();
-        concerned.extend(nodes.iter().map(|node| node.id));
-        concerned
-            .extend(overview.nodes.iter().filter(|it| offers(&it.entry, name)).map(|it| it.id));
-        let parts: Vec<_> = parts().filter(|part| asked(&part.id)).collect();
-        let works =
-            parts.iter().any(|part| part.works()) || nodes.iter().any(|it| it.state == State::Up);
-        let is_group = !subjects.is_empty() && subjects.iter().all(|it| it.group.is_some());
-        let troubles = overview.troubles.iter().filter(|trouble| {
-            let touches = trouble.nodes.iter().any(|peer| concerned.contains(peer));
-            // If nothing works, any refused node could be the missing peer.
-            let belongs = match trouble.subject {
-                Some(_) if nodes.is_empty() => subjects.iter().any(|subject| subject.has(trouble)),
-                Some(_) => touches,
-                // A group reports the voters that it misses, and does not need other members.
-                None if works && is_group && trouble.cause == Cause::Silent => false,
-                None => touches || !works,
-            };
-            let of_one_node = trouble.subject.is_none() && trouble.nodes.len() == 1;
-            belongs && (trouble.nodes.iter().any(asked) || of_one_node && !works)
-        });
-        let troubles: Vec<_> = troubles.collect();
-        let name = &format::clean(name);
-        let (verdict, mut summary) = match (works, format::count(troubles.len(), "problem")) {
-            (true, _) if troubles.is_empty() => (Verdict::Works, format!("`{name}` works.")),
-            (true, count) => (Verdict::Trouble, format!("`{name}` has {count}.")),
-            _ if parts.is_empty() => {
-                absent(overview, name, from.or_else(|| nodes.first().copied()))
-            }
-            _ if troubles.is_empty() => (Verdict::Trouble, idle(name, &subjects, &parts)),
-            _ => (Verdict::Trouble, format!("`{name}` does not work.")),
+        let mut answer = Self {
+            verdict: Verdict::Unknown,
+            summary: String::new(),
+            troubles: Vec::new(),
+            warnings: Vec::new(),
+            queues: queues.collect(),
+            nodes: nodes.collect(),
+            subjects,
+            contents,
         };
-        let is_offered = subjects.iter().any(|it| it.providers > 0) || !nodes.is_empty();
-        if let Some(near) = near_name(overview, name).filter(|_| !is_offered) {
-            summary = format!("{summary} Did you mean `{near}`?");
+        let from_id = from.map(|node| node.id);
+        (answer.troubles, answer.warnings) = answer
+            .findings(overview, name, from_id)
+            .into_iter()
+            .partition(|it| it.warning.is_none());
+        let name = &format::clean(name);
+        (answer.verdict, answer.summary) = answer.judge(overview, name, from);
+        if let Some(near) = overview.near_name(name).filter(|_| answer.nodes.is_empty()) {
+            answer.summary = format!("{} Did you mean `{near}`?", answer.summary);
         }
         let tagged = overview.nodes.iter().filter(|it| it.entry.has_tag(name.as_str()));
         let tagged = Vec::from_iter(tagged.map(|node| &node.name));
-        if subjects.is_empty() && nodes.is_empty() && !tagged.is_empty() {
-            summary = format!("{summary} It is a tag of {}.", format::list(tagged));
+        if answer.subjects.is_empty() && answer.nodes.is_empty() && !tagged.is_empty() {
+            answer.summary = format!("{} It is a tag of {}.", answer.summary, format::list(tagged));
         }
-        Self { verdict, summary, troubles, subjects, queues, nodes }
+        answer
+    }
+
+    /// Returns the roles in the subjects: of all nodes, or only of `from`.
+    fn parts(&self, from: Option<PeerId>) -> impl Iterator<Item = (&TopicSummary, &Part)> {
+        let all = self.subjects.iter().flat_map(|it| it.parts.iter().map(move |part| (*it, part)));
+        all.filter(move |(_, part)| from.is_none_or(|from| from == part.id))
+    }
+
+    fn works(&self, from: Option<PeerId>) -> bool {
+        self.parts(from).any(|(topic, part)| part.works() || part.live && topic.is_created_topic())
+            || self.nodes.iter().any(|node| node.state == State::Up)
+    }
+
+    /// Selects the problems and warnings of `top` that concern the name.
+    fn findings(
+        &self,
+        overview: &'a Overview,
+        name: &str,
+        from: Option<PeerId>,
+    ) -> Vec<&'a Problem> {
+        let mut concerned: BTreeSet<_> = self.parts(None).map(|(_, part)| part.id).collect();
+        concerned.extend(self.subjects.iter().flat_map(|it| &it.group).flat_map(|it| &it.missing));
+        concerned.extend(self.nodes.iter().map(|node| node.id));
+        concerned
+            .extend(overview.nodes.iter().filter(|it| offers(&it.entry, name)).map(|it| it.id));
+        let of_nodes = self.nodes.iter().map(|node| &node.network);
+        let networks =
+            BTreeSet::from_iter(self.subjects.iter().map(|it| &it.network).chain(of_nodes));
+        let works = self.works(from);
+        let is_group =
+            !self.subjects.is_empty() && self.subjects.iter().all(|it| it.group.is_some());
+        let findings = overview.findings().filter(|trouble| {
+            let is_concerned = |peer: &PeerId| concerned.contains(peer);
+            let touches = trouble.nodes.iter().any(is_concerned);
+            let belongs = match trouble.subject {
+                _ if !networks.is_empty() && !networks.contains(&trouble.network) => false,
+                _ if !self.nodes.is_empty() && trouble.warning.is_some() => false,
+                Some(_) if !self.nodes.is_empty() => touches,
+                Some(_) if trouble.content.is_some() => {
+                    self.contents.iter().any(|it| it.has(trouble))
+                }
+                Some(_) => self.subjects.iter().any(|subject| subject.has(trouble)),
+                // If nothing works, any refused node could be the missing peer.
+                None if !works => true,
+                None if trouble.warning.is_some() => false,
+                // A group reports the voters that it misses, and does not need other members.
+                None if is_group && trouble.cause == Cause::Silent => false,
+                // An outdated node is part of the network, and cannot say what it has.
+                None if !self.nodes.is_empty() || trouble.cause == Cause::Version => touches,
+                // What works does not need a process that has never used it.
+                None => trouble.nodes.iter().all(is_concerned),
+            };
+            let of_one_node = trouble.subject.is_none() && trouble.nodes.len() == 1;
+            let is_asked = from.is_none_or(|from| trouble.nodes.contains(&from));
+            belongs && (is_asked || of_one_node && !works)
+        });
+        findings.collect()
+    }
+
+    fn judge(&self, overview: &Overview, name: &str, from: Option<&Node>) -> (Verdict, String) {
+        let from_id = from.map(|node| node.id);
+        let works = self.works(from_id);
+        let reasons =
+            self.warnings.iter().filter_map(|it| Some((it, it.warning.and_then(Warning::reason)?)));
+        let reasons = Vec::from_iter(reasons);
+        let is_store = self.subjects.iter().any(|it| it.form == "store" && it.matches_name(name));
+        let summary = match reasons[..] {
+            _ if !works && self.parts(from_id).next().is_none() => {
+                return absent(overview, name, from.or_else(|| self.nodes.first().copied()));
+            }
+            _ if !self.troubles.is_empty() && works => {
+                format!("has {}", format::count(self.troubles.len(), "problem"))
+            }
+            _ if !self.troubles.is_empty() => "does not work".into(),
+            [(first, reason), ..] if !is_store || first.content.is_none() => {
+                format!("does not work: {reason}")
+            }
+            [_, ..] => format!("has {}", format::count(reasons.len(), "warning")),
+            [] if works => return (Verdict::Works, format!("`{name}` works.")),
+            [] if self.parts(from_id).any(|(_, part)| part.member.is_some()) => {
+                "does not work: the group is not online yet".into()
+            }
+            [] => "does not work: its nodes are not connected".into(),
+        };
+        (Verdict::Trouble, format!("`{name}` {summary}."))
     }
 
     fn describe(&self, overview: &Overview, name: &str, from: Option<PeerId>) -> Vec<String> {
         let mut head = vec![self.summary.clone()];
-        for store in &self.subjects {
-            head.extend(store.collections_named(name).map(|it| {
-                let name = it.name.as_deref().unwrap_or("A collection");
-                format!("{name} is a {} in the store {}.", it.type_name, store.name)
-            }));
-        }
+        let named = self.contents.iter().filter(|it| it.matches_name(name));
+        head.extend(named.filter_map(|it| it.describe()));
         let mut paragraphs = vec![head];
-        paragraphs.extend(self.troubles.iter().map(|trouble| trouble.describe().to_vec()));
-        paragraphs.extend(self.subjects.iter().map(|subject| overview.describe(subject, from)));
+        let findings = self.troubles.iter().chain(&self.warnings);
+        paragraphs.extend(findings.map(|trouble| trouble.describe().to_vec()));
+        for subject in &self.subjects {
+            let queues = self.queues.iter().filter(|queue| queue.belongs_to(subject));
+            let mut lines = subject.describe(from);
+            lines.extend(queues.map(|queue| queue.describe()));
+            paragraphs.push(lines);
+        }
         paragraphs.extend(self.nodes.iter().map(|node| node.describe(&overview.nodes)));
         paragraphs.join(&String::new())
     }
 }
 
-/// Explains why there is no traffic although no problem was found.
-fn idle(name: &str, subjects: &[&TopicSummary], parts: &[&Part]) -> String {
-    let why = match subjects.first() {
-        Some(TopicSummary { kind: Kind::Stream, providers: 0, .. }) => "it has no producer",
-        Some(TopicSummary { kind: Kind::Stream, users: 0, .. }) => "it has no consumer",
-        Some(TopicSummary { kind: Kind::Function, providers: 0, .. }) => "it has no handler",
-        Some(stream) if stream.is_only_own() => {
-            "its only producer and consumer are on one node; build the consumer with \
-             `with_own(true)` to connect them"
-        }
-        _ if parts.iter().any(|part| part.member.is_some()) => "the group is not online yet",
-        _ => "its nodes are not connected",
-    };
-    format!("`{name}` does not work: {why}.")
-}
-
 /// Explains why no report mentions the name: it does not exist, or inspection is disabled.
 fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, String) {
-    const ALLOW: &str = "Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody. \
-                         A node without a setting reports to its own user on its host.";
-    let hidden = |node: &&Node| node.state.is_present() && node.state != State::Up;
+    let hidden = |node: &&Node| node.state.is_present() && !node.state.is_reported();
     let mute: Vec<_> = overview.nodes.iter().filter(hidden).collect();
     let offering: Vec<_> =
         mute.iter().filter(|it| offers(&it.entry, name)).map(|it| &it.name).collect();
@@ -213,7 +274,7 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
         Some(node) => (
             Verdict::Unknown,
             format!(
-                "No report from {}: inspection is disabled for this client. {ALLOW}",
+                "No report from {}: inspection is disabled for this client. {ENABLE_INSPECTION}",
                 node.name
             ),
         ),
@@ -222,14 +283,17 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
             (
                 Verdict::Unknown,
                 format!(
-                    "`{name}` is offered by {nodes}, where inspection is disabled for this client. {ALLOW}"
+                    "`{name}` is offered by {nodes}, where inspection is disabled for this client. {ENABLE_INSPECTION}"
                 ),
             )
         }
         None if !mute.is_empty() => {
             let nodes = format::list(mute.iter().map(|node| &node.name));
             let why = format!("inspection is disabled for this client on {nodes}");
-            (Verdict::Unknown, format!("No report mentions `{name}`, but {why}. {ALLOW}"))
+            (
+                Verdict::Unknown,
+                format!("No report mentions `{name}`, but {why}. {ENABLE_INSPECTION}"),
+            )
         }
         None => {
             let nodes = format::count(overview.nodes.len(), "node");
@@ -246,25 +310,10 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
     }
 }
 
-/// Returns the name of a topic or collection that some node provides, if `typed` may be a typo for it.
-fn near_name<'a>(overview: &'a Overview, typed: &str) -> Option<&'a String> {
-    let all = Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind));
-    let names = all.filter(|topic| topic.providers > 0).flat_map(|topic| {
-        topic.collections.iter().filter_map(|it| it.name.as_ref()).chain([&topic.name])
-    });
-    let edits =
-        |name: &String| strsim::damerau_levenshtein(&typed.to_lowercase(), &name.to_lowercase());
-    let near = names.filter(|name| *name != typed && edits(name) <= (name.len() / 4).min(2));
-    near.min_by_key(|name| edits(name))
-}
-
 /// Returns the names of all topics and collections. Those that resemble `wanted` come first.
 fn known_names<'a>(overview: &'a Overview, wanted: &str) -> Vec<&'a String> {
-    let mut names = BTreeSet::new();
-    for topic in Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind)) {
-        names.insert(&topic.name);
-        names.extend(topic.collections.iter().filter_map(|it| it.name.as_ref()));
-    }
+    let topics = overview.named_topics().map(|topic| &topic.name);
+    let names = BTreeSet::from_iter(topics.chain(overview.contents.iter().map(|it| &it.name)));
     let wanted = wanted.to_lowercase();
     let mut names = Vec::from_iter(names);
     names.sort_by_cached_key(|name| {

@@ -32,3 +32,4 @@ mod retiring;
 mod runbook;
 mod secrets;
 mod usage;
+mod verdicts;

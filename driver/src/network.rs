@@ -200,6 +200,13 @@ impl Network {
         self.reporter.report(Request::FULL).await
     }
 
+    /// Returns true if a peer has announced its shutdown, and has not returned.
+    #[doc(hidden)]
+    pub async fn has_left(&self, peer: PeerId) -> bool {
+        let asked = self.shared.query(move |node, _| node.catalog().tombstone(&peer).is_some());
+        asked.await == Some(true)
+    }
+
     /// Shuts the node down gracefully.
     ///
     /// Resolves when calls in flight have finished, accepted items have been delivered, peers have

@@ -17,11 +17,12 @@ export function topic(kind, name, ends, more = {}) {
   const voters = ends.member ?? ends.replica ?? [];
   const member = voters.length || ends.eventual ? { term: 1, voters: voters.map(idOf) } : undefined;
   const parts = Object.entries(ends).flatMap(([role, names]) =>
-    names.map((node) => ({ node, id: idOf(node), role, live: true, rate: 5, backlog: 0, partners: [], member })),
+    names.map((node) => ({ node, id: idOf(node), role, live: true, state: "up", rate: 5, backlog: 0, partners: [], member })),
   );
   return {
     ...{ kind, network: "shop", name, id: idOf(name), type: name, state: "ok", trouble: null, rate: 1234 },
     ...{ bytes_per_second: null, lag: 0, failed: 0, parts, unreported: [], leader: voters[0], term: 1, missing: [] },
+    ...{ form: kind, voter_names: Object.fromEntries(voters.map((voter) => [idOf(voter), voter])) },
     ...more,
   };
 }
@@ -31,7 +32,7 @@ export function state(nodes, topics, more = {}) {
   return {
     networks: [...new Set(nodes.map((it) => it.network))],
     ...{ nodes, streams: of("stream"), calls: of("function"), groups: of("group"), collections: of("collection") },
-    ...{ troubles: [], titles: [], queues: [], states: {}, events: [], note: null },
+    ...{ troubles: [], warnings: [], contents: [], states: {}, events: [], note: null },
     ...more,
   };
 }
@@ -64,11 +65,16 @@ export function tangle() {
     topic("collection", "carts", { eventual: api }),
   ];
   const problem = { cause: "rule", network: "shop", subject: idOf(HOSTILE), nodes: [idOf(HOSTILE)] };
-  const queue = { network: "shop", id: idOf("mails"), name: "", backlog: 7, unacknowledged: 0, workers: 0 };
+  const jobs = { backlog: 7, unacknowledged: 0, oldest_ms: 9000, workers: 0, dead_letters: 0 };
+  const content = (name, kind, more) => ({
+    ...{ network: "shop", subject: idOf("mails"), id: idOf(kind + name), name, kind, label: `${kind} ${name}` },
+    ...{ type: name, entries: 123_456, bytes: 987_654_321, rate: 1234, state: "ok", trouble: null, jobs: null },
+    ...more,
+  });
+  const advice = "Compare the `require` predicate.";
   return state(nodes, topics, {
-    troubles: [{ ...problem, text: `${HOSTILE} ${long}`, advice: "Compare the `require` predicate." }],
-    titles: ["requirement not met"],
-    queues: [{ ...queue, dead_letters: 0 }],
+    troubles: [{ ...problem, title: "requirement not met", text: `${HOSTILE} ${long}`, advice }],
+    contents: [content(HOSTILE, "queue", { jobs }), content(`${long}1`, "priority-queue"), content(`${long}2`, "map")],
     events: [{ number: 1, time_ms: 0, tone: "good", text: `${HOSTILE} joined` }],
   });
 }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
 
+import { Cluster } from "./cluster.js";
 import { HOSTILE, node, state, tangle, topic } from "./networks.js";
 import { eventually, Site, TIME_FACTOR } from "./site.js";
 
@@ -151,6 +152,101 @@ test("the map follows real nodes through the death of their leader", async () =>
   for (const child of [top, json, ...members.values()]) child.kill("SIGKILL");
 });
 
+/** Returns the events of a page, oldest first. */
+const events = async (page) => (await page.locator("#events li > :last-child").allTextContents()).reverse();
+const health = (page, text) => page.locator("#health").getByText(text).waitFor();
+const nodeIs = (page, name, text) => page.locator("#map .node", { hasText: name }).getByText(text).waitFor();
+
+test("a store shows what it holds under the names of its user", async () => {
+  const cluster = await Cluster.start(site, "shop", ["orders-db-eu-west-1", "orders-db-eu-west-2", "orders-db-eu-west-3"]);
+  const created = [["map", "stock"], ["queue", "mails"], ["queue", "bills"], ["topic", "news"]];
+  for (const words of created) await cluster.run("create", ...words);
+  for (const words of [["put", "stock", "pears", "1"], ["push", "mails", "1"], ["push", "mails", "2"]]) {
+    await cluster.run(...words);
+  }
+  await cluster.run("pause", "bills");
+  const top = await site.top();
+  const page = await site.open(top.url);
+  const row = (name) => page.locator("#map .content", { hasText: name });
+  await row("stock").getByText("1 entry").waitFor();
+  await row("bills").getByText("paused").waitFor();
+  await row("mails").getByText("no worker").waitFor();
+  assert.match(await row("stock").textContent(), /^stockmap1 entry\d+B/);
+  assert.match(await row("mails").textContent(), /2 waiting/);
+  await page.locator("#map .topic", { hasText: "store of 3 collections" }).getByText("3/3 voters").waitFor();
+  await page.locator("#map .topic.good", { hasText: "news" }).waitFor();
+  await health(page, "2 warnings");
+  await page.locator("#problems .advice", { hasText: "mosaik resume bills" }).waitFor();
+  const isCut = (all) => all.some((it) => it.scrollWidth > it.clientWidth);
+  assert.ok(!(await page.$$eval(".node .name > :last-child", isCut)), "names end differently");
+  await assertNoCollisions(page);
+
+  await row("mails").click();
+  await page.reload();
+  await page.locator("#details .plot", { hasText: "waiting" }).getByText("peak 2").waitFor();
+  assert.doesNotMatch(await page.locator("body").textContent(), /_names|mosaik\.json/);
+
+  // Another project has a store of the same name, and stops cleanly.
+  const blog = await Cluster.start(site, "blog", ["blogger"]);
+  await page.keyboard.press("Escape");
+  await nodeIs(page, "blogger", "up");
+  await blog.stop("blogger", "SIGTERM");
+  await nodeIs(page, "blogger", "left");
+  await page.locator("#problems .warning", { hasText: "blogger shut down" }).waitFor();
+  assert.equal(await page.locator("#problems .problem").count(), 0);
+  assert.doesNotMatch(String(await events(page)), /wrong network|timed out/);
+  await page.close();
+  for (const running of [top, cluster]) running.kill("SIGKILL");
+});
+
+test("CLI-12: the map follows a rolling restart, a crash and the loss of all members", async () => {
+  const names = ["db-a", "db-b", "db-c"];
+  const cluster = await Cluster.start(site, "depot", names);
+  await cluster.run("create", "map", "stock");
+  const top = await site.top("-n", "depot");
+  const page = await site.open(top.url);
+  const isWhole = async () => {
+    await page.getByText("3/3 voters").waitFor();
+    await health(page, "No problems");
+  };
+  await isWhole();
+  for (const name of names) {
+    await cluster.stop(name, "SIGTERM");
+    await nodeIs(page, name, "left");
+    await health(page, "1 warning");
+    cluster.serve(name);
+    await isWhole();
+  }
+  const restarts = await events(page);
+  for (const name of names) assert.ok(restarts.includes(`${name} came back`), String(restarts));
+  assert.doesNotMatch(String(restarts), /timed out|voter missing/);
+
+  await cluster.stop("db-c", "SIGKILL");
+  await page.locator("#events").getByText("db-c timed out").waitFor();
+  cluster.serve("db-c");
+  await isWhole();
+  const since = async (text) => (await events(page)).slice((await events(page)).lastIndexOf(text) + 1);
+  await eventually(async () => String(await since("db-c timed out")).includes("ended: "));
+  assert.equal((await since("db-c timed out")).find((it) => it.startsWith("db-c")), "db-c came back");
+
+  await Promise.all(["db-a", "db-b"].map((name) => cluster.stop(name, "SIGKILL")));
+  await page.locator("#problems").getByText("1 of 3 voters reachable").waitFor();
+  await cluster.stop("db-c", "SIGKILL");
+  // A node that nobody misses is forgotten 30 s after it has timed out.
+  await page.locator("#problems").getByText(/db-c has not responded for (5\ds|\d[.\d]*min)/).waitFor();
+  await page.locator("#problems .problem", { hasText: "0 of 3 voters reachable" }).waitFor();
+  for (const name of names) await nodeIs(page, name, "lost");
+  await page.locator("#map .content", { hasText: "stock" }).waitFor();
+  const outage = (await events(page)).findLastIndex((it) => it.startsWith("no quorum"));
+  assert.doesNotMatch(String((await events(page)).slice(outage)), /ended/);
+
+  names.forEach((name) => cluster.serve(name));
+  await isWhole();
+  await eventually(async () => String((await events(page)).slice(outage)).includes("ended: "));
+  await page.close();
+  for (const running of [top, cluster]) running.kill("SIGKILL");
+});
+
 test("a large role folds, and the keyboard reaches its nodes", async () => {
   const top = await site.top("--demo", "--nodes", "200");
   const page = await site.open(top.url, { colorScheme: "dark" });
@@ -179,7 +275,7 @@ test("a large role folds, and the keyboard reaches its nodes", async () => {
 test("names stay text, and nothing overlaps in a tangled network", async () => {
   const { page, close } = await withStates(tangle());
   await assertNoCollisions(page);
-  for (const kind of ["heading", "node", "topic"]) {
+  for (const kind of ["heading", "node", "topic", "content"]) {
     await page.locator(`#map .${kind}`, { hasText: HOSTILE }).click();
     assert.equal(await page.locator("#details h3").textContent(), HOSTILE);
     assert.deepEqual(await page.evaluate(collisions), []);
@@ -218,10 +314,12 @@ test("CLI-10: neither figures nor a failover move a node or a box", async () => 
 test("CLI-10: a role shows all its tags, and a stream without a producer is a warning", async () => {
   const nodes = [node("a", ["worker", "eu", "", "#0fcf94"]), node("b", ["eu", "worker"]), node("c", ["api"])];
   const lonely = topic("stream", "Order", { consumer: ["a"] }, { state: "no producer" });
-  const { page, close } = await withStates(state(nodes, [lonely]));
+  const warning = { cause: "nobody", title: "no producer", network: "shop", subject: lonely.id, nodes: [] };
+  const warnings = [{ ...warning, text: "stream Order", advice: "Start one." }];
+  const { page, close } = await withStates(state(nodes, [lonely], { warnings }));
   assert.deepEqual(await roles(page), { "eu, worker": ["a", "b"], api: ["c"] });
   assert.equal(await page.locator("#health").textContent(), "◆1 warning");
-  assert.equal(await page.locator("#problems .warning").textContent(), "◆no producerOrder");
+  assert.equal(await page.locator("#problems .warning").textContent(), "◆no producerstream OrderStart one.");
   await assertNoCollisions(page);
   await close();
 });
@@ -230,8 +328,8 @@ test("a stuck consumer is told from the producers that it blocks", async () => {
   const nodes = ["sensor", "archive", "gateway"].map((name) => node(name));
   const stream = topic("stream", "Reading", { producer: ["sensor"], consumer: ["archive", "gateway"] });
   const problem = { cause: "stuck_consumer", network: "shop", subject: stream.id, text: "", advice: "" };
-  const troubles = [{ ...problem, nodes: [nodes[0].id, nodes[1].id] }];
-  const { page, close } = await withStates(state(nodes, [stream], { troubles, titles: ["stuck consumer"] }));
+  const troubles = [{ ...problem, title: "stuck consumer", nodes: [nodes[0].id, nodes[1].id] }];
+  const { page, close } = await withStates(state(nodes, [stream], { troubles }));
   const shown = await page.locator(".node").allTextContents();
   assert.deepEqual(shown, ["sensor◆blocked", "archive▲stuck consumer", "gateway●up"]);
   await close();

@@ -30,7 +30,7 @@ try {
     const variables = { MOSAIK_NAME: name, MOSAIK_TAG: tags, MOSAIK_DATA_DIR: name };
     nodes.set(name, site.start(join(programs, "demo"), ["node"], variables));
   }
-  const page = await site.open((await site.top()).url, { viewport: { width: 1080, height: 770 } });
+  const page = await site.open((await site.top()).url, { viewport: { width: 1080, height: 796 } });
   await page.getByText("3/3 voters").waitFor();
   const leader = await page.locator(".voter.leads .name").textContent();
   nodes.get(leader).kill("SIGKILL");

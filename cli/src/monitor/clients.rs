@@ -19,7 +19,10 @@ use mosaik::{
 };
 use tokio::runtime::Handle;
 
-use super::{poller::Poller, reports::NetworkReports};
+use super::{
+    poller::Poller,
+    reports::{NetworkReports, NodeRecord},
+};
 use crate::{
     connect::{Identity, Options, Stay},
     input,
@@ -31,7 +34,7 @@ const MAX_NETWORKS: usize = 32;
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of unknown local nodes dialed per network and scan. Gossip reveals the rest.
 const MAX_DIALS: usize = 8;
-/// The delay before redialing a local node that is still not in the catalog.
+/// The delay before redialing a local node that has never been reached, and may refuse this client.
 const REDIAL: Duration = Duration::from_secs(10);
 /// The minimum time to monitor a network before diagnosing it.
 const MIN_OBSERVATION: Duration = Duration::from_millis(1_500);
@@ -119,8 +122,13 @@ impl Clients {
             networks.entry(network).or_default().push(node);
         }
         let all = self.options.network.is_empty();
+        let has_room = self.pollers.len() < MAX_NETWORKS;
         self.pollers.retain(|network, poller| {
-            let stays = !all || networks.contains_key(network) || !poller.survey().nodes.is_empty();
+            // A network that is down keeps its problems, unless a running one needs its place.
+            let is_listed = |node: &NodeRecord| has_room || node.gone.is_none();
+            let stays = !all
+                || networks.contains_key(network)
+                || poller.survey().nodes.values().any(is_listed);
             if !stays {
                 self.runtime.spawn(poller.network.shutdown());
             }
@@ -133,9 +141,10 @@ impl Clients {
             }
             let Some(poller) = self.pollers.get(&network) else { continue };
             let discovery = poller.network.discovery();
-            let catalog = discovery.catalog();
-            nodes.retain(|node| {
-                catalog.get(&node.id).is_none() && !self.dialled.contains_key(&(network, node.id))
+            // A known node that does not respond may have restarted at another address.
+            nodes.retain(|node| match poller.state(&node.id) {
+                Some(state) => !state.is_present(),
+                None => !self.dialled.contains_key(&(network, node.id)),
             });
             for node in nodes.into_iter().take(MAX_DIALS) {
                 self.dialled.insert((network, node.id), Instant::now());

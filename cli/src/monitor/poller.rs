@@ -12,6 +12,7 @@ use std::{
 
 use mosaik::{
     Cbor, CloseCode, Digest, PeerId,
+    discovery::Catalog,
     driver::Network,
     functions::{Caller, caller::CallError},
     futures::{StreamExt, stream::FuturesUnordered},
@@ -20,7 +21,10 @@ use mosaik::{
 };
 use mosaik_proto::internal::sorted::sort;
 
-use super::reports::{NetworkReports, NodeRecord};
+use super::{
+    reports::{NetworkReports, NodeRecord, Run, State},
+    retention,
+};
 
 /// The interval between requests to a node, and between checks of the catalog.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -80,14 +84,24 @@ impl Poller {
         self.lock().keys = Arc::new(keys);
     }
 
+    /// Returns the state of a node, if it is listed.
+    pub(super) fn state(&self, peer: &PeerId) -> Option<State> {
+        let mut survey = self.lock();
+        survey.now = self.now();
+        survey.nodes.get(peer).map(|node| survey.state(peer, node))
+    }
+
     /// Polls nodes until the client's own node shuts down.
     pub(super) async fn run(self: Arc<Self>) {
         let (mut schedule, mut asking) = (Schedule::default(), FuturesUnordered::new());
         while let Some(own) = self.network.inspect().await {
+            let catalog = self.network.discovery().catalog();
+            let left = self.announced_departures(&catalog).await;
             let pause = {
                 let mut survey = self.lock();
                 survey.own = Arc::new(own);
-                survey.update(&self.network.discovery().catalog(), self.now());
+                survey.update(&catalog, &left, self.now());
+                retention::forget_gone(&mut survey.nodes, self.now());
                 let next = schedule.next(&survey, self.now());
                 asking.extend(next.into_iter().map(|(peer, stay)| self.visit(peer, stay)));
                 if survey.nodes.is_empty() { POLL_INTERVAL / 5 } else { POLL_INTERVAL }
@@ -103,34 +117,55 @@ impl Poller {
         }
     }
 
+    /// Returns the nodes that are no longer in the catalog because they have shut down.
+    async fn announced_departures(&self, catalog: &Catalog) -> Vec<PeerId> {
+        let is_open =
+            |(peer, node): &(&PeerId, &NodeRecord)| !node.has_left && catalog.get(peer).is_none();
+        let absent = Vec::from_iter(self.lock().nodes.iter().filter(is_open).map(|(it, _)| *it));
+        let mut left = Vec::new();
+        for peer in absent {
+            left.extend(self.network.has_left(peer).await.then_some(peer));
+        }
+        left
+    }
+
     /// Polls a node until its rates are known or, if `stay` is set, until it leaves.
     async fn visit(&self, peer: PeerId, stay: bool) -> PeerId {
         let mut caller = None;
         let mut refused_until = Instant::ZERO;
         for round in 0_usize.. {
-            let seen = self.with(&peer, |node| {
-                (node.gives_reports(), node.key, node.topics.len(), node.is_known())
-            });
-            let Some((open, key, topics, known)) = seen else { break };
+            let Some(node) = self.with(&peer, |node| node.clone()) else { break };
             // A node that restarts has a new key, or another setting.
-            caller.take_if(|(known_key, _)| *known_key != key);
-            let (_, reports) = caller.get_or_insert_with(|| (key, self.caller(peer, key)));
-            let every = 1 + topics / TOPICS_PER_POLL;
-            let full = !known || round.is_multiple_of(every);
+            if caller.take_if(|(run, _)| *run != node.run()).is_some() {
+                refused_until = Instant::ZERO;
+            }
+            let (run, reports) =
+                caller.get_or_insert_with(|| (node.run(), self.caller(peer, node.key)));
+            let is_new = round == 0 || node.is_outdated;
+            let every = 1 + node.topics.len() / TOPICS_PER_POLL;
+            let full = is_new || !node.is_known() || round.is_multiple_of(every);
             let mut request = if full { Request::FULL } else { Request::BRIEF };
-            request.key = key;
-            let asks = open && refused_until <= self.now();
+            request.key = node.key;
             let asked = self.now();
-            self.with(&peer, |node| {
-                let slow = round == 0 || asks && (node.refusal.is_some() || full && every > 1);
-                let timeout = if slow { SLOW_RESPONSE_TIMEOUT } else { RESPONSE_TIMEOUT };
-                node.due.get_or_insert_with(|| asked + timeout + 2 * node.rtt.unwrap_or_default());
-            });
-            if !asks {
-                self.ping(peer).await;
-            } else if let Err(refusal) = self.request_report(reports, peer, request).await {
-                refused_until = self.now() + REFUSED_RETRY_DELAY;
-                self.answered(&peer, |node| node.close(Some(refusal)));
+            let asks = node.gives_reports() && !node.is_stopping && refused_until <= asked;
+            let slow = is_new || asks && (node.refusal.is_some() || full && every > 1);
+            let timeout = if slow { SLOW_RESPONSE_TIMEOUT } else { RESPONSE_TIMEOUT };
+            let due = asked + timeout + 2 * node.rtt.unwrap_or_default();
+            // The copy shares the topics, which a new report would otherwise have to clone.
+            drop(node);
+            self.with(&peer, |node| *node.due.get_or_insert(due));
+            let ask = async {
+                if !asks {
+                    self.ping(peer).await;
+                } else if let Err(refusal) = self.request_report(reports, peer, request).await {
+                    refused_until = self.now() + REFUSED_RETRY_DELAY;
+                    self.answered(&peer, |node| node.close(Some(refusal)));
+                }
+            };
+            tokio::select! {
+                biased;
+                () = ask => {}
+                () = self.end_of_run(&peer, *run) => {}
             }
             let more = |node: &mut NodeRecord| {
                 stay || node.report.is_some() && node.due.is_none() && !node.is_known()
@@ -142,6 +177,13 @@ impl Poller {
             }
         }
         peer
+    }
+
+    /// Resolves when a node is gone or has restarted, so that it will not answer an earlier request.
+    async fn end_of_run(&self, peer: &PeerId, run: Run) {
+        while self.network.local().sleep(POLL_INTERVAL / 2).await
+            && self.with(peer, |node| node.run()) == Some(run)
+        {}
     }
 
     /// Returns a caller that reaches only `peer`, so that no other node sees its key.
@@ -173,7 +215,11 @@ impl Poller {
                 Ok(())
             }
             Err(CallError::Rejected(why)) => match why.error_code {
-                CloseCode::FUNCTION_NOT_FOUND => Ok(()),
+                CloseCode::FUNCTION_NOT_FOUND | CloseCode::FUNCTION_STOPPED => Ok(()),
+                CloseCode::FUNCTION_DRAINING => {
+                    self.answered(&peer, |node| node.is_stopping = true);
+                    Ok(())
+                }
                 CloseCode::FUNCTION_NOT_ALLOWED => {
                     Err("this client is not allowed to inspect the node".into())
                 }
@@ -194,9 +240,12 @@ impl Poller {
             return;
         }
         let link = self.lock().own.links.iter().find(|link| link.peer == peer).copied();
+        let now = self.now();
         self.answered(&peer, |node| {
             node.clock_ms = link.and_then(|link| link.clock_ms);
-            if !node.gives_reports() {
+            // The key of a node that has just restarted may not have been read yet.
+            let awaits_key = node.returned.is_some_and(|at| now < at + SLOW_RESPONSE_TIMEOUT);
+            if !(node.gives_reports() || node.is_stopping || awaits_key) {
                 node.close(None);
             }
         });

@@ -13,15 +13,14 @@ use serde::Serialize;
 use super::trend::{MIN_PROBLEM_MS, Trend};
 use crate::format;
 
-/// How long a node that left is still listed.
-const LEFT_RETENTION: Duration = Duration::from_secs(5);
-/// How long a node that timed out is still listed.
-const LOST_RETENTION: Duration = Duration::from_secs(30);
 /// The maximum display width of a node's name.
-const NAME_COLUMNS: usize = 64;
+const NAME_COLUMNS: usize = 128;
 
 /// A node's streams, functions and groups, indexed by role, id and instance.
 type Topics = BTreeMap<(Role, Digest, u64), (Topic, Trend)>;
+
+/// Identifies one process of a node: its start, and its key for local inspection.
+pub(super) type Run = (i64, Option<Digest>);
 
 /// The latest reports and liveness of all nodes in one network. Clones share the reports.
 #[derive(Clone, Debug)]
@@ -58,7 +57,15 @@ pub(crate) struct NodeRecord {
     /// The deadline of the oldest unanswered request.
     pub(super) due: Option<Instant>,
     /// When the node left the catalog.
-    pub(super) gone: Option<Instant>,
+    pub(crate) gone: Option<Instant>,
+    /// True if it has announced that, so that it has not crashed.
+    pub(super) has_left: bool,
+    /// True if it has refused a report because it is shutting down.
+    pub(super) is_stopping: bool,
+    /// When it last restarted, or returned to the catalog.
+    pub(crate) returned: Option<Instant>,
+    /// True while its report is from before that.
+    pub(super) is_outdated: bool,
 }
 
 /// The state of a node, ordered from worst to best.
@@ -76,8 +83,10 @@ pub(crate) enum State {
     /// The node responds but has inspection disabled.
     #[serde(rename = "private")]
     NoReport,
-    /// The node has not been polled yet.
+    /// The node has not been polled since it started.
     New,
+    /// The node is shutting down, and finishes its work.
+    Stopping,
     /// The node has left the network.
     Left,
 }
@@ -88,32 +97,39 @@ impl NetworkReports {
         Self { network, labels: Vec::from_iter(label), guest, own, now: Instant::ZERO, nodes, keys }
     }
 
-    /// Updates the set of nodes from the discovery catalog.
-    pub(super) fn update(&mut self, catalog: &Catalog, now: Instant) {
-        self.nodes.values_mut().for_each(|node| node.gone = node.gone.or(Some(now)));
+    /// Updates the set of nodes from the discovery catalog. `left` have announced their shutdown.
+    pub(super) fn update(&mut self, catalog: &Catalog, left: &[PeerId], now: Instant) {
+        for (peer, node) in self.nodes.iter_mut().filter(|(peer, _)| catalog.get(peer).is_none()) {
+            node.gone.get_or_insert(now);
+            node.has_left |= left.contains(peer);
+        }
         for entry in catalog.peers() {
             let node = self.nodes.entry(entry.id()).or_insert_with(|| NodeRecord::new(entry));
-            (node.entry, node.gone) = (entry.clone(), None);
+            // Only a running node signs a new record, so the requests that it has missed are void.
+            if node.gone.take().is_some() || node.entry.started_at() != entry.started_at() {
+                (node.returned, node.is_outdated) = (Some(now), true);
+                (node.due, node.refusal) = (None, None);
+                (node.has_left, node.is_stopping) = (false, false);
+            }
+            node.entry = entry.clone();
             node.key = self.keys.get(&entry.id()).copied();
         }
-        self.nodes.retain(|_, node| {
-            let listed = if node.is_overdue(now) { LOST_RETENTION } else { LEFT_RETENTION };
-            node.gone.is_none_or(|gone| now < gone + listed)
-        });
     }
 
     /// Derives the state of a node from its responses and its presence in the catalog.
     pub(crate) fn state(&self, peer: &PeerId, node: &NodeRecord) -> State {
         let mut obstacles = self.own.obstacles.iter().filter(|it| it.peer == *peer);
         let shut_out = obstacles.any(|it| it.by_peer && it.cause != Cause::Unreachable);
-        match (node.gone, node.is_overdue(self.now) && !shut_out) {
-            (Some(_), true) => State::Lost,
-            (Some(_), false) => State::Left,
-            (None, true) => State::Silent,
-            _ if shut_out || node.refusal.is_some() => State::Refuses,
-            _ if node.report.is_some() => State::Up,
-            _ if !node.gives_reports() => State::NoReport,
-            _ => State::New,
+        match node.gone {
+            Some(_) if node.has_left || shut_out => State::Left,
+            Some(_) => State::Lost,
+            None if node.due.is_some_and(|due| due < self.now) && !shut_out => State::Silent,
+            None if node.is_stopping => State::Stopping,
+            None if shut_out || node.refusal.is_some() => State::Refuses,
+            None if node.is_outdated => State::New,
+            None if node.report.is_some() => State::Up,
+            None if !node.gives_reports() => State::NoReport,
+            None => State::New,
         }
     }
 
@@ -136,10 +152,10 @@ impl NetworkReports {
 
 impl NodeRecord {
     fn new(entry: &PeerEntry) -> Self {
-        let (name, report, topics, rtt, clock_ms, refusal, heard, due, gone) = Default::default();
+        let (report, topics, rtt, clock_ms, refusal, heard, due, gone) = Default::default();
         Self {
             entry: entry.clone(),
-            name,
+            name: entry.name().map(|name| display_name(&name)).unwrap_or_default(),
             report,
             topics,
             rtt,
@@ -149,7 +165,15 @@ impl NodeRecord {
             key: None,
             due,
             gone,
+            has_left: false,
+            is_stopping: false,
+            returned: None,
+            is_outdated: false,
         }
+    }
+
+    pub(super) fn run(&self) -> Run {
+        (self.entry.started_at().timestamp_millis(), self.key)
     }
 
     /// Returns true if the node has inspection enabled for this client, or advertises it.
@@ -161,10 +185,6 @@ impl NodeRecord {
     pub(crate) fn is_known(&self) -> bool {
         let long = Duration::from_millis(MIN_PROBLEM_MS + 400);
         self.heard.is_some_and(|(first, last)| last.since(first) >= long)
-    }
-
-    fn is_overdue(&self, now: Instant) -> bool {
-        self.due.is_some_and(|due| due < self.gone.unwrap_or(now))
     }
 
     /// Records that the node responded.
@@ -189,19 +209,27 @@ impl NodeRecord {
         } else if let Some(before) = &self.report {
             report.omitted = before.omitted;
         }
-        self.name = format::cut(&report.name, NAME_COLUMNS).replace(' ', "_");
+        self.name = display_name(&report.name);
         (self.report, self.refusal) = (Some(Arc::new(report)), None);
+        self.is_outdated &= !full;
     }
 
     /// Discards the node's report, because the node no longer provides reports to this client.
     pub(super) fn close(&mut self, refusal: Option<String>) {
         (self.report, self.topics, self.refusal) = (None, Arc::default(), refusal);
+        self.is_outdated = false;
     }
+}
+
+/// Makes the name that a node declares one printable word.
+fn display_name(name: &str) -> String {
+    format::cut(&format::clean(name), NAME_COLUMNS).replace(' ', "_")
 }
 
 /// Replaces terminal control characters in every string of a report, except in the tags, which have
 /// to be hashed first.
 fn clean(report: &mut Report) {
+    report.absent.iter_mut().for_each(|(_, name)| *name = display_name(name));
     let mut texts = vec![&mut report.name, &mut report.version, &mut report.reachability];
     texts.extend(&mut report.labels);
     texts.extend(&mut report.host);
@@ -215,6 +243,7 @@ fn clean(report: &mut Report) {
         for collection in &mut topic.collections {
             texts.push(&mut collection.type_name);
             texts.extend(&mut collection.name);
+            texts.extend(&mut collection.mismatch);
         }
         texts.extend(topic.obstacles.iter_mut().map(|obstacle| &mut obstacle.text));
         if let Some(member) = &mut topic.membership {
@@ -232,6 +261,11 @@ impl State {
         !matches!(self, Self::Silent | Self::Lost | Self::Left)
     }
 
+    /// Returns true if the node's last report still describes it.
+    pub(crate) const fn is_reported(self) -> bool {
+        matches!(self, Self::Up | Self::Stopping)
+    }
+
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Silent => "silent",
@@ -240,6 +274,7 @@ impl State {
             Self::Up => "up",
             Self::NoReport => "no-report",
             Self::New => "new",
+            Self::Stopping => "stopping",
             Self::Left => "left",
         }
     }

@@ -1,8 +1,8 @@
 //! Derives rates and persistent conditions from successive reports of a stream, function or group.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use mosaik::inspect::Topic;
+use mosaik::inspect::{Collection, Topic};
 
 use crate::format::SKIPPED_INDEX;
 
@@ -29,12 +29,14 @@ pub(crate) struct Trend {
     failed: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Sample {
     at: u64,
     count: u64,
     bytes: u64,
     failed: u64,
+    /// The writes of each collection of a store, by its key and type.
+    writes: BTreeMap<([u8; 11], String), u64>,
 }
 
 impl Trend {
@@ -45,7 +47,8 @@ impl Trend {
         if self.samples.back().is_some_and(|last| last.at > at || last.count > count) {
             *self = Self::default();
         }
-        let last = self.samples.back().copied();
+        let last = self.samples.back().map(|last| Sample { writes: BTreeMap::new(), ..*last });
+        let last = last.as_ref();
         let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(at));
         let moved = last.is_some_and(|last| last.count < count);
         let blocked = topic.membership.as_ref().is_some_and(|member| member.blocked.is_some());
@@ -61,7 +64,8 @@ impl Trend {
             self.samples.clear();
         }
         if last.is_none_or(|last| last.at < at) {
-            self.samples.push_back(Sample { at, count, bytes, failed });
+            let writes = topic.collections.iter().map(|it| (identity(it), it.writes)).collect();
+            self.samples.push_back(Sample { at, count, bytes, failed, writes });
         }
         while self.samples.get(1).is_some_and(|second| at - second.at >= WINDOW_MS) {
             self.samples.pop_front();
@@ -74,6 +78,15 @@ impl Trend {
         let rate = |more: u64| more as f64 * 1e3 / (last.at - first.at) as f64;
         let bytes = last.bytes.saturating_sub(first.bytes);
         (first.at < last.at).then(|| (rate(last.count - first.count), rate(bytes)))
+    }
+
+    /// Returns the writes per second of a store's collection, or `None` until two samples have it.
+    pub(crate) fn write_rate(&self, collection: &Collection) -> Option<f64> {
+        let identity = identity(collection);
+        let mut known =
+            self.samples.iter().filter_map(|it| Some((it.at, it.writes.get(&identity)?)));
+        let ((since, first), (at, last)) = (known.next()?, known.next_back()?);
+        Some(last.saturating_sub(*first) as f64 * 1e3 / (at - since) as f64)
     }
 
     /// Returns how long a backlog has made no progress, if that is at least [`MIN_PROBLEM_MS`].
@@ -106,6 +119,10 @@ impl Trend {
     fn age(&self, since: Option<u64>) -> Option<u64> {
         Some(self.samples.back()?.at - since?)
     }
+}
+
+fn identity(collection: &Collection) -> ([u8; 11], String) {
+    (collection.key, collection.type_name.clone())
 }
 
 #[cfg(test)]

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik::{
     PeerId,
-    inspect::{Cause, Obstacle, Role},
+    inspect::{Cause, Collection, Obstacle, Role},
 };
 use mosaik_proto::internal::sorted::sort;
 
 use super::{
+    near_names,
     network_index::{Key, Kind, NetworkIndex, Participant, Participants},
-    problem::{MACHINE_ADVICE, Problem},
-    topic_summary::TopicSummary,
+    problem::{self, CONTENT_ADVICE, FOUNDERS_ADVICE, MACHINE_ADVICE, Problem, Warning},
+    stored,
+    topic_summary::{Part, TopicSummary},
 };
 use crate::{
     format,
@@ -43,7 +45,7 @@ pub(super) fn of_nodes(index: &NetworkIndex<'_>, indexes: &[NetworkIndex<'_>]) -
     diagnosis.found
 }
 
-/// Returns the problems of one stream, function, group or collection.
+/// Returns the problems and warnings of one stream, function, group or collection.
 pub(super) fn of_topic(
     index: &NetworkIndex<'_>,
     indexes: &[NetworkIndex<'_>],
@@ -53,33 +55,46 @@ pub(super) fn of_topic(
     let mut diagnosis = Diagnosis { index, indexes, found: Vec::new(), pairs: BTreeSet::new() };
     let participants = &index.topics[key];
     diagnosis.refusals(participants);
+    if matches!(key.kind, Kind::Group | Kind::Collection) {
+        diagnosis.name_other_types(participants);
+    }
     diagnosis.stuck_consumers(participants);
     diagnosis.split_brain(participants);
     diagnosis.quorum(participants, subject);
-    diagnosis.blocked_members(participants);
+    diagnosis.blocked_members(participants, subject);
     diagnosis.disconnected_participants(key, participants);
     // The functions of JSON access return errors in normal use, as for a condition that fails.
     if !subject.is_internal() {
         diagnosis.own_problems(participants);
     }
+    if let Some(warning) = subject.missing_end().filter(|_| diagnosis.found.is_empty()) {
+        let text = warning.reason().unwrap_or_default().into();
+        diagnosis.warn(warning, subject.live().map(|part| part.id), text);
+    }
+    diagnosis.mismatched_contents(participants);
     for trouble in &mut diagnosis.found {
-        if trouble.cause == Cause::OtherType && matches!(key.kind, Kind::Group | Kind::Collection) {
-            trouble.advice = MACHINE_ADVICE.into();
-        }
         trouble.subject = Some(subject.id);
-        trouble.text = format!("{} {}: {}", subject.kind.word(), subject.name, trouble.text);
+        let label = trouble.content.clone().unwrap_or_else(|| subject.label());
+        trouble.text = format!("{label}: {}", trouble.text);
     }
     diagnosis.found
 }
 
 impl Diagnosis<'_> {
-    fn add(&mut self, cause: Cause, nodes: impl IntoIterator<Item = PeerId>, text: String) {
-        self.found.push(Problem::new(
-            &self.index.network,
-            cause,
-            nodes.into_iter().collect(),
-            text,
-        ));
+    fn add(
+        &mut self,
+        cause: Cause,
+        nodes: impl IntoIterator<Item = PeerId>,
+        text: String,
+    ) -> &mut Problem {
+        let nodes = nodes.into_iter().collect();
+        self.found.push(Problem::new(&self.index.network, cause, nodes, text));
+        self.found.last_mut().expect("it was just added")
+    }
+
+    fn warn(&mut self, kind: Warning, nodes: impl IntoIterator<Item = PeerId>, text: String) {
+        let nodes = nodes.into_iter().collect();
+        self.found.push(Problem::warning(&self.index.network, kind, nodes, text));
     }
 
     fn has(&self, cause: Cause) -> bool {
@@ -114,7 +129,14 @@ impl Diagnosis<'_> {
                 }
                 Some((_, last)) => {
                     let time = format::millis(index.survey.now.since(last).as_secs() as f64 * 1e3);
-                    format!("{} has not responded for {time}", node.name)
+                    let report = node.seen.report.as_ref();
+                    let process = report.and_then(|it| it.pid.zip(it.host.as_ref()));
+                    let process = process.map(|(pid, host)| format!(" (process {pid} on {host})"));
+                    format!(
+                        "{} has not responded for {time}{}",
+                        node.name,
+                        process.unwrap_or_default()
+                    )
                 }
                 None => {
                     format!("{} is known to its peers but is unreachable from this host", node.name)
@@ -148,6 +170,16 @@ impl Diagnosis<'_> {
                 let state = self.indexes.iter().find_map(|index| index.state(&obstacle.peer));
                 let recent = obstacle.age_ms < REFUSAL_MS;
                 let matters = match (obstacle.cause, state) {
+                    // The mistake, if it is one, is that of the process that has dialled.
+                    (Cause::WrongNetwork, _) if !obstacle.by_peer => {
+                        let (here, there) = (&node.name, self.name(&obstacle.peer));
+                        let text =
+                            format!("{here} has refused {there}, which is in another network");
+                        if recent {
+                            self.warn(Warning::Stranger, [node.peer], text);
+                        }
+                        false
+                    }
                     (Cause::Unreachable, None) => report.known == 0,
                     // A node that is exiting refuses connections as if it were at its limit.
                     (Cause::Busy, _)
@@ -159,10 +191,9 @@ impl Diagnosis<'_> {
                     }
                     (Cause::Unreachable | Cause::Busy, Some(state)) => {
                         // Peers do not redial a node immediately after it restarts.
-                        let peer =
-                            index.nodes.get(&obstacle.peer).and_then(|it| it.seen.report.as_ref());
-                        let settled = peer.is_none_or(|peer| peer.uptime_ms > 6_000);
-                        recent && settled && state.is_present()
+                        let is_settled = !index.is_restarting(&obstacle.peer)
+                            && !index.is_restarting(&node.peer);
+                        recent && state.is_present() && is_settled
                     }
                     (_, Some(state)) => state.is_present(),
                     (_, None) => recent || report.known == 0,
@@ -179,7 +210,10 @@ impl Diagnosis<'_> {
         let index = self.index;
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
         for obstacle in &index.survey.own.obstacles {
-            let has_exited = obstacle.cause == Cause::Busy && index.has_exited(&obstacle.peer);
+            let is_leaving =
+                matches!(index.state(&obstacle.peer), Some(State::Stopping | State::Left));
+            let has_exited =
+                obstacle.cause == Cause::Busy && (is_leaving || index.has_exited(&obstacle.peer));
             if obstacle.cause != Cause::Unreachable && obstacle.age_ms < REFUSAL_MS && !has_exited {
                 reasons.entry((obstacle.cause, &obstacle.text)).or_default().push(obstacle.peer);
             }
@@ -252,6 +286,63 @@ impl Diagnosis<'_> {
                     self.obstacle(participant.peer, obstacle);
                 }
             }
+        }
+    }
+
+    /// Adds the types to the refusals of members that have the same key for another state machine.
+    fn name_other_types(&mut self, participants: &Participants<'_>) {
+        let index = self.index;
+        let Some(own) = participants.typical() else { return };
+        let key = |it: &Participant<'_>| it.topic.membership.as_ref().map(|member| member.key);
+        for trouble in self.found.iter_mut().filter(|it| it.cause == Cause::OtherType) {
+            trouble.advice = MACHINE_ADVICE.into();
+            let other = index.topics.values().flat_map(Participants::live).find(|it| {
+                trouble.nodes.last() == Some(&it.peer)
+                    && key(it) == key(own)
+                    && it.topic.type_name != own.topic.type_name
+            });
+            if let Some(other) = other {
+                let (name, theirs) = (index.name(&other.peer), &other.topic.type_name);
+                trouble.text = format!(
+                    "{}; {name} has a {theirs}, not a {}",
+                    trouble.text, own.topic.type_name
+                );
+            }
+        }
+    }
+
+    /// Finds the collections of a store that a node has opened with other types than its data has.
+    fn mismatched_contents(&mut self, participants: &Participants<'_>) {
+        let mut reasons = BTreeMap::<_, Vec<_>>::new();
+        for participant in participants.live() {
+            let all = &participant.topic.collections;
+            for opened in all.iter().filter(|it| it.name.is_some()) {
+                let (kind, name) = (stored::kind(opened), stored::name(opened));
+                let hides = |it: &&Collection| {
+                    let is_table = |kind: &str| matches!(kind, "map" | "set");
+                    it.key == opened.key
+                        && (opened.entries, it.entries > Some(0)) == (Some(0), true)
+                        && (stored::kind(it) == kind
+                            || is_table(&stored::kind(it)) && is_table(&kind))
+                };
+                let twin = all.iter().find(hides).map(|stored| {
+                    format!(
+                        "it is opened as a {}, but its data is a {}",
+                        opened.type_name, stored.type_name
+                    )
+                });
+                if let Some(reason) = opened.mismatch.clone().or(twin) {
+                    reasons
+                        .entry((format!("{kind} {name}"), reason))
+                        .or_default()
+                        .push(participant.peer);
+                }
+            }
+        }
+        for ((label, reason), nodes) in reasons {
+            let text = format!("at {}: {reason}", self.names(&nodes));
+            let trouble = self.add(Cause::OtherType, nodes, text);
+            (trouble.content, trouble.advice) = (Some(label), CONTENT_ADVICE.into());
         }
     }
 
@@ -339,47 +430,89 @@ impl Diagnosis<'_> {
     /// Finds missing voters and lost quorum, which members notice only when their connections
     /// close.
     fn quorum(&mut self, participants: &Participants<'_>, subject: &TopicSummary) {
-        let Some(group) = subject.group.as_ref().filter(|_| subject.providers > 0) else { return };
+        let Some(group) = subject.group.as_ref().filter(|it| !it.missing.is_empty()) else {
+            return;
+        };
+        let index = self.index;
         let (there, needed) = (group.voters - group.missing.len(), group.voters / 2 + 1);
         // A group that is committing has a quorum, even if this client cannot reach its voters.
-        let goes_on = group.leader.is_some() && subject.rate > Some(0.0);
-        // Full ids, because the API calls that remove voters take no prefixes.
-        let missing = group.missing.iter().map(|peer| match self.name(peer) {
-            name if name == format::short(peer) => peer.to_string(),
-            name => format!("{name} ({peer})"),
+        let has_quorum = there >= needed || group.leader.is_some() && subject.rate > Some(0.0);
+        let has_left = |peer: &PeerId| index.state(peer) == Some(State::Left);
+        let missing = group.missing.iter().map(|peer| {
+            index.name_and_id(peer) + if has_left(peer) { ", which has shut down" } else { "" }
         });
-        let (all, missing) = (group.voters, missing.collect::<Vec<_>>().join(", "));
-        if missing.is_empty() {
-            return;
-        }
+        let (all, missing) = (group.voters, missing.collect::<Vec<_>>().join("; "));
         let nodes = participants.providers().chain(group.missing.iter().copied());
-        if there < needed && !goes_on {
+        if subject.providers == 0
+            && group.missing.iter().all(|it| has_left(it) || index.is_starting(it))
+        {
+            if group.missing.iter().all(has_left) {
+                self.warn(
+                    Warning::Stopped,
+                    nodes,
+                    format!("{} shut down", self.names(&group.missing)),
+                );
+            }
+        } else if !has_quorum {
             let text =
                 format!("{there} of {all} voters reachable, {needed} required; missing: {missing}");
-            self.add(Cause::NoQuorum, nodes, text);
+            let trouble = self.add(Cause::NoQuorum, nodes, text);
+            // Their data is intact, or else no member is left on which to recover.
+            if there == 0 || group.missing.iter().all(|it| has_left(it) || index.is_starting(it)) {
+                trouble.advice =
+                    "Start the missing voters again. If they are permanently lost, see docs/operations/runbook.md.".into();
+            }
+        } else if group.missing.iter().all(|peer| index.is_restarting(peer)) {
+            let text = format!("it continues without {}", self.names(&group.missing));
+            self.warn(Warning::VoterRestarting, nodes, text);
         } else {
             self.add(Cause::VoterMissing, nodes, format!("cannot reach {missing}"));
         }
     }
 
-    fn blocked_members(&mut self, participants: &Participants<'_>) {
+    fn blocked_members(&mut self, participants: &Participants<'_>, subject: &TopicSummary) {
         let mut reasons = BTreeMap::<_, Vec<_>>::new();
         for participant in participants.live() {
             let blocked =
                 participant.topic.membership.as_ref().and_then(|member| member.blocked.as_ref());
             let Some((cause, text)) = blocked else { continue };
+            let is_joining =
+                self.index.is_restarting(&participant.peer) && subject.live().any(Part::works);
             let news = match cause {
-                Cause::Blocked => participant.trend.stays_blocked() && !self.has(Cause::NoQuorum),
+                Cause::Blocked | Cause::NoQuorum => {
+                    participant.trend.stays_blocked() && !self.has(Cause::NoQuorum) && !is_joining
+                }
+                // Only the member knows that it has not created the collection, and how to proceed.
+                Cause::OtherType => true,
                 _ => !self.has(*cause),
             };
             if news {
                 reasons.entry((*cause, text)).or_default().push(participant.peer);
             }
         }
-        for ((cause, text), members) in reasons {
-            let text = format!("at {}: {text}", self.names(&members));
-            self.add(cause, members, text);
+        for ((cause, explanation), members) in reasons {
+            let (fact, advice) = problem::fact_and_advice(explanation);
+            let is_new = subject.is_unwritten();
+            let (cause, fact, advice) = match cause {
+                Cause::NoQuorum if is_new => (Cause::Blocked, fact, Some(FOUNDERS_ADVICE.into())),
+                Cause::Blocked => (cause, fact, advice),
+                Cause::OtherType => (cause, fact, advice.or_else(|| Some(MACHINE_ADVICE.into()))),
+                _ => (cause, explanation.as_str(), None),
+            };
+            let text = format!("at {}: {}", self.names(&members), self.with_names(fact));
+            self.add(cause, members, text).advise(advice);
         }
+    }
+
+    /// Adds the name to each peer id in a member's text.
+    fn with_names(&self, text: &str) -> String {
+        let pieces = text.split_inclusive(|c: char| !c.is_ascii_hexdigit()).map(|piece| {
+            let digits = piece.trim_end_matches(|c: char| !c.is_ascii_hexdigit());
+            let peer = digits.parse().ok().filter(|_| digits.len() == 64);
+            let named = |peer| self.index.name_and_id(&peer) + &piece[digits.len()..];
+            peer.map_or_else(|| piece.to_owned(), named)
+        });
+        pieces.collect()
     }
 
     /// Adds the problems that nodes report about their own handles. A group's says when its quorum
@@ -394,8 +527,12 @@ impl Diagnosis<'_> {
                     trouble.advice = format!("Wait: {text}.");
                 }
             } else {
-                let text = format!("at {}: {text}", self.name(&participant.peer));
-                self.add(*cause, [participant.peer], text);
+                let (fact, advice) = match cause {
+                    Cause::Blocked => problem::fact_and_advice(text),
+                    _ => (text.as_str(), None),
+                };
+                let text = format!("at {}: {fact}", self.name(&participant.peer));
+                self.add(*cause, [participant.peer], text).advise(advice);
             }
         }
     }
@@ -412,8 +549,7 @@ impl Diagnosis<'_> {
             let node = &self.index.nodes[&participant.peer];
             let (name, report) = (&node.name, node.seen.report.as_deref());
             let other = |peer: &PeerId| *peer != participant.peer;
-            let abroad = self.indexes.iter().filter_map(|index| index.topics.get(key));
-            let abroad = abroad.flat_map(Participants::providers).find(other);
+            let abroad = self.provider_abroad(key, participant);
             let knows_nobody = report.is_some_and(|report| report.known == 0);
             let explained = report
                 .is_some_and(|it| it.obstacles.iter().any(|it| it.cause != Cause::Unreachable));
@@ -425,6 +561,11 @@ impl Diagnosis<'_> {
                 (None, _) if participants.providers().any(|peer| other(&peer)) => {}
                 _ if explained && knows_nobody => {}
                 (Some(peer), _)
+                    if !participant.is_user()
+                        && [peer, participant.peer]
+                            .iter()
+                            .any(|it| self.index.is_restarting(it)) => {}
+                (Some(peer), _)
                     if !self.found.iter().any(|it| it.nodes.contains(&participant.peer)) =>
                 {
                     let text = format!(
@@ -433,24 +574,42 @@ impl Diagnosis<'_> {
                     );
                     self.add(Cause::Nobody, [participant.peer, peer], text);
                 }
-                (None, Some(peer)) if knows_nobody => {
+                (None, Some((meant, peer))) if knows_nobody => {
                     let (network, there) = (&self.index.network, self.name(&peer));
                     let text = format!(
                         "{name} is alone in the network {network}, but {there} provides it"
                     );
-                    self.add(Cause::WrongNetwork, [participant.peer, peer], text);
+                    self.add(Cause::WrongNetwork, [participant.peer, peer], text).advice = format!(
+                        "Did you mean the network `{meant}`? If so, correct its name on {name}."
+                    );
                 }
                 (None, _)
                     if participant.topic.role == Role::Caller && participant.topic.backlog > 0 =>
                 {
-                    self.add(
-                        Cause::Nobody,
-                        [participant.peer],
-                        format!("{name} has pending calls, but no handler is available"),
-                    );
+                    self.pending_calls(participant.peer, participants);
                 }
                 _ => {}
             }
         }
+    }
+
+    /// Returns a network, and its node that has what `lonely` waits for. Separate projects share
+    /// names such as `data`, so the name of its own network has to look mistyped.
+    fn provider_abroad(&self, key: &Key<'_>, lonely: &Participant<'_>) -> Option<(String, PeerId)> {
+        let is_waiting = lonely.topic.membership.as_ref().is_none_or(|it| it.blocked.is_some());
+        let names = self.indexes.iter().map(|index| &index.network);
+        let meant = near_names::nearest(&self.index.network, names).filter(|_| is_waiting)?;
+        let abroad = self.indexes.iter().find(|index| index.network == *meant)?;
+        Some((meant.clone(), abroad.topics.get(key)?.providers().next()?))
+    }
+
+    fn pending_calls(&mut self, caller: PeerId, participants: &Participants<'_>) {
+        let (text, like) = if participants.providers().any(|peer| peer == caller) {
+            ("the only handler is on that node", Warning::NeedsOwn)
+        } else {
+            ("no handler is available", Warning::NoHandler)
+        };
+        let text = format!("{} has pending calls, but {text}", self.name(&caller));
+        self.add(Cause::Nobody, [caller], text).advice = like.advice().into();
     }
 }

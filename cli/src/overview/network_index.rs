@@ -2,11 +2,14 @@
 //!
 //! A topic is a stream, function, group or collection.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use mosaik::{
     Digest, GroupKey, PeerId,
-    inspect::{self, Role, Topic},
+    inspect::{self, Membership, Role, Topic},
     proto::limits,
 };
 use serde::Serialize;
@@ -16,11 +19,18 @@ use crate::{
     monitor::{NetworkReports, NodeRecord, State, Trend},
 };
 
+/// The time after its start in which a node is not expected to have joined its groups.
+pub(super) const STARTUP_MS: u64 = 10_000;
+/// How long a voter may stay away after a clean stop before that is a problem.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
 /// The nodes and topics of one network, with their display names.
 pub(super) struct NetworkIndex<'a> {
     pub(super) survey: &'a NetworkReports,
     pub(super) network: String,
     pub(super) nodes: BTreeMap<PeerId, NamedNode<'a>>,
+    /// The names of the voters that this client has never seen, as other members have saved them.
+    absent: BTreeMap<PeerId, String>,
     pub(super) topics: BTreeMap<Key<'a>, Participants<'a>>,
     /// Known names, indexed by the id that each one hashes to.
     labels: BTreeMap<Digest, &'a str>,
@@ -88,10 +98,12 @@ impl<'a> NetworkIndex<'a> {
         texts.extend(first.filter(|name| Digest::hash(name.as_bytes()) == survey.network));
         texts.extend(reports.clone().flat_map(|report| &report.labels).map(String::as_str));
         let tags: BTreeSet<_> = reports.flat_map(|it| &it.tags).map(String::as_str).collect();
+        let (nodes, absent) = named(survey);
         let mut index = Self {
             survey,
             network: String::new(),
-            nodes: named(survey),
+            nodes,
+            absent,
             topics: BTreeMap::new(),
             labels: texts.iter().map(|text| (Digest::hash(text.as_bytes()), *text)).collect(),
             secrets: texts
@@ -108,7 +120,35 @@ impl<'a> NetworkIndex<'a> {
 
     /// Returns the name of a node, or a prefix of its id if the node is unknown.
     pub(super) fn name(&self, peer: &PeerId) -> String {
-        self.nodes.get(peer).map_or_else(|| format::short(peer), |node| node.name.clone())
+        let name = self.nodes.get(peer).map(|node| &node.name).or_else(|| self.absent.get(peer));
+        name.map_or_else(|| format::short(peer), String::clone)
+    }
+
+    /// Returns the name and the full id, because the API calls that remove voters take no prefixes.
+    pub(super) fn name_and_id(&self, peer: &PeerId) -> String {
+        match self.name(peer) {
+            name if name == format::short(peer) => peer.to_string(),
+            name => format!("{name} ({peer})"),
+        }
+    }
+
+    /// Returns true if a node has started or returned so recently that it may still be loading and connecting.
+    pub(super) fn is_starting(&self, peer: &PeerId) -> bool {
+        self.nodes.get(peer).is_some_and(|node| {
+            let is_young = node.seen.report.as_ref().is_some_and(|it| it.uptime_ms < STARTUP_MS);
+            let startup = Duration::from_millis(STARTUP_MS);
+            let is_back = node.seen.returned.is_some_and(|at| self.survey.now < at + startup);
+            node.state == State::New || node.state == State::Up && (is_young || is_back)
+        })
+    }
+
+    /// Returns true if a node is in the middle of an orderly restart, as far as anyone can tell.
+    pub(super) fn is_restarting(&self, peer: &PeerId) -> bool {
+        let has_just_left = self.nodes.get(peer).is_some_and(|node| {
+            matches!(node.state, State::Stopping | State::Left)
+                && node.seen.gone.is_none_or(|gone| self.survey.now < gone + RESTART_TIME)
+        });
+        has_just_left || self.is_starting(peer)
     }
 
     pub(super) fn state(&self, peer: &PeerId) -> Option<State> {
@@ -169,7 +209,9 @@ impl<'a> NetworkIndex<'a> {
     }
 
     fn add_reported(&mut self) {
-        for node in self.nodes.values().filter(|node| node.state != State::Left) {
+        let (left, others): (Vec<_>, _) =
+            self.nodes.values().partition(|it| it.state == State::Left);
+        for node in others.into_iter().chain(left) {
             for (topic, trend) in node.seen.topics.values() {
                 let Some(kind) = Kind::of(topic.role) else { continue };
                 let identity = if topic.typed {
@@ -177,13 +219,22 @@ impl<'a> NetworkIndex<'a> {
                 } else {
                     Identity::Id(topic.id)
                 };
-                let participants = self
-                    .topics
-                    .entry(Key { kind, identity })
-                    .or_insert_with(|| Participants::new(topic.id));
+                let key = Key { kind, identity };
+                // What a node has on its disk outlasts it, and is shown unless another reports it.
+                let is_stored =
+                    |it: &Membership| it.unsynced.is_some() && it.voters.contains(&node.peer);
+                let is_reported = |it: &Participants<'_>| it.live().next().is_some();
+                if node.state == State::Left
+                    && (!topic.membership.as_ref().is_some_and(is_stored)
+                        || self.topics.get(&key).is_some_and(is_reported))
+                {
+                    continue;
+                }
+                let participants =
+                    self.topics.entry(key).or_insert_with(|| Participants::new(topic.id));
                 participants.reported.push(Participant {
                     peer: node.peer,
-                    live: node.state == State::Up,
+                    live: node.state.is_reported(),
                     topic,
                     trend,
                 });
@@ -235,18 +286,24 @@ impl<'a> NetworkIndex<'a> {
     }
 }
 
-fn named(survey: &NetworkReports) -> BTreeMap<PeerId, NamedNode<'_>> {
-    let mut uses = HashMap::<&str, usize>::with_capacity(survey.nodes.len());
-    survey.nodes.values().for_each(|node| *uses.entry(&node.name).or_default() += 1);
+/// Gives each node, and each absent voter that has a name, one that no other has.
+fn named(survey: &NetworkReports) -> (BTreeMap<PeerId, NamedNode<'_>>, BTreeMap<PeerId, String>) {
+    let reports = survey.nodes.values().filter_map(|node| node.report.as_deref());
+    let saved = reports.flat_map(|report| &report.absent).map(|(peer, name)| (*peer, name));
+    let own = survey.nodes.iter().map(|(peer, node)| (*peer, &node.name));
+    let declared: BTreeMap<_, _> = saved.chain(own).filter(|(_, name)| !name.is_empty()).collect();
+    let mut uses = HashMap::<&str, usize>::with_capacity(declared.len());
+    declared.values().for_each(|name| *uses.entry(name).or_default() += 1);
+    let unique = declared.into_iter().map(|(peer, name)| match uses[name.as_str()] {
+        1 => (peer, name.clone()),
+        _ => (peer, format!("{name}#{}", format::short(peer))),
+    });
+    let mut names: BTreeMap<_, _> = unique.collect();
     let nodes = survey.nodes.iter().map(|(peer, seen)| {
-        let name = match seen.name.as_str() {
-            "" => format::short(peer),
-            name if uses[name] > 1 => format!("{name}#{}", format::short(peer)),
-            name => name.to_owned(),
-        };
+        let name = names.remove(peer).unwrap_or_else(|| format::short(peer));
         (*peer, NamedNode { peer: *peer, name, state: survey.state(peer, seen), seen })
     });
-    nodes.collect()
+    (nodes.collect(), names)
 }
 
 impl<'a> Participants<'a> {
@@ -265,6 +322,11 @@ impl<'a> Participants<'a> {
     /// Returns the participants whose reports are current.
     pub(super) fn live(&self) -> impl Iterator<Item = &Participant<'a>> + Clone {
         self.reported.iter().filter(|participant| participant.live)
+    }
+
+    /// Returns the participant with the most recent replica, preferring one that is running.
+    pub(super) fn most_recent(&self) -> Option<&Participant<'a>> {
+        self.reported.iter().max_by_key(|it| (it.live, it.topic.count))
     }
 
     /// The nodes that produce the stream, serve the function, or are in the group.

@@ -46,7 +46,7 @@ impl Node {
         index: &NetworkIndex<'_>,
         &NamedNode { peer, ref name, state, seen }: &NamedNode<'_>,
     ) -> Self {
-        let current = seen.report.as_ref().filter(|_| state == State::Up);
+        let current = seen.report.as_ref().filter(|_| state.is_reported());
         Self {
             network: index.network.clone(),
             name: name.clone(),

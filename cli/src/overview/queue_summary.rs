@@ -7,9 +7,10 @@ use serde::Serialize;
 
 use super::{
     network_index::{Kind, Participants},
+    problem::Warning,
     topic_summary::TopicSummary,
 };
-use crate::format;
+use crate::{format, monitor::MIN_PROBLEM_MS};
 
 /// The network-wide status of a job queue.
 #[derive(Debug, Serialize)]
@@ -29,7 +30,7 @@ impl QueueSummary {
         let mut topics: Vec<_> = participants.live().map(|it| it.topic).collect();
         if topic.kind != Kind::Stream {
             // Replicas have the same jobs, so only the most up-to-date one counts.
-            topics = Vec::from_iter(topics.into_iter().max_by_key(|it| it.count));
+            topics = Vec::from_iter(participants.most_recent().map(|it| it.topic));
         }
         let mut queues = BTreeMap::new();
         for queue in topics.into_iter().flat_map(|it| &it.queues) {
@@ -46,21 +47,39 @@ impl QueueSummary {
         queues.into_values().map(summary).collect()
     }
 
-    /// Counts the clients of JSON access as workers, if one of `calls` exposes the queue under its own
-    /// name. The queue does not know them: each either waits in that function or has a job.
+    /// Counts the clients of JSON access that wait for a job as workers, if one of `calls` exposes the
+    /// queue under its own name. A running job is no sign of a worker, because its client may be dead.
     pub(super) fn add_clients(&mut self, calls: &[TopicSummary]) {
-        let name = if self.jobs.name.is_empty() { &self.topic } else { &self.jobs.name };
         let waits = calls
             .iter()
-            .find(|call| call.network == self.network && call.awaited_queue() == Some(name));
+            .find(|call| call.network == self.network && call.awaited_queue() == Some(self.name()));
         let Some(waits) = waits.filter(|_| self.kind == Kind::Collection) else { return };
-        let busy = if self.jobs.workers == 0 { self.jobs.unacknowledged } else { 0 };
-        self.jobs.workers = self.jobs.workers.saturating_add(waits.lag).saturating_add(busy);
+        self.jobs.workers = self.jobs.workers.saturating_add(waits.lag);
     }
 
-    /// Returns true if jobs are waiting and no worker is connected.
-    pub(crate) const fn lacks_workers(&self) -> bool {
-        self.jobs.workers == 0 && self.jobs.backlog > 0
+    /// Returns the warning if nothing will take the queue's jobs.
+    pub(crate) fn warning(&self) -> Option<Warning> {
+        let JobQueue { workers, backlog, unacknowledged, oldest_ms, paused, .. } = self.jobs;
+        // A client that works on a job comes back for the next one.
+        let has_clients = self.kind == Kind::Collection && unacknowledged > 0;
+        // A stream does not know the age of the jobs that it has not offered yet.
+        let is_old = oldest_ms.is_none_or(|age| age >= MIN_PROBLEM_MS);
+        let lacks_workers = workers == 0 && backlog > 0 && is_old && !has_clients;
+        if paused { Some(Warning::Paused) } else { lacks_workers.then_some(Warning::NoWorker) }
+    }
+
+    /// Returns the name in its store, that of the consumer group, or that of a standalone queue.
+    pub(super) fn name(&self) -> &str {
+        if self.jobs.name.is_empty() { &self.topic } else { &self.jobs.name }
+    }
+
+    pub(super) const fn kind_word(&self) -> &'static str {
+        if matches!(self.kind, Kind::Stream) { "consumer group" } else { "queue" }
+    }
+
+    /// Returns the [label](super::Content::label) of the queue.
+    pub(crate) fn label(&self) -> String {
+        format!("{} {}", self.kind_word(), self.name())
     }
 
     pub(crate) fn belongs_to(&self, topic: &TopicSummary) -> bool {
@@ -69,13 +88,12 @@ impl QueueSummary {
 
     /// Describes the queue in one line.
     pub(crate) fn describe(&self) -> String {
-        let JobQueue { ref name, backlog, unacknowledged, .. } = self.jobs;
-        let what = if self.kind == Kind::Stream { "consumer group" } else { "queue" };
+        let JobQueue { backlog, unacknowledged, .. } = self.jobs;
         let oldest =
             self.jobs.oldest_ms.map(|ms| format!(", oldest {}", format::millis(ms as f64)));
         format!(
             "  {}: {}, {backlog} waiting, {unacknowledged} unacknowledged{}, {}",
-            format!("{what} {name}").trim_end(),
+            self.label(),
             format::count(self.jobs.workers as usize, "worker"),
             oldest.unwrap_or_default(),
             format::count(self.jobs.dead_letters as usize, "dead letter"),

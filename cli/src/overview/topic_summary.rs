@@ -15,12 +15,15 @@ use serde::Serialize;
 
 use super::{
     network_index::{Kind, NetworkIndex, Participant, Participants},
-    problem::{self, Problem},
+    problem::{self, Problem, Warning},
+    stored,
 };
-use crate::format;
+use crate::{format, monitor::State};
 
 /// The prefix of the functions of JSON access (`docs/spec/json.md#wire`).
 const JSON_ACCESS: &str = "mosaik.json/";
+/// The prefix of the stream of a topic that a client has created.
+const CREATED_TOPIC: &str = "mosaik.json/topic/";
 
 /// The network-wide summary of a stream, function, group or collection.
 #[derive(Debug, Serialize)]
@@ -29,6 +32,8 @@ pub(crate) struct TopicSummary {
     pub(crate) network: String,
     pub(crate) name: String,
     pub(crate) id: Digest,
+    /// What users call it: its kind, or `store`, `topic` or `eventual collection`.
+    pub(crate) form: &'static str,
     #[serde(rename = "type")]
     pub(crate) type_name: Option<String>,
     /// The text of the STATE column.
@@ -69,6 +74,8 @@ pub(crate) struct Consensus {
     pub(crate) voters: usize,
     /// The voters that are unreachable or have closed the group.
     pub(crate) missing: Vec<PeerId>,
+    /// The name of each voter.
+    pub(crate) voter_names: BTreeMap<PeerId, String>,
 }
 
 /// One node's role and statistics in a topic. The counts are those of [`mosaik::inspect::Topic`].
@@ -79,6 +86,8 @@ pub(crate) struct Part {
     pub(crate) role: Role,
     /// False if the node has stopped responding and this is from its last report.
     pub(crate) live: bool,
+    /// The state of the node.
+    pub(crate) state: State,
     pub(crate) rate: Option<f64>,
     pub(crate) count: u64,
     pub(crate) backlog: u64,
@@ -127,10 +136,12 @@ impl TopicSummary {
         let mut parts: Vec<_> =
             participants.reported.iter().map(|participant| Part::of(index, participant)).collect();
         sort_by(&mut parts, |a, b| (a.role, &a.node).cmp(&(b.role, &b.node)));
+        let (form, name) = form_and_name(kind, participants, index.title(participants));
         Self {
             kind,
             network: index.network.clone(),
-            name: index.title(participants),
+            name,
+            form,
             id: participants.id,
             type_name: participants
                 .typical()
@@ -154,17 +165,21 @@ impl TopicSummary {
         }
     }
 
-    /// Sets the `state` and `trouble` fields, given the cause of the most severe problem.
-    pub(super) fn set_state(&mut self, trouble: Option<Cause>) {
+    /// Sets the `state` and `trouble` fields, given the topic's problems and warnings.
+    pub(super) fn set_state(&mut self, found: &[Problem]) {
+        let own = found.iter().filter(|it| it.content.is_none());
+        let worst = own.min_by_key(|it| (it.warning.is_some(), it.cause));
         let holding = self.live().find_map(|part| {
             let holder = part.partners.iter().find(|partner| partner.holds)?;
             Some((holder.node.clone(), part.node.clone()))
         });
         let word = match (self.kind, &self.group) {
             _ if self.parts.is_empty() => "not reported",
+            _ if self.parts.iter().all(|part| part.state == State::Left) => "stopped",
             _ if self.live().next().is_none() => "no answer",
             (_, Some(group)) if group.leader.is_none() => "no leader",
             (_, Some(group)) if !group.missing.is_empty() => "voter missing",
+            _ if self.is_created_topic() && self.providers > 0 => "ok",
             (Kind::Stream, _) if self.providers == 0 => "no producer",
             (Kind::Stream, _) if self.users == 0 => "no consumer",
             (Kind::Function, _) if self.providers == 0 => "no handler",
@@ -176,17 +191,33 @@ impl TopicSummary {
             |(received, total): (u64, u64)| (100.0 * received as f64 / total as f64) as u64;
         let catching_up = catch_ups.map(percent).min();
         let word = catching_up.map_or_else(|| word.to_owned(), |it| format!("catching up, {it} %"));
-        (self.state, self.json_state) = match (holding, trouble) {
+        (self.state, self.json_state) = match (holding, worst) {
             (Some((consumer, producer)), _) => {
                 (format!("backpressure: {consumer}"), format!("{consumer} holds {producer}"))
             }
-            (None, Some(cause)) => {
-                (problem::title(cause).into(), problem::json_state(cause).into())
-            }
-            (None, None) if self.is_only_own() => ("needs with_own".into(), word),
+            (None, Some(worst)) if worst.warning.is_some() => (worst.title.into(), word),
+            (None, Some(worst)) => (worst.title.into(), problem::json_state(worst.cause).into()),
             (None, None) => (word.clone(), word),
         };
-        self.trouble = trouble;
+        self.trouble = worst.filter(|it| it.warning.is_none()).map(|it| it.cause);
+    }
+
+    /// Returns the warning if one end of a stream or function is missing.
+    pub(super) fn missing_end(&self) -> Option<Warning> {
+        let is_connected = self.live().any(|part| !part.partners.is_empty());
+        let is_on_one_node = self.unreported.is_empty()
+            && self.live().all(|part| self.live().all(|it| it.id == part.id));
+        match (self.kind, self.providers, self.users) {
+            _ if self.live().next().is_none() || self.is_internal() => None,
+            (Kind::Stream, 0, _) => Some(Warning::NoProducer),
+            // As in a broker, publishing does not depend on a subscriber.
+            (Kind::Stream, _, 0) if !self.is_created_topic() => Some(Warning::NoConsumer),
+            (Kind::Function, 0, _) => Some(Warning::NoHandler),
+            (Kind::Stream | Kind::Function, 1, 1) if is_on_one_node && !is_connected => {
+                Some(Warning::NeedsOwn)
+            }
+            _ => None,
+        }
     }
 
     pub(super) fn order(&self) -> impl Ord {
@@ -198,12 +229,24 @@ impl TopicSummary {
         self.parts.iter().filter(|part| part.live)
     }
 
-    /// Returns true if one node has both ends of a stream, and they are not connected.
-    pub(crate) fn is_only_own(&self) -> bool {
-        let ends = (self.kind, self.providers, self.users);
-        ends == (Kind::Stream, 1, 1)
-            && self.unreported.is_empty()
-            && self.live().all(|part| !part.works() && self.live().all(|it| it.id == part.id))
+    /// Returns true for a topic that a client has created, which works without subscribers.
+    pub(crate) fn is_created_topic(&self) -> bool {
+        self.form == "topic"
+    }
+
+    /// Returns true for a group that has no data, as far as its members know. The first write adds
+    /// the voters, so a member that has only not applied its log knows several.
+    pub(super) fn is_unwritten(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| group.voters <= 1)
+            && self.parts.iter().all(|part| part.count == 0)
+    }
+
+    /// Returns its form and name. A function of JSON access goes by the name that it serves.
+    pub(super) fn label(&self) -> String {
+        match self.name.strip_prefix(JSON_ACCESS).filter(|_| self.is_internal()) {
+            Some(rest) => format!("JSON access to {}", rest.rsplit('/').next().unwrap_or(rest)),
+            None => format!("{} {}", self.form, self.name),
+        }
     }
 
     /// Returns true for a function through which an `Api` serves a name.
@@ -233,8 +276,7 @@ impl TopicSummary {
         trouble.subject == Some(self.id) && trouble.network == self.network
     }
 
-    /// Returns true if `text` is the topic's name, group secret, display name, type or id prefix, or
-    /// names one of its collections.
+    /// Returns true if `text` is the topic's name, group secret, display name, type or id prefix.
     pub(crate) fn matches_name(&self, text: &str) -> bool {
         let digits = text.trim_start_matches('#').to_lowercase();
         let key = GroupKey::from_secret(text).trace();
@@ -242,29 +284,17 @@ impl TopicSummary {
             || self.parts.iter().any(|part| part.member.as_ref().is_some_and(|it| it.key == key))
             || self.name.eq_ignore_ascii_case(text)
             || self.type_name.as_ref().is_some_and(|name| matches_type(name, text))
-            || self.collections_named(text).next().is_some()
             || digits.len() >= 6 && self.id.to_string().starts_with(&digits)
-    }
-
-    /// Returns the collections of a store whose name or type is `text`.
-    pub(crate) fn collections_named(&self, text: &str) -> impl Iterator<Item = &Collection> {
-        let key = GroupKey::from_secret(text).trace();
-        self.collections.iter().filter(move |it| {
-            it.key == key
-                || it.name.as_ref().is_some_and(|name| name.eq_ignore_ascii_case(text))
-                || matches_type(&it.type_name, text)
-        })
     }
 
     /// Describes the topic in one line, followed by a line for each node, or for `only` that node.
     pub(crate) fn describe(&self, only: Option<PeerId>) -> Vec<String> {
-        let Self { name, network, state, .. } = self;
-        let mut lines =
-            vec![format!("{} {name} in the network {network}: {state}", self.kind.word())];
+        let Self { network, state, .. } = self;
+        let mut lines = vec![format!("{} in the network {network}: {state}", self.label())];
         let parts = self.parts.iter().filter(|part| only.is_none_or(|only| only == part.id));
         lines.extend(parts.map(|part| format!("  {} {}", part.node, part.describe())));
         if !self.collections.is_empty() {
-            let names = self.collections.iter().map(|it| it.name.as_ref().unwrap_or(&it.type_name));
+            let names = self.collections.iter().map(stored::name);
             lines.push(format!("  collections: {}", format::long_list(names)));
         }
         if !self.unreported.is_empty() {
@@ -277,9 +307,23 @@ impl TopicSummary {
     }
 }
 
+fn form_and_name(
+    kind: Kind,
+    participants: &Participants<'_>,
+    title: String,
+) -> (&'static str, String) {
+    let typical = participants.typical().map(|it| (it.topic.role, it.topic.type_name.as_str()));
+    match (title.strip_prefix(CREATED_TOPIC), typical) {
+        (Some(name), _) if kind == Kind::Stream => ("topic", name.into()),
+        (_, Some((Role::Replica, "Store"))) => ("store", title),
+        (_, Some((Role::Eventual, _))) => ("eventual collection", title),
+        _ => (kind.word(), title),
+    }
+}
+
 /// Returns true if `text`, without its modules, is the type `name` or a type within it, as `Order`
 /// is in `Map<u64,Order>`.
-fn matches_type(name: &str, text: &str) -> bool {
+pub(super) fn matches_type(name: &str, text: &str) -> bool {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let paths = text.split_inclusive(|c| !is_word(c) && c != ':');
     let text: String = paths.filter_map(|path| path.rsplit("::").next()).collect();
@@ -294,14 +338,17 @@ fn matches_type(name: &str, text: &str) -> bool {
 /// Merges the collections that the members of a store report, ordered by name.
 fn collections(index: &NetworkIndex<'_>, participants: &Participants<'_>) -> Vec<Collection> {
     let mut all = BTreeMap::new();
-    for reported in participants.reported.iter().flat_map(|it| &it.topic.collections) {
+    // A node that is down may still list a collection that was deleted since.
+    let is_running = participants.live().next().is_some();
+    let current = participants.reported.iter().filter(|it| it.live == is_running);
+    for reported in current.flat_map(|it| &it.topic.collections) {
         let entry = all.entry((reported.key, &reported.type_name));
         let merged = entry.or_insert_with(|| reported.clone());
         if merged.name.is_none() {
             merged.name = reported.name.clone().or_else(|| index.name_of_key(&reported.key));
         }
     }
-    let mut all: Vec<_> = all.into_values().collect();
+    let mut all: Vec<_> = all.into_values().filter(|it| !stored::is_internal(it)).collect();
     all.sort_by_cached_key(|it| (it.name.is_none(), it.name.clone()));
     all
 }
@@ -336,11 +383,13 @@ impl Consensus {
         let (participant, member) = members
             .max_by_key(|(participant, it)| (participant.live, it.term, participant.topic.count))?;
         // A voter that this client has not discovered may still be connected to the members.
-        let bonded = |peer: &PeerId| participant.topic.partners.iter().any(|it| it.peer == *peer);
+        let partners = if participant.live { &participant.topic.partners[..] } else { &[] };
+        let bonded = |peer: &PeerId| partners.iter().any(|it| it.peer == *peer);
         // A running node may have closed the group. A truncated list of partners cannot show that.
         let joined = |peer: &PeerId| {
             bonded(peer)
-                || participant.topic.partners.len() >= limits::FINDINGS
+                || partners.len() >= limits::FINDINGS
+                || !participant.live && participants.unreported.contains(peer)
                 || participants.live().any(|participant| participant.peer == *peer)
         };
         let there = |peer: &PeerId| {
@@ -352,6 +401,7 @@ impl Consensus {
             applied: participant.topic.count,
             voters: member.voters.len(),
             missing: member.voters.iter().copied().filter(|voter| !there(voter)).collect(),
+            voter_names: member.voters.iter().map(|voter| (*voter, index.name(voter))).collect(),
         })
     }
 }
@@ -383,6 +433,7 @@ impl Part {
             id: peer,
             role: topic.role,
             live,
+            state: index.state(&peer).unwrap_or(State::Lost),
             rate: trend.rates().filter(|_| live).map(|rates| rates.0),
             count: topic.count,
             backlog: topic.backlog,
@@ -400,8 +451,11 @@ impl Part {
 
     /// Describes what the node does, as a phrase that follows the node's name.
     pub(crate) fn describe(&self) -> String {
-        if !self.live {
-            return "is not responding".into();
+        match self.state {
+            State::Left => return "has shut down".into(),
+            State::New => return "is starting".into(),
+            _ if !self.live => return "is not responding".into(),
+            _ => {}
         }
         let rate = self.rate.map_or_else(|| "?".into(), format::amount);
         let voters = self.member.as_ref().map_or(&[][..], |member| &member.voters);
@@ -472,8 +526,8 @@ impl Part {
         let blocked = member.blocked.as_ref().map(|(cause, why)| match cause {
             // The voter count is in the problem's text. A member's own count differs during a
             // membership change.
-            Cause::NoQuorum => "; blocked: no quorum".to_owned(),
-            _ => format!("; blocked: {why}"),
+            Cause::NoQuorum if self.count > 0 => "; blocked: no quorum".to_owned(),
+            _ => format!("; blocked: {}", problem::fact_and_advice(why).0),
         });
         let warning = member.warning.as_ref().map(|text| format!("; warning: {text}"));
         let notes: String = blocked.into_iter().chain(warning).collect();

@@ -5,7 +5,9 @@ use mosaik::inspect::Role;
 use crate::{
     format,
     monitor::State,
-    overview::{Kind, Node, Overview, Problem, QueueSummary, TopicSummary},
+    overview::{
+        Content, ENABLE_INSPECTION, Kind, Node, Overview, Problem, QueueSummary, TopicSummary,
+    },
     table::{self, Column},
 };
 
@@ -16,6 +18,7 @@ pub(super) enum Section {
     Nodes,
     Subjects(Kind),
     Queues,
+    Contents,
 }
 
 /// One row of a section.
@@ -25,6 +28,7 @@ pub(super) enum Row<'a> {
     Node(&'a Node),
     TopicSummary(&'a TopicSummary),
     Queue(&'a QueueSummary),
+    Content(&'a Content),
 }
 
 /// The color or text attribute of a line.
@@ -39,7 +43,7 @@ pub(super) enum LineStyle {
 }
 
 impl Section {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Problems,
         Self::Nodes,
         Self::Subjects(Kind::Stream),
@@ -47,6 +51,7 @@ impl Section {
         Self::Subjects(Kind::Collection),
         Self::Subjects(Kind::Function),
         Self::Queues,
+        Self::Contents,
     ];
 
     pub(super) const fn title(self) -> &'static str {
@@ -58,6 +63,7 @@ impl Section {
             Self::Subjects(Kind::Collection) => "Collections",
             Self::Subjects(Kind::Function) => "Calls",
             Self::Queues => "Queues",
+            Self::Contents => "Contents",
         }
     }
 
@@ -67,7 +73,7 @@ impl Section {
 
     pub(super) fn rows(self, overview: &Overview) -> Vec<Row<'_>> {
         match self {
-            Self::Problems => overview.troubles.iter().map(Row::Problem).collect(),
+            Self::Problems => overview.findings().map(Row::Problem).collect(),
             Self::Nodes => overview.nodes.iter().map(Row::Node).collect(),
             Self::Subjects(kind) => {
                 let is_shown =
@@ -75,6 +81,11 @@ impl Section {
                 overview.topics(kind).iter().filter(is_shown).map(Row::TopicSummary).collect()
             }
             Self::Queues => overview.queues.iter().map(Row::Queue).collect(),
+            // Other contents are queues, which have their own table.
+            Self::Contents => {
+                let stored = overview.contents.iter().filter(|it| it.type_name.is_some());
+                stored.map(Row::Content).collect()
+            }
         }
     }
 }
@@ -106,29 +117,26 @@ pub(super) fn table(title: String, rows: &[Row<'_>], networks: bool, room: usize
 
 /// Formats all tables as plain text, with every column and no truncation.
 pub(super) fn plain(overview: &Overview) -> String {
-    let sections = Section::ALL.into_iter().filter(|section| section.len(overview) > 0);
-    let sections = sections.map(|section| {
-        let title = section.title().to_uppercase();
-        let lines = match section {
-            Section::Problems => [title]
-                .into_iter()
-                .chain(overview.troubles.iter().flat_map(Problem::describe))
-                .collect(),
-            _ => table(title, &section.rows(overview), true, usize::MAX),
-        };
-        lines.join("\n") + "\n"
+    let findings = [("PROBLEMS", &overview.troubles), ("WARNINGS", &overview.warnings)];
+    let findings = findings.into_iter().filter(|(_, all)| !all.is_empty()).map(|(title, all)| {
+        [title.into()].into_iter().chain(all.iter().flat_map(Problem::describe)).collect()
     });
-    sections.collect::<Vec<_>>().join("\n")
+    let tables = Section::ALL[1..].iter().filter(|section| section.len(overview) > 0);
+    let tables =
+        tables.map(|it| table(it.title().to_uppercase(), &it.rows(overview), true, usize::MAX));
+    Vec::from_iter(findings.chain(tables).map(|lines: Vec<_>| lines.join("\n") + "\n")).join("\n")
 }
 
 /// Returns a hint if data is missing. `no_nodes_hint` is the hint to use when no node was found.
 pub(super) fn note(overview: &Overview, no_nodes_hint: &str) -> Option<String> {
     match overview.nodes.iter().filter(|node| node.state == State::NoReport).count() {
-        _ if overview.nodes.is_empty() && overview.troubles.is_empty() => Some(no_nodes_hint.into()),
+        _ if overview.nodes.is_empty() && overview.troubles.is_empty() => {
+            Some(no_nodes_hint.into())
+        }
         0 => None,
-        _ => Some(
-            "no-report: inspection is disabled for this client on that node, so its collections are not listed. Enable it with `with_inspection` or MOSAIK_INSPECTION=anybody. A node without a setting reports to its own user on its host.".into(),
-        ),
+        _ => Some(format!(
+            "no-report: inspection is disabled for this client on that node, so its collections are not listed. {ENABLE_INSPECTION}"
+        )),
     }
 }
 
@@ -136,10 +144,13 @@ impl Row<'_> {
     /// Returns a key that identifies this row across refreshes.
     pub(super) fn key(self) -> String {
         match self {
-            Self::Problem(it) => format!("{:?} {:?} {:?}", it.cause, it.subject, it.nodes.last()),
+            Self::Problem(it) => {
+                format!("{:?}", (it.cause, it.subject, &it.content, it.nodes.last()))
+            }
             Self::Node(it) => format!("{} {}", it.network, it.id),
             Self::TopicSummary(it) => format!("{} {}", it.network, it.name),
             Self::Queue(it) => format!("{} {} {}", it.network, it.topic, it.jobs.name),
+            Self::Content(it) => format!("{} {}", it.network, it.id),
         }
     }
 
@@ -154,27 +165,36 @@ impl Row<'_> {
                 State::Silent | State::Lost => LineStyle::Bad,
                 State::Refuses => LineStyle::Doubtful,
                 State::Up | State::NoReport => LineStyle::Plain,
-                State::New | State::Left => LineStyle::Faint,
+                State::New | State::Stopping | State::Left => LineStyle::Faint,
             },
-            Self::Problem(_) | Self::TopicSummary(TopicSummary { trouble: Some(_), .. }) => {
-                LineStyle::Bad
-            }
+            Self::Problem(Problem { warning: Some(_), .. }) => LineStyle::Doubtful,
+            Self::Problem(_)
+            | Self::TopicSummary(TopicSummary { trouble: Some(_), .. })
+            | Self::Content(Content { trouble: Some(_), .. }) => LineStyle::Bad,
             Self::TopicSummary(subject) if subject.state == "ok" => LineStyle::Plain,
             Self::TopicSummary(_) => LineStyle::Doubtful,
-            Self::Queue(queue) if queue.lacks_workers() => LineStyle::Doubtful,
-            Self::Queue(_) => LineStyle::Plain,
+            Self::Queue(queue) if queue.warning().is_some() => LineStyle::Doubtful,
+            Self::Content(content) if content.state != "ok" => LineStyle::Doubtful,
+            Self::Queue(_) | Self::Content(_) => LineStyle::Plain,
         }
     }
 
     /// Returns the lines of the row's detail view, starting with its problems.
     pub(super) fn details(self, overview: &Overview) -> Vec<String> {
         let mut lines = Vec::new();
-        for trouble in &overview.troubles {
+        for trouble in overview.findings() {
             let belongs = match self {
                 Self::Problem(this) => std::ptr::eq(this, trouble),
                 Self::Node(node) => trouble.nodes.contains(&node.id),
                 Self::TopicSummary(subject) => subject.has(trouble),
-                Self::Queue(queue) => trouble.subject == Some(queue.id),
+                Self::Queue(queue) => {
+                    trouble.subject == Some(queue.id)
+                        && trouble.content.as_ref().is_none_or(|it| *it == queue.label())
+                }
+                Self::Content(content) => {
+                    content.has(trouble)
+                        || trouble.subject == Some(content.subject) && trouble.content.is_none()
+                }
             };
             if belongs {
                 lines.extend(trouble.describe().into_iter().chain([String::new()]));
@@ -188,13 +208,21 @@ impl Row<'_> {
             }
             Self::Node(node) => {
                 lines.extend(node.describe(&overview.nodes));
-                let own = subjects.filter(|it| it.parts.iter().any(|part| part.id == node.id));
+                let own = overview
+                    .named_topics()
+                    .filter(|it| it.parts.iter().any(|part| part.id == node.id));
                 lines.extend(own.flat_map(|subject| subject.describe(Some(node.id))));
             }
             Self::TopicSummary(subject) => lines.extend(overview.describe(subject, None)),
             Self::Queue(queue) => {
                 let topics = subjects.filter(|it| queue.belongs_to(it));
                 lines.extend(topics.flat_map(|it| overview.describe(it, None)));
+            }
+            Self::Content(content) => {
+                lines.extend(content.describe());
+                lines.extend(
+                    subjects.filter(|it| content.belongs_to(it)).flat_map(|it| it.describe(None)),
+                );
             }
         }
         lines
@@ -206,6 +234,7 @@ impl Row<'_> {
             Self::Node(node) => node_cells(node),
             Self::TopicSummary(subject) => topic_cells(subject),
             Self::Queue(queue) => queue_cells(queue),
+            Self::Content(content) => content_cells(content),
         }
     }
 }
@@ -307,6 +336,19 @@ fn queue_cells(queue: &QueueSummary) -> Vec<(Column, String)> {
         (Column::number("OLDEST", 1, 6), or_dash(jobs.oldest_ms, |ms| format::millis(ms as f64))),
         (Column::number("WORKERS", 1, 4), count(jobs.workers)),
         (Column::number("DEAD", 2, 4), count(jobs.dead_letters)),
+    ]
+}
+
+fn content_cells(content: &Content) -> Vec<(Column, String)> {
+    vec![
+        (Column::text("", 0), content.name.replace(' ', "_")),
+        (Column::text("NETWORK", 4), content.network.clone()),
+        (Column::text("STORE", 3), content.topic.clone()),
+        (Column::text("KIND", 1), content.kind.clone()),
+        (Column::number("ENTRIES", 0, 5), or_dash(content.entries, |it| format::amount(it as f64))),
+        (Column::number("SIZE", 2, 6), or_dash(content.bytes, |it| format::bytes(it as f64))),
+        (Column::number("WRITES/S", 1, 5), or_dash(content.rate, format::amount)),
+        (Column::text("STATE", 0), content.state.into()),
     ]
 }
 

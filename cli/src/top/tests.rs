@@ -44,7 +44,7 @@ fn problems_appear_promptly_and_clear_after_recovery() {
 fn every_table_fits_every_terminal_size_and_keys_open_details() {
     let overview = after(&mut Demo::new(1_000), 6_000);
     let mut view = View::default();
-    for tab in '0'..='7' {
+    for tab in '0'..='8' {
         for key in [KeyCode::Char(tab), KeyCode::End, KeyCode::Enter] {
             assert!(view.press(key.into(), &overview).is_continue());
             for (columns, rows) in [(1, 1), (20, 4), (80, 9), (80, 24), (200, 50)] {

@@ -51,11 +51,11 @@ impl View {
                 (self.filter, self.typing) = Default::default()
             }
             KeyCode::Esc => self.select_tab(0),
-            KeyCode::Char(digit @ '0'..='7') => self.select_tab(digit as usize - '0' as usize),
+            KeyCode::Char(digit @ '0'..='8') => self.select_tab(digit as usize - '0' as usize),
             KeyCode::Tab | KeyCode::Right => self.select_tab((self.tab + 1) % tabs),
             KeyCode::BackTab | KeyCode::Left => self.select_tab((self.tab + tabs - 1) % tabs),
             KeyCode::Enter | KeyCode::Down if self.tab == 0 => {
-                self.select_tab(1 + usize::from(overview.troubles.is_empty()))
+                self.select_tab(1 + usize::from(overview.findings().next().is_none()))
             }
             KeyCode::Enter => {
                 let rows = self.rows(Section::ALL[self.tab - 1], overview);
@@ -112,7 +112,8 @@ impl View {
         let mut below = Vec::new();
         for row in troubles.iter().take(room) {
             let Row::Problem(trouble) = row else { continue };
-            below.extend(format::wrap(&format!("! {}", trouble.headline()), columns));
+            let lines = format::wrap(&format!("! {}", trouble.headline()), columns);
+            below.extend(lines.into_iter().map(|line| (line, row.style())));
         }
         let tables =
             Section::ALL[1..].iter().map(|section| (*section, self.rows(*section, overview)));
@@ -120,13 +121,14 @@ impl View {
         let wanted: usize = tables.iter().map(|(_, rows)| rows.len() + 1).sum();
         let most = room.saturating_sub(wanted).max(room.div_ceil(3));
         if below.len() > most {
-            below = section::table(
+            let lines = section::table(
                 String::new(),
                 &troubles[..most.min(troubles.len())],
                 false,
                 columns.saturating_sub(2),
             );
-            below = below[1..].iter().map(|line| format!("! {line}")).collect();
+            let lines = lines[1..].iter().zip(&troubles);
+            below = lines.map(|(line, row)| (format!("! {line}"), row.style())).collect();
         }
         let room = room.saturating_sub(below.len());
         tables.truncate(room / 2);
@@ -142,7 +144,7 @@ impl View {
             lines.extend(table(title, &rows[..shown], overview, columns));
             lines.extend(vec![(String::new(), LineStyle::Plain); gap]);
         }
-        lines.extend(below.into_iter().map(|line| (line, LineStyle::Bad)));
+        lines.extend(below);
         lines
     }
 
@@ -203,7 +205,7 @@ impl View {
                 let tabs = Section::ALL
                     .iter()
                     .zip(1..)
-                    .filter(|(it, _)| **it != Section::Queues || !overview.queues.is_empty())
+                    .filter(|(it, _)| **it == Section::Problems || it.len(overview) > 0)
                     .map(|(it, key)| format!("[{key}] {} ", it.title()));
                 let keys = tabs.collect::<String>() + "[q] Quit";
                 let all = format!("{keys} [/] Find");
@@ -224,6 +226,7 @@ fn headline(overview: &Overview) -> String {
     }
     let there = overview.nodes.iter().filter(|node| node.state.is_present()).count();
     let troubles = match overview.troubles.len() {
+        0 if !overview.warnings.is_empty() => format::count(overview.warnings.len(), "warning"),
         0 => "no problems".into(),
         count => format::count(count, "problem").to_uppercase(),
     };

@@ -24,7 +24,7 @@ use self::{
     routes::{Published, Routes},
 };
 use crate::{
-    overview::{Kind, Overview, Problem},
+    overview::{Kind, Overview},
     process::Fallible,
 };
 
@@ -66,7 +66,6 @@ impl Site {
             time_ms,
             overview,
             note,
-            titles: overview.troubles.iter().map(title).collect(),
             states: states.collect(),
             events: self.events.newest_first().collect(),
         })?;
@@ -78,12 +77,6 @@ impl Site {
     }
 }
 
-/// Returns the words of a problem's headline that precede its text.
-fn title(problem: &Problem) -> String {
-    let headline = problem.headline();
-    headline.split_once(": ").map_or(&*headline, |(title, _)| title).to_owned()
-}
-
 /// A line of `top --json`, with the words that the terminal shows. `page/types.d.ts` describes it.
 #[derive(Serialize)]
 struct State<'a> {
@@ -91,8 +84,6 @@ struct State<'a> {
     #[serde(flatten)]
     overview: &'a Overview,
     note: Option<String>,
-    /// The title of each problem.
-    titles: Vec<String>,
     /// The STATE column of each topic, by its key and network.
     states: BTreeMap<String, &'a str>,
     events: Vec<&'a Event>,

@@ -107,13 +107,13 @@ async fn a_wrong_network() {
     )
     .await;
 
-    // A remote client sees only the refusal, and is refused itself if it has the wrong network
-    // name.
+    // A remote client sees only the refusal, as a warning beside the missing consumer. It is refused
+    // itself if it has the wrong network name.
     stock.discovery().dial(till.local().addr()).await;
     let seed = *till.local().addr().addrs.first().unwrap();
     let [right, wrong] = ["shop", "shpo"].map(|name| format!("top --once -n {name} -b {seed}"));
     tokio::join!(
-        host.expect_output(&right, 1, &["wrong network: till refuses"]),
+        host.expect_output(&right, 0, &["other network: till has refused"]),
         host.expect_output(&wrong, 3, &["wrong network: this client is refused"]),
     );
 }

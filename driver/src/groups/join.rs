@@ -137,6 +137,9 @@ impl JoinOptions {
             }
             member.leave(access);
         }
+        if let Some(open) = registry.find(&id) {
+            open.has_refused_handle.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         // TKT-24: the handle gets a member of its own, which is empty and never starts.
         let options = Self { name, store: StorageChoice::Memory, ..Self::new(key, registry) };
         let member =

@@ -131,6 +131,8 @@ pub(crate) struct LocalMember {
     pub(super) serials: AtomicU64,
     /// True once this node's record lists the collection's name.
     is_name_listed: AtomicBool,
+    /// True once a later handle was closed for its other requirements, which reports then show.
+    pub(super) has_refused_handle: AtomicBool,
 }
 
 impl LocalMember {
@@ -150,9 +152,8 @@ impl LocalMember {
         let jobs = Arc::<Jobs>::default();
         let snapshots = Snapshots::new(Arc::clone(&log), Arc::clone(&out), Arc::clone(&jobs));
         let snapshots = Arc::new(snapshots);
-        let tracer = Tracer::new(shared.me, config.id);
         let callers = Arc::new(Client::new(
-            (metrics, tracer),
+            (metrics, Tracer::new(shared.me, config.id)),
             Arc::clone(&published),
             Arc::clone(&out),
             clock.clone(),
@@ -202,6 +203,7 @@ impl LocalMember {
             deleted_locks: DeletedLocks::default(),
             serials: AtomicU64::new(0),
             is_name_listed: AtomicBool::new(false),
+            has_refused_handle: AtomicBool::new(false),
         }
     }
 

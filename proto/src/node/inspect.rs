@@ -71,7 +71,8 @@ impl NodeCore {
                 let question = Question { groups, key: membership.key, ..Question::default() };
                 let found = self.groups.why(groups::Env { now, catalog, paths }, &question, &link);
                 let recovery = found.iter().find_map(|group| group.problem.clone());
-                topic.problem = recovery.map(|text| (Cause::NoQuorum, text));
+                let of_host = topic.problem.take();
+                topic.problem = recovery.map(|text| (Cause::NoQuorum, text)).or(of_host);
                 found.into_iter().flat_map(|group| group.findings).collect()
             }
         };

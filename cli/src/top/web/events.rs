@@ -8,7 +8,11 @@ use std::{
 use mosaik::{Digest, PeerId, inspect::Cause};
 use serde::Serialize;
 
-use crate::{format, monitor::State, overview::Overview};
+use crate::{
+    format,
+    monitor::State,
+    overview::{Overview, Problem},
+};
 
 /// The number of events that are kept.
 const MAX_EVENTS: usize = 200;
@@ -33,8 +37,8 @@ pub(super) struct Events {
     nodes: BTreeMap<PeerId, (String, State)>,
     /// The leader of each group, by network and id.
     leaders: BTreeMap<(String, Digest), Option<String>>,
-    /// The headline of each problem, by its topic or nodes, and its cause.
-    problems: BTreeMap<String, BTreeMap<Cause, String>>,
+    /// The problems that have not ended, by their topic or nodes, and their cause.
+    problems: BTreeMap<String, BTreeMap<Cause, Problem>>,
 }
 
 impl Events {
@@ -91,6 +95,10 @@ impl Events {
 
     fn compare_leaders(&mut self, overview: &Overview) -> Vec<(Tone, String)> {
         let before = std::mem::take(&mut self.leaders);
+        let is_leaving = |name: &String| {
+            let mut named = overview.nodes.iter().filter(|node| node.name == *name);
+            named.any(|node| matches!(node.state, State::Stopping | State::Left))
+        };
         let mut changes = Vec::new();
         for topic in overview.groups.iter().chain(&overview.collections) {
             let Some(group) = &topic.group else { continue };
@@ -100,7 +108,7 @@ impl Events {
                 (Some(old), Some(new)) if old.as_ref() != Some(new) => {
                     changes.push((Tone::Good, format!("{new} became the leader of {name}")));
                 }
-                (Some(Some(old)), None) => {
+                (Some(Some(old)), None) if !is_leaving(old) => {
                     changes.push((Tone::Bad, format!("{name} lost its leader, {old}")));
                 }
                 _ => {}
@@ -115,18 +123,32 @@ impl Events {
         // A silent node has an event of its own.
         for problem in overview.troubles.iter().filter(|it| it.cause != Cause::Silent) {
             let nodes = problem.subject.is_none().then_some(&problem.nodes);
-            let place = format!("{:?}", (&problem.network, problem.subject, nodes));
-            self.problems.entry(place).or_default().insert(problem.cause, problem.headline());
+            let place =
+                format!("{:?}", (&problem.network, problem.subject, &problem.content, nodes));
+            self.problems.entry(place).or_default().insert(problem.cause, problem.clone());
         }
+        let mut begun = Vec::new();
+        for (place, problems) in &self.problems {
+            let is_new =
+                |it: &&Problem| before.get(place).is_none_or(|old| !old.contains_key(&it.cause));
+            begun.extend(problems.values().filter(is_new).map(|it| (Tone::Bad, it.headline())));
+        }
+        let mut changes = Vec::new();
         // A problem that has turned into another, as a missing voter into a lost quorum, has not ended.
-        let ended = before.iter().filter(|(place, _)| !self.problems.contains_key(*place));
-        let ended = ended.flat_map(|(_, headlines)| headlines.values());
-        let mut changes = Vec::from_iter(ended.map(|it| (Tone::Good, format!("ended: {it}"))));
-        for (place, headlines) in &self.problems {
-            let is_new = |cause| before.get(place).is_none_or(|old| !old.contains_key(cause));
-            let begun = headlines.iter().filter(|(cause, _)| is_new(*cause));
-            changes.extend(begun.map(|(_, headline)| (Tone::Bad, headline.clone())));
+        for (place, mut problems) in before {
+            if self.problems.contains_key(&place) {
+                continue;
+            }
+            problems.retain(|_, problem| {
+                let has_ended = overview.has_ended(problem);
+                if has_ended == Some(true) {
+                    changes.push((Tone::Good, format!("ended: {}", problem.headline())));
+                }
+                has_ended == Some(false)
+            });
+            self.problems.extend((!problems.is_empty()).then_some((place, problems)));
         }
+        changes.extend(begun);
         changes
     }
 }
@@ -144,8 +166,9 @@ fn node_change(
         (_, State::Left) => (Tone::Neutral, "left"),
         (_, State::Refuses) => (Tone::Neutral, "refused to report"),
         (None, _) if is_starting => (Tone::Neutral, "appeared"),
-        (None | Some(State::Left), _) => (Tone::Good, "joined"),
-        (Some(State::Silent | State::Lost), _) => (Tone::Good, "came back"),
+        (None, _) => (Tone::Good, "joined"),
+        (Some(State::Silent | State::Lost | State::Left), _) => (Tone::Good, "came back"),
+        (Some(_), State::New) => (Tone::Neutral, "restarted"),
         _ => return None,
     })
 }
@@ -169,26 +192,23 @@ enum Tone {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::overview::Problem;
 
+    /// In the demo, two of three voters crash one after the other, and then return.
+    #[cfg(feature = "sim")]
     #[test]
-    fn a_problem_has_ended_only_when_its_topic_has_no_other() {
-        let mut events = Events::default();
-        let causes = [Cause::VoterMissing, Cause::VoterMissing, Cause::NoQuorum];
-        for cause in causes.map(Some).into_iter().chain([None]) {
-            let problem = cause.map(|cause| Problem {
-                cause,
-                network: "shop".into(),
-                subject: Some("stock".into()),
-                nodes: Vec::new(),
-                text: "stock".into(),
-                advice: String::new(),
-            });
-            let overview = Overview { troubles: Vec::from_iter(problem), ..Overview::default() };
-            events.observe(&overview, Duration::ZERO, 0);
+    fn cli_12_a_problem_has_ended_only_when_its_topic_has_no_other() {
+        let (mut events, mut demo) = (Events::default(), crate::monitor::Demo::new(7));
+        for second in 0..40 {
+            let overview = Overview::of(&demo.advance(Duration::from_secs(1)).unwrap());
+            events.observe(&overview, Duration::from_secs(second), 0);
         }
-        let texts = Vec::from_iter(events.newest_first().map(|event| &event.text));
-        assert_eq!(texts, ["ended: no quorum: stock", "no quorum: stock", "voter missing: stock"]);
+        let texts = Vec::from_iter(events.newest_first().map(|event| event.text.as_str()));
+        let position = |start| texts.iter().position(|it| it.starts_with(start)).expect(start);
+        let is_end =
+            |it: &&&str| it.starts_with("ended: no quorum") || it.starts_with("ended: voter");
+        let ends = Vec::from_iter(texts.iter().filter(is_end));
+        assert_eq!(ends.len(), 1, "{texts:#?}");
+        assert!(position(ends[0]) < position("no quorum"), "{texts:#?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Keeps the rate and lag of each topic and node for the last minutes.
+//! Keeps the rate and lag of each topic, collection, queue and node for the last minutes.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -35,7 +35,9 @@ impl History {
         let mut nodes = BTreeMap::<(&str, PeerId), Sample>::new();
         let empty = Sample { second, rate: 0.0, lag: 0 };
         for topic in Kind::ALL.into_iter().flat_map(|kind| overview.topics(kind)) {
-            if let Some(rate) = topic.rate {
+            if let Some(rate) =
+                topic.rate.filter(|_| !topic.is_internal() || topic.trouble.is_some())
+            {
                 self.push(&topic.network, key(topic), Sample { second, rate, lag: topic.lag });
             }
             // Callers count no calls, so a node that only calls has no rate to plot.
@@ -48,6 +50,17 @@ impl History {
                 if let Some(node) = nodes.get_mut(&(&*topic.network, partner.id)) {
                     node.add(0.0, partner.lag);
                 }
+            }
+        }
+        for content in &overview.contents {
+            // In place of a lag, a queue has its backlog, and any other collection its entries.
+            let size = content.jobs.as_ref().map(|jobs| jobs.backlog).or(content.entries);
+            if let Some((rate, lag)) = content.rate.zip(size) {
+                self.push(
+                    &content.network,
+                    short_key("content", content.id),
+                    Sample { second, rate, lag },
+                );
             }
         }
         for ((network, id), sample) in nodes {

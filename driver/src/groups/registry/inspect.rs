@@ -1,8 +1,12 @@
 //! Describes this node's groups for monitoring reports.
 
-use std::any::{Any, type_name};
+use std::{
+    any::{Any, type_name},
+    sync::atomic::Ordering,
+};
 
 use mosaik_proto::{
+    groups::Rejection,
     ids::GroupId,
     inspect::{Cause, Membership, Role, Topic},
 };
@@ -61,6 +65,9 @@ impl Registry {
             topic.count = member.published.applied.read(|at| at.index().0);
             topic.backlog = view.status.committed.0.saturating_sub(topic.count);
             topic.membership = Some(membership);
+            topic.problem = member.has_refused_handle.load(Ordering::Relaxed).then(|| {
+                (Cause::Blocked, format!("a handle was closed: {}", Rejection::OtherRequirements))
+            });
             Some(topic)
         });
         topics.collect()

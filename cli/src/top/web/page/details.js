@@ -1,7 +1,7 @@
 // Shows the details of the selected node, role or topic.
 
 import { h, label, patch, status } from "./dom.js";
-import { amount, compare, count, duration, rate, UNITS, verb } from "./format.js";
+import { amount, compare, duration, holding, rate, size, UNITS, verb } from "./format.js";
 import { nodeKey } from "./model.js";
 import { advice, withShortIds } from "./panels.js";
 import { figure } from "./plot.js";
@@ -19,10 +19,11 @@ export function showDetails(panel, item, plot) {
     patch(panel, h("div", { class: "line" }, h("h2", {}, "Gone"), close), h("p", {}, "This is no longer listed."));
     return;
   }
-  const kind = item.is === "topic" ? item.topic.kind : item.is;
-  const problems = item.problems.slice(0, MAX_PROBLEMS).map((problem) =>
-    h("div", { class: "problem" }, h("p", {}, ...withShortIds(`${problem.title}: ${problem.text}`)), advice(problem)),
-  );
+  const kind = item.is === "topic" ? item.topic.form : item.is === "content" ? item.content.kind : item.is;
+  const problems = item.problems.slice(0, MAX_PROBLEMS).map((problem) => {
+    const text = h("p", {}, ...withShortIds(`${problem.title}: ${problem.text}`));
+    return h("div", { class: problem.tone === "bad" ? "problem" : "warning" }, text, advice(problem));
+  });
   patch(
     panel,
     h("div", { class: "line" }, h("h2", {}, kind), close),
@@ -30,13 +31,24 @@ export function showDetails(panel, item, plot) {
     status(item.tone, item.status),
     h("div", { class: "plots", "data-key": "plots" }, ...plots(item, plot)),
     h("div", { "data-key": "problems" }, ...problems),
-    ...(item.is === "node" ? ofNode(item) : item.is === "role" ? ofRole(item) : ofTopic(item)),
+    ...particulars(item),
   );
+}
+
+/** @type {(item: Item) => Child[]} */
+function particulars(item) {
+  if (item.is === "node") return ofNode(item);
+  if (item.is === "role") return ofRole(item);
+  return item.is === "topic" ? ofTopic(item) : ofContent(item);
 }
 
 /** @type {(item: Item, plot: Plot | null) => Element[]} */
 function plots(item, plot) {
   if (!plot?.samples.length) return [h("p", { class: "faint" }, plot && "No traffic has been recorded.")];
+  if (item.is === "content") {
+    const unit = UNITS[item.owner.topic.kind];
+    return [figure(plot, "rate", `${unit}/s`), figure(plot, "lag", item.content.jobs ? "waiting" : "entries")];
+  }
   const unit = item.is === "topic" ? UNITS[item.topic.kind] : "messages";
   const isFunction = item.is === "topic" && item.topic.kind === "function";
   return [figure(plot, "rate", `${unit}/s`), figure(plot, "lag", isFunction ? "open calls" : "lag")];
@@ -78,17 +90,12 @@ function ofRole({ nodes, basis, network }) {
 
 /** @type {(item: TopicItem) => Child[]} */
 function ofTopic(item) {
-  const { topic, voters, queues } = item;
+  const { topic, voters, contents } = item;
   // The few consumers of a stream must not vanish behind its many producers.
   const sides = [...Map.groupBy(topic.parts, (part) => part.role).values()].sort((a, b) => a.length - b.length);
   const parts = sides.flatMap((side) => side.sort((a, b) => compare(a.node, b.node)));
   const rows = parts.map((part) => [link(nodeKey(topic.network, part.id), part.node), ...figures(item, part)]);
-  /** @type {Fact[]} */
-  const jobs = queues.map((queue) => [
-    `Queue ${queue.name}`,
-    `${count(queue.workers, "worker")}, ${queue.backlog} waiting, ${queue.unacknowledged} unacknowledged, ` +
-      count(queue.dead_letters, "dead letter"),
-  ]);
+  const held = contents.map((it) => [link(it.key, it.name), it.content.kind, holding(it.content)]);
   return [
     facts([
       ["Type", topic.type],
@@ -98,17 +105,35 @@ function ofTopic(item) {
       ["Applied", topic.applied],
       ["Bytes/s", topic.bytes_per_second !== null && amount(topic.bytes_per_second)],
       [topic.kind === "stream" ? "Missed" : "Failed", topic.failed > 0 && topic.failed],
-      ...jobs,
-      ["Collections", topic.collections?.map((it) => it.name ?? it.type_name).join(", ")],
       ["No report", topic.unreported.join(", ")],
       ["Network", topic.network],
     ]),
     table(["Node", "Part", "Rate", "Waiting"], rows),
+    table(["Name", "Kind", "Holds"], held),
+  ];
+}
+
+/** @type {(item: ContentItem) => Child[]} */
+function ofContent({ content: { type, entries, bytes, jobs, network }, owner }) {
+  return [
+    facts([
+      ["Type", type],
+      ["Entries", !jobs && entries],
+      ["Size", bytes !== null && size(bytes)],
+      ["Waiting", jobs?.backlog],
+      ["Running", jobs?.unacknowledged],
+      ["Oldest", typeof jobs?.oldest_ms === "number" && duration(jobs.oldest_ms)],
+      ["Workers", jobs?.workers],
+      ["Dead letters", jobs?.dead_letters],
+      ["Network", network],
+    ]),
+    table(["Part of", "State"], [[link(owner.key, owner.name), status(owner.tone, owner.status)]]),
   ];
 }
 
 /** @type {(item: TopicItem, part: Part) => Child[]} */
 function figures({ topic }, part) {
+  if (part.state === "left" || part.state === "new") return [status("neutral", part.state), "–", "–"];
   if (!part.live) return [status("bad", "down", "✕"), "–", "–"];
   let role = part.role;
   if (part.member && role !== "eventual") role = part.member.voters.includes(part.id) ? "voter" : "non-voter";

@@ -68,8 +68,32 @@ function update(old, fresh) {
   return old;
 }
 
-/** A name from a peer, which is cut to fit. @type {(text: string) => Element} */
-export const label = (text) => h("bdi", { class: "name", title: text }, text);
+/** The shortest common start of two names that a label may cut. */
+const COMMON_START = 6;
+/** Where each name begins to differ from the most similar one. @type {Map<string, number>} */
+const differences = new Map();
+
+/** Tells `label` which names it has to keep apart. @type {(names: string[]) => void} */
+export function setNames(names) {
+  differences.clear();
+  const sorted = [...new Set(names)].sort();
+  sorted.slice(1).forEach((name, index) => {
+    const before = sorted[index];
+    let length = 0;
+    // Other scripts may run from right to left, and must not be split.
+    while (name[length] === before[length] && name[length] <= "~") length++;
+    for (const it of [before, name]) differences.set(it, Math.max(differences.get(it) ?? 0, length));
+  });
+}
+
+/** A name from a peer. If it does not fit, the part that it shares with another is cut first.
+ * @type {(text: string) => Element} */
+export function label(text) {
+  const common = differences.get(text) ?? 0;
+  if (common < COMMON_START) return h("bdi", { class: "name", title: text }, text);
+  const parts = [text.slice(0, common - 2), text.slice(common - 2)].map((part) => h("span", {}, part));
+  return h("bdi", { class: "name split", title: text }, ...parts);
+}
 
 /** Each tone has a shape, so that no state is told by colour alone. */
 const MARKS = { good: "●", neutral: "○", warn: "◆", bad: "▲" };

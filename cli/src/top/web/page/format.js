@@ -1,6 +1,7 @@
 // Formats numbers and lists.
 
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const BYTES = new Intl.NumberFormat("en", { notation: "compact", style: "unit", unit: "byte", unitDisplay: "narrow" });
 
 /** Orders names so that `node-2` precedes `node-10`. */
 export const compare = new Intl.Collator("en", { numeric: true }).compare;
@@ -13,6 +14,9 @@ export const amount = (value) => COMPACT.format(value < 10 ? Math.round(value * 
 
 /** @type {(value: number | null) => string} */
 export const rate = (value) => (value === null ? "–" : `${amount(value)}/s`);
+
+/** @type {(bytes: number) => string} */
+export const size = (bytes) => BYTES.format(bytes).replace("K", "k").replace("BB", "GB");
 
 /** @type {(number: number, noun: string) => string} */
 export const count = (number, noun) => `${number} ${noun}${number === 1 ? "" : "s"}`;
@@ -36,3 +40,11 @@ const VERBS = { producer: "produces", consumer: "consumes", handler: "serves", c
 
 /** Says what a node does in a topic, in words that precede its name. @type {(part: Part) => string} */
 export const verb = (part) => VERBS[part.role] ?? "replicates";
+
+/** Says how much a collection or queue holds. @type {(content: Content) => string} */
+export function holding({ kind, jobs, entries }) {
+  if (jobs) return `${amount(jobs.backlog)} waiting`;
+  if (entries === null) return "–";
+  if (kind === "lock") return entries ? "in use" : "free";
+  return `${amount(entries)} ${entries === 1 ? "entry" : "entries"}`;
+}

@@ -4,21 +4,34 @@
 // overlaps. The result depends only on who is connected to whom, and never on a figure.
 
 /** The sizes of style.css, in pixels. */
-const NODE_WIDTH = 152;
+const NODE_WIDTHS = [152, 204, 256];
+const LETTER_WIDTH = 8;
+const NODE_PADDING = 24;
 const ROLE_PADDING = 16;
 const FLOW_WIDTH = 240;
+const WIDE_FLOW_WIDTH = 440;
 const GAP = 20;
 /** The room that a row leaves for lanes. */
 const LANES = 60;
 /** How often the rows are reordered to reduce crossings. */
 const SWEEPS = 4;
 
-/** Returns how many nodes a role shows side by side. @type {(role: RoleItem, width: number) => number} */
-export function columns(role, width) {
-  const room = Math.floor((width - ROLE_PADDING - LANES / 2) / NODE_WIDTH);
-  const wanted = role.nodes.length === 4 ? 2 : Math.max(role.nodes.length, role.groups.length ? 2 : 1);
-  return Math.max(1, Math.min(wanted, room, 3));
+/** Returns the width that fits the names of a role's nodes. @type {(role: RoleItem) => number} */
+export function nodeWidth(role) {
+  const needed = NODE_PADDING + LETTER_WIDTH * Math.max(...role.nodes.map((node) => node.name.length));
+  return NODE_WIDTHS.find((it) => it >= needed) ?? Math.max(...NODE_WIDTHS);
 }
+
+/** Returns how many nodes a role has room for side by side. @type {(role: RoleItem, width: number) => number} */
+export function columns(role, width) {
+  const room = Math.floor((width - ROLE_PADDING - LANES / 2) / nodeWidth(role));
+  const least = role.groups.some((it) => it.contents.length) ? 3 : role.groups.length ? 2 : 1;
+  const wanted = role.nodes.length === 4 ? 2 : role.nodes.length;
+  return Math.max(1, Math.min(Math.max(wanted, least), room, 3));
+}
+
+/** Returns true if a flow needs the room for a table of contents. @type {(flow: Flow, width: number) => boolean} */
+export const isWide = (flow, width) => width >= WIDE_FLOW_WIDTH + LANES && flow.topics.some((it) => it.contents.length);
 
 /** @type {(roles: RoleItem[], flows: Flow[], width: number) => {rows: Cell[][], arrows: Arrow[]}} */
 export function layOut(roles, flows, width) {
@@ -81,7 +94,8 @@ function wrap(layer, width) {
   const rows = [];
   let used = Infinity;
   for (const cell of layer) {
-    const size = GAP + (cell.role ? columns(cell.role, width) * NODE_WIDTH + ROLE_PADDING : FLOW_WIDTH);
+    const ofFlow = cell.flow && isWide(cell.flow, width) ? WIDE_FLOW_WIDTH : FLOW_WIDTH;
+    const size = GAP + (cell.role ? columns(cell.role, width) * nodeWidth(cell.role) + ROLE_PADDING : ofFlow);
     if (used + size > width - LANES) {
       rows.push([]);
       used = 0;

@@ -1,7 +1,7 @@
 // Polls the server, handles input, and keeps the page up to date.
 
 import { showDetails } from "./details.js";
-import { byId, patch } from "./dom.js";
+import { byId, patch, setNames } from "./dom.js";
 import { clock } from "./format.js";
 import { showMap } from "./map.js";
 import { buildModel } from "./model.js";
@@ -21,8 +21,8 @@ const FAILURES = {
   refused: "mosaik top was restarted, and this address is no longer valid. Open the new address that it printed.",
 };
 
-/** @type {View} */
-const view = { selected: null, unfolded: new Set() };
+/** The selection is in the address, so that it outlasts a reload. @type {View} */
+const view = { selected: new URLSearchParams(location.hash.slice(1)).get("item"), unfolded: new Set() };
 /** @type {State | null} */
 let state = null;
 /** @type {Model} */
@@ -52,6 +52,7 @@ async function poll() {
   if (!fresh || fresh.time_ms === state?.time_ms) return;
   state = fresh;
   model = buildModel(state, model.items);
+  setNames([...model.items.values()].filter((it) => it.is !== "role").map((it) => it.name));
   updatedAt = performance.now();
   render();
   await loadPlot();
@@ -97,6 +98,7 @@ const find = (key) => document.querySelector(`button[data-key="${CSS.escape(key)
 /** @type {(key: string | null) => void} */
 function select(key) {
   view.selected = key;
+  history.replaceState(null, "", key === null ? location.pathname : `#${new URLSearchParams({ item: key })}`);
   plot = null;
   render();
   if (key === null) {

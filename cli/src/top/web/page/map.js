@@ -2,12 +2,13 @@
 
 import { drawArrows } from "./arrows.js";
 import { h, label, patch, status, svg } from "./dom.js";
-import { amount, count, rate, UNITS } from "./format.js";
-import { columns, layOut } from "./layout.js";
+import { amount, count, holding, rate, size, UNITS } from "./format.js";
+import { columns, isWide, layOut, nodeWidth } from "./layout.js";
 
-/** The most nodes, topics and voters that a box shows while it is folded. */
+/** The most nodes, topics, contents and voters that a box shows while it is folded. */
 const FOLDED_NODES = 6;
 const FOLDED_TOPICS = 4;
+const FOLDED_CONTENTS = 12;
 const SHOWN_VOTERS = 7;
 /** What a folded box prefers to show. Nodes that are down and leaders come before these. */
 const WEIGHTS = { bad: 2, warn: 1, good: 0, neutral: 0 };
@@ -38,18 +39,21 @@ export function showMap(map, model, note, view) {
 /** @type {(cell: Cell, width: number, view: View) => Element} */
 function cell({ key, role, flow }, width, view) {
   if (flow) {
-    const topics = fold(key, flow.topics, FOLDED_TOPICS, view, (it) => topicButton(it, view));
-    return h("div", { class: `flow ${flow.kind}`, "data-key": key }, ...topics);
+    const topics = fold(key, flow.topics, FOLDED_TOPICS, view, (it) => topicBox(it, view));
+    return h("div", { class: `flow ${flow.kind}${isWide(flow, width) ? " wide" : ""}`, "data-key": key }, ...topics);
   }
   if (!role) return h("div", { class: "lane", "data-key": key });
-  const size = role.nodes.length > 1 && h("span", { class: "faint" }, count(role.nodes.length, "node"));
+  const total = role.nodes.length > 1 && h("span", { class: "faint" }, count(role.nodes.length, "node"));
   const hidesProblems = role.tone !== "neutral" && role.nodes.length > FOLDED_NODES;
+  const measures = { "data-columns": columns(role, width), "data-node-width": nodeWidth(role) };
+  // A store says more than the topics that its members serve.
+  const groups = role.groups.toSorted((a, b) => Number(a.topic.form === "topic") - Number(b.topic.form === "topic"));
   return h(
     "div",
-    { class: "role", role: "group", "aria-label": role.name, "data-key": key, "data-columns": columns(role, width) },
-    button(role, "heading", view, label(role.name), hidesProblems ? status(role.tone, role.status) : size),
+    { class: "role", role: "group", "aria-label": role.name, "data-key": key, ...measures },
+    button(role, "heading", view, label(role.name), hidesProblems ? status(role.tone, role.status) : total),
     h("div", { class: "nodes" }, ...fold(key, role.nodes, FOLDED_NODES, view, (it) => nodeButton(it, view))),
-    ...fold(`groups ${key}`, role.groups, FOLDED_TOPICS, view, (it) => topicButton(it, view)),
+    ...fold(`groups ${key}`, groups, FOLDED_TOPICS, view, (it) => topicBox(it, view)),
   );
 }
 
@@ -66,7 +70,7 @@ function fold(key, items, limit, view, show) {
   if (items.length <= limit) return items.map(show);
   const isOpen = view.unfolded.has(key);
   const weight = (/** @type {Item} */ it) =>
-    WEIGHTS[it.tone] + (it.is === "node" ? (isDown(it) ? 4 : Number(it.leads) * 3) : 0);
+    WEIGHTS[it.tone] + (it.is === "node" ? (isDown(it) ? 4 : Number(it.leads) * 3) : activity(it));
   const kept = new Set(items.toSorted((a, b) => weight(b) - weight(a)).slice(0, limit - 1));
   const toggle = h(
     "button",
@@ -74,6 +78,13 @@ function fold(key, items, limit, view, show) {
     isOpen ? "Show fewer" : `+ ${items.length - kept.size} more`,
   );
   return [...items.filter((it) => isOpen || kept.has(it)).map(show), toggle];
+}
+
+/** A fraction that prefers what holds much. It changes only with the order of magnitude, so that rows stay.
+ * @type {(item: Item) => number} */
+function activity(item) {
+  if (item.is === "topic") return item.contents.length ? 0.5 : 0;
+  return item.is === "content" && item.content.entries ? String(item.content.bytes).length / 100 : 0;
 }
 
 /** @type {(node: NodeItem) => boolean} */
@@ -93,16 +104,36 @@ function nodeButton(node, view) {
   return button(node, kind, view, label(node.name), h("span", { class: "line" }, state, leader));
 }
 
+/** Shows a topic above its collections and queues. @type {(item: TopicItem, view: View) => Element} */
+function topicBox(item, view) {
+  const rows = fold(`contents ${item.key}`, item.contents, FOLDED_CONTENTS, view, (it) => contentButton(it, view));
+  return h("div", { class: "holder", "data-key": `holder ${item.key}` }, topicButton(item, view), ...rows);
+}
+
+/** @type {(item: ContentItem, view: View) => Element} */
+function contentButton(item, view) {
+  const { content } = item;
+  const faint = (/** @type {string} */ kind, /** @type {string} */ text) => h("span", { class: `faint ${kind}` }, text);
+  const isFlagged = item.tone === "bad" || item.tone === "warn";
+  return button(
+    item,
+    "content",
+    view,
+    label(item.name),
+    isFlagged ? status(item.tone, item.status) : faint("name", content.kind),
+    faint("figure", holding(content)),
+    faint("figure extra", content.bytes === null ? "" : size(content.bytes)),
+    h("span", { class: "figure extra rate" }, rate(content.rate)),
+  );
+}
+
 /** @type {(item: TopicItem, view: View) => Element} */
 function topicButton(item, view) {
-  const { topic, voters, queues } = item;
-  const isEventual = topic.parts.some((part) => part.role === "eventual");
-  const kind = isEventual ? "eventual collection" : queues.length ? "job queue" : topic.kind;
-  const waiting = queues.reduce((sum, queue) => sum + queue.backlog, 0);
+  const { topic, voters, contents } = item;
+  const kind = topic.form === "store" ? `store of ${count(contents.length, "collection")}` : topic.form;
   const present = voters.filter((voter) => !voter.missing).length;
   let figure = topic.lag > 0 && `${topic.kind === "function" ? "open" : "lag"} ${amount(topic.lag)}`;
   if (voters.length) figure = `${present}/${voters.length} voters`;
-  if (queues.length) figure = `${amount(waiting)} waiting`;
   // The name of the consumer matters more, and needs the room.
   if (topic.trouble === "stuck_consumer") figure = false;
   const speed = h("span", { class: "rate", title: `${UNITS[topic.kind]} per second` }, rate(topic.rate));

@@ -16,6 +16,7 @@ const NODE_STATES = {
   refuses: ["warn", "refuses"],
   private: ["neutral", "no report"],
   new: ["neutral", "new"],
+  stopping: ["neutral", "stopping"],
   left: ["neutral", "left"],
 };
 
@@ -30,12 +31,12 @@ export const nodeKey = (network, id) => `node.${id} ${network}`;
 
 /** @type {(state: State, before: Model["items"]) => Model} */
 export function buildModel(state, before) {
-  /** @type {Problem[]} */
-  const problems = state.troubles.map((it, index) => ({
-    ...it,
-    title: state.titles[index],
-    key: `problem ${it.cause} ${it.network} ${it.subject ?? it.nodes}`,
-  }));
+  /** @type {(tone: Problem["tone"]) => (it: Trouble) => Problem} */
+  const toned = (tone) => (it) => {
+    const place = it.subject ? `${it.subject} ${it.content}` : it.nodes;
+    return { ...it, tone, key: `problem ${it.title} ${it.network} ${place}` };
+  };
+  const problems = [...state.troubles.map(toned("bad")), ...state.warnings.map(toned("warn"))];
   const shown = [...state.streams, ...state.calls, ...state.groups, ...state.collections].filter(
     (topic) => topic.kind !== "function" || topic.trouble || !topic.name.startsWith(INTERNAL),
   );
@@ -45,13 +46,15 @@ export function buildModel(state, before) {
     const own = problems.filter((it) => it.network === name);
     const peers = state.nodes.filter((it) => it.network === name);
     const nodes = new Map(peers.map((peer) => [peer.id, nodeItem(peer, own)]));
-    const topics = shown.filter((it) => it.network === name).map((it) => topicItem(it, state, own, nodes));
+    const topics = shown.filter((it) => it.network === name).map((it) => topicItem(it, state, own));
     for (const topic of topics.sort(byName)) addParts(topic, nodes);
     nodes.forEach(markProblems);
     const roles = assignRoles([...nodes.values()], before);
-    for (const item of [...nodes.values(), ...topics, ...roles]) items.set(item.key, item);
-    for (const item of [...topics, ...nodes.values()]) {
-      for (const problem of item.problems) problem.target ??= item.key;
+    const contents = topics.flatMap((topic) => topic.contents);
+    for (const item of [...nodes.values(), ...topics, ...contents, ...roles]) items.set(item.key, item);
+    for (const item of [...contents, ...topics, ...nodes.values()]) {
+      const isOwn = (/** @type {Problem} */ it) => item.is !== "content" || it.content;
+      for (const problem of item.problems.filter(isOwn)) problem.target ??= item.key;
     }
     return { name, roles, flows: connect(topics, roles, before, state.time_ms) };
   });
@@ -68,7 +71,7 @@ function nodeItem(peer, all) {
     network: peer.network,
     series: [seriesOf("node", peer.id)],
     peer,
-    problems: all.filter((it) => it.nodes.includes(peer.id)),
+    problems: all.filter((it) => it.tone === "bad" && !it.content && it.nodes.includes(peer.id)),
     tone,
     status,
     leads: false,
@@ -76,32 +79,48 @@ function nodeItem(peer, all) {
   };
 }
 
-/** @type {(topic: Topic, state: State, all: Problem[], nodes: Map<string, NodeItem>) => TopicItem} */
-function topicItem(topic, state, all, nodes) {
+/** @type {(topic: Topic, state: State, all: Problem[]) => TopicItem} */
+function topicItem(topic, state, all) {
   const series = seriesOf(topic.kind, topic.id);
   const key = `${series} ${topic.network}`;
-  const queues = state.queues.filter((it) => it.id === topic.id && it.network === topic.network);
-  const lacksWorkers = queues.some((it) => it.backlog > 0 && it.workers === 0);
-  const word = state.states[key] ?? topic.state;
-  const status = word === "ok" && lacksWorkers ? "no worker" : word;
-  const members = topic.parts.filter((part) => part.member && part.role !== "eventual");
-  const current = members.find((part) => part.live && part.member?.term === topic.term) ?? members[0];
-  const voters = (current?.member?.voters ?? []).map((id) => {
-    const name = nodes.get(id)?.name ?? id.slice(0, 6);
+  const status = state.states[key] ?? topic.state;
+  const voters = Object.entries(topic.voter_names ?? {}).map(([id, name]) => {
     return { name, leads: name === topic.leader, missing: topic.missing?.includes(id) ?? false };
   });
-  return {
+  /** @type {TopicItem} */
+  const item = {
     is: "topic",
     key,
     name: topic.name,
     network: topic.network,
     series: [series],
     topic,
-    queues,
+    contents: [],
     voters: voters.sort((a, b) => compare(a.name, b.name)),
     problems: all.filter((it) => it.subject === topic.id),
     tone: topic.trouble ? "bad" : status === "ok" ? "good" : topic.parts.length ? "warn" : "neutral",
     status,
+  };
+  const own = state.contents.filter((it) => it.subject === topic.id && it.network === topic.network);
+  item.contents = own.map((content) => contentItem(content, item)).sort(byName);
+  return item;
+}
+
+/** @type {(content: Content, owner: TopicItem) => ContentItem} */
+function contentItem(content, owner) {
+  const series = seriesOf("content", content.id);
+  const own = owner.problems.filter((it) => it.content === content.label);
+  return {
+    is: "content",
+    key: `${series} ${content.network}`,
+    name: content.name,
+    network: content.network,
+    series: [series],
+    content,
+    owner,
+    problems: [...own, ...owner.problems.filter((it) => !it.content)],
+    tone: own[0]?.tone ?? (content.state === "ok" ? "good" : "neutral"),
+    status: content.state,
   };
 }
 
@@ -117,10 +136,10 @@ function addParts(topic, nodes) {
 
 /** Tells a node that causes a problem from one that only suffers from it. @type {(node: NodeItem) => void} */
 function markProblems(node) {
-  if (node.tone === "bad") return;
+  if (node.tone === "bad" || node.peer.state === "left" || node.peer.state === "new") return;
   for (const { cause, subject, title } of node.problems) {
     const own = node.parts.filter(({ topic }) => topic.topic.id === subject);
-    if (cause === "voter_missing" && own.length) continue;
+    if ((cause === "voter_missing" || cause === "no_quorum") && own.length) continue;
     if (cause !== "stuck_consumer" || !own.length || own.some(({ part }) => part.role !== "producer")) {
       [node.tone, node.status] = ["bad", title];
       return;
@@ -150,7 +169,9 @@ function connect(topics, roles, before, now) {
       return [...seen[side].keys()].sort();
     });
     const kind = item.topic.kind === "stream" || item.topic.kind === "function" ? item.topic.kind : "shared";
-    if (kind === "shared" && from.length === 1) {
+    // The members that serve a created topic both publish and subscribe, so an arrow would tell nothing.
+    const isInside = item.topic.form === "topic" && to.every((role) => role === from[0]);
+    if ((kind === "shared" || isInside) && from.length === 1) {
       byKey.get(from[0])?.groups.push(item);
       continue;
     }

@@ -1,9 +1,9 @@
 // Shows the header, the problems and the recent events.
 
-import { byId, h, label, patch, status } from "./dom.js";
+import { byId, h, patch, status } from "./dom.js";
 import { clock, count } from "./format.js";
 
-/** The most problems that are listed. They arrive with the most severe first. */
+/** The most problems and warnings that are listed. They arrive with the most severe first. */
 const MAX_PROBLEMS = 50;
 
 /** @type {(state: State, model: Model, isStale: boolean) => void} */
@@ -11,19 +11,16 @@ export function showHeader(state, model, isStale) {
   const roles = model.networks.flatMap((network) => network.roles).length;
   const networks = model.networks.length > 1 ? ` in ${model.networks.length} networks` : "";
   patch(byId("summary"), `${count(state.nodes.length, "node")}, ${count(roles, "role")}${networks}`);
-  const [tone, text] = isStale ? /** @type {const} */ (["warn", "Stale"]) : health(state, model);
+  const [tone, text] = isStale ? /** @type {const} */ (["warn", "Stale"]) : health(state);
   patch(byId("health"), status(tone, text));
   document.title = `${text} · mosaik top`;
 }
 
-/** @type {(model: Model) => Item[]} */
-const warnings = (model) => [...model.items.values()].filter((it) => it.is === "topic" && it.tone === "warn");
-
-/** @type {(state: State, model: Model) => [Tone, string]} */
-function health({ troubles, nodes }, model) {
+/** @type {(state: State) => [Tone, string]} */
+function health({ troubles, warnings, nodes }) {
   if (troubles.length) return ["bad", count(troubles.length, "problem")];
   if (!nodes.length) return ["neutral", "No nodes"];
-  if (warnings(model).length) return ["warn", count(warnings(model).length, "warning")];
+  if (warnings.length) return ["warn", count(warnings.length, "warning")];
   // Without reports, a lost quorum would look healthy.
   const reporting = nodes.filter((node) => node.state === "up").length;
   const isComplete = reporting > 0 && !nodes.some((node) => node.state === "private");
@@ -36,28 +33,22 @@ export function showProblems(state, model) {
   const cards = problems.slice(0, MAX_PROBLEMS).map((problem, index) => {
     const { key, target, network } = problem;
     const where = state.networks.length > 1 && h("bdi", { class: "name faint" }, network);
-    const heading = h("span", { class: "line" }, status("bad", problem.title), where);
+    const heading = h("span", { class: "line" }, status(problem.tone, problem.title), where);
     const hasNewAdvice = problems[index - 1]?.advice !== problem.advice;
     return h(
       "li",
-      { class: "problem", "data-key": key },
+      { class: problem.tone === "bad" ? "problem" : "warning", "data-key": key },
       target ? h("button", { "data-key": `show ${key}`, "data-select": target }, heading) : heading,
       h("p", {}, ...withShortIds(problem.text)),
       hasNewAdvice && advice(problem),
     );
   });
   const rest = problems.length - cards.length;
-  const hints = warnings(model).slice(0, Math.max(0, MAX_PROBLEMS - cards.length)).map((item) => {
-    const show = { "data-key": `show ${item.key}`, "data-select": item.key };
-    const heading = h("button", show, h("span", { class: "line" }, status("warn", item.status), label(item.name)));
-    return h("li", { class: "warning", "data-key": `warning ${item.key}` }, heading);
-  });
-  const none = health(state, model)[0] === "good" ? "None." : "None known. Nodes without a report may have some.";
+  const none = health(state)[0] === "good" ? "None." : "None known. Nodes without a report may have some.";
   patch(
     byId("problems"),
     h("h2", {}, "Problems"),
-    cards.length + hints.length ? h("ul", {}, ...cards, ...hints) : h("p", { class: "faint" }, none),
-    hints.length > 0 && h("p", { class: "faint" }, "Start the missing node, or ask mosaik why NAME."),
+    cards.length ? h("ul", {}, ...cards) : h("p", { class: "faint" }, none),
     rest > 0 && h("p", { class: "faint" }, `${rest} more are marked on the map.`),
   );
 }

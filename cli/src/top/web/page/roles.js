@@ -60,7 +60,8 @@ function observe(node, old) {
  * @type {(node: NodeItem) => string[]} */
 function activities(node) {
   const levels = [["group"], ["stream", "function"], ["collection"]];
-  const found = levels.map((kinds) => node.parts.filter(({ topic }) => kinds.includes(topic.topic.kind)));
+  const own = node.parts.filter(({ topic }) => topic.topic.form !== "topic");
+  const found = levels.map((kinds) => own.filter(({ topic }) => kinds.includes(topic.topic.kind)));
   const parts = found.find((it) => it.length) ?? [];
   return [...new Set(parts.map(({ topic, part }) => `${verb(part)} ${topic.name}`))].sort(compare);
 }

@@ -5,22 +5,24 @@ interface State {
   time_ms: number;
   networks: string[];
   troubles: Trouble[];
+  warnings: Trouble[];
   nodes: Peer[];
   streams: Topic[];
   calls: Topic[];
   groups: Topic[];
   collections: Topic[];
-  queues: Queue[];
+  contents: Content[];
   note: string | null;
-  titles: string[];
   states: Record<string, string>;
   events: { number: number; time_ms: number; tone: Tone; text: string }[];
 }
 
 interface Trouble {
   cause: string;
+  title: string;
   network: string;
   subject: string | null;
+  content: string | null;
   nodes: string[];
   text: string;
   advice: string;
@@ -30,7 +32,7 @@ interface Peer {
   network: string;
   name: string;
   id: string;
-  state: "silent" | "lost" | "refuses" | "up" | "private" | "new" | "left";
+  state: "silent" | "lost" | "refuses" | "up" | "private" | "new" | "stopping" | "left";
   rtt_ms: number | null;
   clock_ms: number | null;
   version: string | null;
@@ -49,6 +51,7 @@ interface Topic {
   network: string;
   name: string;
   id: string;
+  form: string;
   type: string | null;
   state: string;
   trouble: string | null;
@@ -60,9 +63,9 @@ interface Topic {
   term?: number;
   applied?: number;
   missing?: string[];
+  voter_names?: Record<string, string>;
   parts: Part[];
   unreported: string[];
-  collections?: { name?: string | null; type_name: string }[];
 }
 
 interface Part {
@@ -70,18 +73,34 @@ interface Part {
   id: string;
   role: string;
   live: boolean;
+  state: Peer["state"];
   rate: number | null;
   backlog: number;
   partners: { id: string }[];
   member?: { term: number; voters: string[] };
 }
 
-interface Queue {
+/** A collection of a store, or a job queue. */
+interface Content {
   network: string;
+  subject: string;
   id: string;
   name: string;
+  kind: string;
+  label: string;
+  type: string | null;
+  entries: number | null;
+  bytes: number | null;
+  rate: number | null;
+  state: string;
+  trouble: string | null;
+  jobs: Jobs | null;
+}
+
+interface Jobs {
   backlog: number;
   unacknowledged: number;
+  oldest_ms: number | null;
   workers: number;
   dead_letters: number;
 }
@@ -115,8 +134,14 @@ interface NodeItem extends Selectable {
 interface TopicItem extends Selectable {
   is: "topic";
   topic: Topic;
-  queues: Queue[];
+  contents: ContentItem[];
   voters: { name: string; leads: boolean; missing: boolean }[];
+}
+
+interface ContentItem extends Selectable {
+  is: "content";
+  content: Content;
+  owner: TopicItem;
 }
 
 interface RoleItem extends Selectable {
@@ -128,11 +153,11 @@ interface RoleItem extends Selectable {
   groups: TopicItem[];
 }
 
-type Item = NodeItem | TopicItem | RoleItem;
+type Item = NodeItem | TopicItem | ContentItem | RoleItem;
 
 interface Problem extends Trouble {
   key: string;
-  title: string;
+  tone: "bad" | "warn";
   /** The key of the item to show for it. */
   target?: string;
 }
@@ -149,6 +174,7 @@ interface Flow {
 interface Model {
   networks: { name: string; roles: RoleItem[]; flows: Flow[] }[];
   items: Map<string, Item>;
+  /** The problems, and then the warnings. */
   problems: Problem[];
 }
 
