@@ -114,6 +114,13 @@ spec:
               value: 0.0.0.0:4400
             - name: MOSAIK_METRICS
               value: 0.0.0.0:9400
+            # Lets `mosaik top` and `mosaik why` in any pod with the secret see all members by name.
+            - name: MOSAIK_INSPECTION
+              value: anybody
+            - name: MOSAIK_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
           ports:
             - name: quic
               containerPort: 4400

@@ -25,11 +25,10 @@ pub(crate) fn text(value: &Yaml) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value:?} is not a string"))
 }
 
-/// Returns the name and value of a container's variable. A label that the pod lacks is empty.
+/// Returns the name and value of a container's variable. A field of the pod, such as a label, is empty.
 pub(crate) fn variable(item: &Yaml) -> (String, String) {
     let field = item["valueFrom"]["fieldRef"]["fieldPath"].as_str();
-    let is_label = field.is_some_and(|path| path.starts_with("metadata.labels["));
-    let value = if is_label { "" } else { text(&item["value"]) };
+    let value = if field.is_some() { "" } else { text(&item["value"]) };
     (text(&item["name"]).into(), value.into())
 }
 

@@ -136,6 +136,11 @@ fn hosts_boot_before_their_names_resolve_and_restart_in_turn() {
         }
     };
     check(&hosts[0]);
+    // With the service's variables, `top` gets the reports of all hosts.
+    eventually(|| {
+        let shown = hosts[0].run("mosaik top --once --json; true");
+        if shown.matches(r#""state":"up","rtt_ms""#).count() == 3 { Ok(()) } else { Err(shown) }
+    });
     let grace = Duration::from_secs(setting("TimeoutStopSec").parse().expect("seconds"));
     for (index, host) in (0..).zip(&mut hosts) {
         host.stop(grace);
