@@ -92,6 +92,18 @@ impl<T> NewJob<T> {
     pub fn into_inner(self) -> T {
         self.value
     }
+
+    /// Returns the value, the delay, and the encoded order key and `once` key.
+    #[doc(hidden)]
+    pub fn parts(&self) -> (&T, Duration, [Option<&[u8]>; 2]) {
+        (&self.value, self.delay, [self.order_key.as_deref(), self.once_key.as_deref()])
+    }
+
+    /// Sets the keys, which are encoded as [`parts`](Self::parts) returns them.
+    #[doc(hidden)]
+    pub fn with_keys(self, [order_key, once_key]: [Option<Blob>; 2]) -> Self {
+        Self { order_key, once_key, ..self }
+    }
 }
 
 impl<T: Value> NewJob<T> {

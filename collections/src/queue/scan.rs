@@ -10,6 +10,16 @@ use crate::Value;
 const PIECE: usize = 1_024;
 
 impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
+    /// Returns the encoded sizes of the first jobs that are ready.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ready_sizes(&self, count: usize) -> Vec<usize> {
+        self.0.read(|jobs| {
+            let ready = jobs.queue.list(Some(JobState::Ready), JobId(0));
+            ready.take(count).map(|job| job.last.payload.len()).collect()
+        })
+    }
+
     pub(super) fn scan(
         &self,
         state: Option<JobState>,
