@@ -75,7 +75,7 @@ use self::{
 pub use crate::preference::Ranking;
 use crate::{
     core::{Core, Outbox},
-    ids::ChannelId,
+    ids::{CallId, ChannelId, InvocationId},
     limits,
     support::{
         channels::{ChannelEvent, ChannelTable, Opened},
@@ -122,6 +122,12 @@ impl FunctionsCore {
     pub fn with_resources(mut self, resources: &Resources) -> Self {
         self.shared.resources = resources.clone();
         self
+    }
+
+    /// FUN-29: returns the call of this node that has started an invocation, unless a peer has.
+    pub(crate) fn own_call(&self, invocation: InvocationId) -> Option<CallId> {
+        let (channel, number) = self.server.channel_of(Flow::Invocation(invocation))?;
+        self.client.call_of(number).filter(|_| LOOPBACK.contains(&channel))
     }
 
     fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {

@@ -48,7 +48,7 @@ use crate::{
     eventual::{self, Collection, Replicas},
     functions::{self, FunctionsCore},
     groups::{self, GroupsCore},
-    ids::{GroupId, NetworkId, PeerId},
+    ids::{CallId, GroupId, InvocationId, NetworkId, PeerId},
     limits,
     links::{self, LinksCore, Paths},
     reach::{self, ReachCore},
@@ -218,6 +218,13 @@ impl NodeCore {
     #[must_use]
     pub fn eventual(&self, collection: &GroupId) -> Option<&Collection> {
         self.eventual.get(collection)
+    }
+
+    /// Returns the call of this node that has started an invocation, unless a peer has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_call(&self, invocation: InvocationId) -> Option<CallId> {
+        self.functions.own_call(invocation)
     }
 
     /// Explains why the streams, functions and groups with a given name are or are not connected,

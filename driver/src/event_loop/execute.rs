@@ -97,9 +97,9 @@ impl EventLoop {
             }
             Output::Functions(report @ functions::Report::Handlers { .. }) => {
                 self.verdicts.on_change(self.clock.now.mono);
-                self.functions.report(report);
+                self.functions.report(report, &self.node);
             }
-            Output::Functions(report) => self.functions.report(report),
+            Output::Functions(report) => self.functions.report(report, &self.node),
             Output::Reach(report) => {
                 if let Some((report, polled)) = self.reach.report(report).zip(self.links.direct()) {
                     polled.reach(report);

@@ -26,6 +26,7 @@ use mosaik_proto::{
 
 use super::{
     caller_state::CallerState,
+    definition::Origin,
     metrics::CallerMetrics,
     payload,
     registry::{Pending, Registry},
@@ -89,6 +90,7 @@ pub struct Caller<Req, Res, E = ()> {
     is_idempotent: bool,
     /// Makes the request that has the node of a streaming call probed.
     pub(super) probe: Option<fn(CallId) -> Request>,
+    origin: Option<Arc<Origin>>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -293,6 +295,14 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         self
     }
 
+    /// FUN-29: tells a handler on this node for which client of JSON access the calls are made.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_behalf_of(mut self, peer: PeerId, token_name: Option<String>) -> Self {
+        self.origin = Some(Arc::new(Origin { peer, token_name }));
+        self
+    }
+
     /// Encodes the request immediately, so that the returned future does not borrow it.
     fn begin(
         &self,
@@ -303,14 +313,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let argument = self.encode_request(request);
         let open = Arc::clone(&self.open);
         let state = Arc::clone(&self.state);
+        let origin = self.origin.clone();
         async move {
             let registry = &open.registry;
             if argument.is_err() {
                 registry.shared.budget.proceed().await;
             }
             registry.shared.budget.proceed_if_stopping().await;
+            let argument = argument?;
             let call = registry.next_call_id();
-            let pending = registry.call(call, &state, argument?, terms, key);
+            if let Some(origin) = origin {
+                registry.set_origin(call, origin);
+            }
+            let pending = registry.call(call, &state, argument, terms, key);
             let guard = CancelGuard { call, pending: &pending, registry };
             let result = poll_fn(|cx| guard.pending.poll(cx)).await;
             // The call is complete, so there is nothing to cancel.
@@ -360,6 +375,7 @@ impl<Req, Res, E> Clone for Caller<Req, Res, E> {
             state: Arc::clone(&self.state),
             open: Arc::clone(&self.open),
             when: self.when.clone(),
+            origin: self.origin.clone(),
             ..*self
         }
     }
@@ -560,6 +576,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             hedge,
             is_idempotent,
             probe: None,
+            origin: None,
             types: PhantomData,
         }
     }

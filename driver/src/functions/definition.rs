@@ -1,8 +1,8 @@
 //! Function definitions: their types, their ids and the context of a call.
 
-use std::{fmt, future::Future, marker::PhantomData, time::Duration};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
-use mosaik_proto::{discovery::PeerEntry, ids::FunctionId};
+use mosaik_proto::{PeerId, discovery::PeerEntry, ids::FunctionId};
 
 use crate::datum::Datum;
 
@@ -92,6 +92,14 @@ pub trait Function: Send + Sync + 'static {
 pub struct CallContext {
     pub(super) caller: PeerEntry,
     pub(super) left: Duration,
+    pub(super) origin: Option<Arc<Origin>>,
+}
+
+/// The client of JSON access for which this node makes a call.
+#[derive(Debug)]
+pub(super) struct Origin {
+    pub(super) peer: PeerId,
+    pub(super) token_name: Option<String>,
 }
 
 impl CallContext {
@@ -105,6 +113,24 @@ impl CallContext {
     #[must_use]
     pub fn into_caller(self) -> PeerEntry {
         self.caller
+    }
+
+    /// Returns the authenticated id of the JSON client for which this node's own `json::Api` makes the
+    /// call. For a request over HTTP, that is the node of the HTTP server. The [caller](Self::caller) is
+    /// then this node.
+    ///
+    /// It is `None` for any other call, also from an `Api` on another node. Treat such a caller as
+    /// unidentified.
+    #[must_use]
+    pub fn client(&self) -> Option<PeerId> {
+        self.origin.as_ref().map(|origin| origin.peer)
+    }
+
+    /// Returns the name of the HTTP token of the request, if it has one, and the [client](Self::client)
+    /// is this node or one of the `Api`'s `gateways`. Any other client could invent the name.
+    #[must_use]
+    pub fn token_name(&self) -> Option<&str> {
+        self.origin.as_ref()?.token_name.as_deref()
     }
 
     /// Returns the caller's remaining timeout, as of when the call arrived.

@@ -15,6 +15,7 @@ use mosaik_proto::{
 
 use super::{
     byte_pipe::PipeEnd,
+    caller::{self, Caller},
     definition::{CallContext, Function, FunctionDef},
     metrics::HandlerMetrics,
     payload,
@@ -46,6 +47,9 @@ pub use super::{error::BuilderError, stats::Stats};
 #[must_use = "dropping the handler stops serving the function"]
 pub struct Handler<Req, Res, E = ()> {
     function: FunctionId,
+    /// The id outside the zone.
+    declared: FunctionId,
+    zone: Option<Zone>,
     registry: Arc<Registry>,
     stats: Arc<Stats>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
@@ -62,6 +66,18 @@ impl<Req, Res, E> Handler<Req, Res, E> {
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.stats
+    }
+}
+
+impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
+    /// Returns a caller of this handler, and of no other.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_caller(&self) -> Caller<Req, Res, E> {
+        let me = self.registry.shared.me;
+        let caller = caller::Builder::new(&self.registry, self.declared).with_own(true);
+        let caller = caller.require(move |peer| peer.id() == me);
+        self.zone.iter().fold(caller, caller::Builder::in_zone).build()
     }
 }
 
@@ -224,9 +240,9 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         self,
         run: impl FnOnce(Arc<Stats>) -> Arc<dyn ErasedFunction>,
     ) -> Result<Handler<Req, Res, E>, BuilderError> {
-        let function = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
-        let layouts = function_layouts::<Req, Res, E>(&function);
-        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(function);
+        let declared = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
+        let layouts = function_layouts::<Req, Res, E>(&declared);
+        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(declared);
         let reported = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function, reported);
         let clock = self.registry.shared.clock.clone();
@@ -235,7 +251,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let registry = Arc::clone(self.registry);
         let terms = (demands, self.max_concurrent, self.keyed_timeout);
         registry.serve(function, run, terms, zone.as_ref())?;
-        Ok(Handler { function, registry, stats, types: PhantomData })
+        Ok(Handler { function, declared, zone, registry, stats, types: PhantomData })
     }
 }
 

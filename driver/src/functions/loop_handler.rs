@@ -16,7 +16,7 @@ use mosaik_proto::{
     functions::{Flow, Form, Report, Request},
     ids::{FunctionId, InvocationId},
     internal::sorted::SortedMap,
-    node::Event,
+    node::{Event, NodeCore},
     wire::CloseCode,
 };
 
@@ -73,6 +73,8 @@ impl LoopHandler {
         let request = self.requests.pop_front()?;
         if let Request::Answer { invocation, .. } = &request {
             self.running.remove(invocation);
+        } else if let Request::GiveUp(call) = &request {
+            self.registry.forget_origin(*call);
         } else if let Request::HandlerLayouts(function, layouts) = &request
             && let Some(run) = self.registry.served(function)
         {
@@ -99,7 +101,7 @@ impl LoopHandler {
 
     /// Handles a report of the functions core, such as an incoming call or a response.
     #[deny(clippy::wildcard_enum_match_arm)]
-    pub(crate) fn report(&mut self, report: Report) {
+    pub(crate) fn report(&mut self, report: Report, node: &NodeCore) {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
                 let run = self.registry.served(&function);
@@ -114,8 +116,10 @@ impl LoopHandler {
                 // The core's next report may be about its stream.
                 let end = streams
                     .then(|| PipeEnd::new(&self.registry.pipes, Flow::Invocation(invocation)));
-                let context = CallContext { caller: peer, left };
                 let me = self.registry.shared.me;
+                let call = (peer.id() == me).then(|| node.own_call(invocation)).flatten();
+                let origin = call.and_then(|call| self.registry.origin(call));
+                let context = CallContext { caller: peer, left, origin };
                 // Even the request is decoded outside the event loop.
                 let run = async move {
                     let span = Tracer::new(me, function).follow(Operation::Serve, span);

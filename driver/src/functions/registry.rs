@@ -27,7 +27,7 @@ use mosaik_proto::{
 use super::{
     byte_pipe::{Pipe, PipeEnd, Pipes},
     caller_state::CallerState,
-    definition::CallContext,
+    definition::{CallContext, Origin},
     error::BuilderError,
     metrics::CallerMetrics,
     outbox::Outbox,
@@ -81,6 +81,8 @@ pub(crate) struct Registry {
     served: Mutex<SortedMap<FunctionId, Arc<dyn ErasedFunction>>>,
     callers: Mutex<SortedMap<CallerId, Arc<CallerState>>>,
     calls: Mutex<SortedMap<CallId, Arc<Pending>>>,
+    /// Kept until the core has ended the call. One that its caller has just dropped can still start.
+    origins: Mutex<SortedMap<CallId, Arc<Origin>>>,
     pub(super) pipes: Arc<Pipes>,
     last: AtomicU64,
     /// True once the loop handles no more requests, which is some time before the node has stopped.
@@ -150,6 +152,7 @@ impl Registry {
             served: Mutex::default(),
             callers: Mutex::default(),
             calls: Mutex::default(),
+            origins: Mutex::default(),
             pipes,
             outbox,
             last: AtomicU64::new(0),
@@ -279,6 +282,18 @@ impl Registry {
         CallId(self.next())
     }
 
+    pub(super) fn set_origin(&self, call: CallId, origin: Arc<Origin>) {
+        lock(&self.origins).insert(call, origin);
+    }
+
+    pub(super) fn origin(&self, call: CallId) -> Option<Arc<Origin>> {
+        lock(&self.origins).get(&call).cloned()
+    }
+
+    pub(super) fn forget_origin(&self, call: CallId) {
+        lock(&self.origins).remove(&call);
+    }
+
     pub(super) fn call(
         &self,
         call: CallId,
@@ -324,6 +339,7 @@ impl Registry {
     }
 
     pub(super) fn answer(&self, call: CallId, result: Result<Returned, Failure>, took: Duration) {
+        self.forget_origin(call);
         let pending = lock(&self.calls).remove(&call);
         if let Some(pending) = pending {
             pending.answer(result, took);

@@ -570,6 +570,11 @@ impl Client {
         Some((self.attempts.get(&number)?.channel, number))
     }
 
+    /// Returns the call whose attempt has this number.
+    pub(super) fn call_of(&self, number: u64) -> Option<CallId> {
+        Some(self.attempts.get(&number)?.call)
+    }
+
     /// FUN-13: records the calls that are in flight or in a backlog, so that the shutdown waits for
     /// them.
     pub(super) fn drain(&mut self) {
