@@ -25,7 +25,7 @@ pub use crate::{
             renewal::SessionHold,
         },
     },
-    network::readiness::NetworkDraining,
+    network::{readiness::NetworkDraining, remote_workers::WorkerTasks},
     panic_scope::PanicScope,
     quic::start::start_simulated,
     shared::guards::Check,

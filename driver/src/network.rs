@@ -16,6 +16,7 @@ pub mod inspect;
 pub(crate) mod launch;
 pub(crate) mod network_on;
 pub(crate) mod readiness;
+pub(crate) mod remote_workers;
 mod retire;
 pub(crate) mod secrets;
 mod shutdown_guard;

@@ -59,6 +59,7 @@ use self::{
 };
 use crate::{
     data_dir::DataDirectory,
+    network::remote_workers::RemoteWorkers,
     repair::Repairs,
     runtime::{Machines, clock::Clock},
     sync::{
@@ -175,6 +176,7 @@ pub(crate) struct Shared {
     pub(crate) data_dir: Option<Arc<DataDirectory>>,
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) lock_claims: Arc<lock_claims::LockClaims>,
+    pub(crate) remote_workers: Mutex<RemoteWorkers>,
     pub(crate) control: Arc<Watched<control_demand::ControlDemand>>,
     /// The default founders (initial members) for groups that do not set their own.
     pub(crate) founders: Founders,
@@ -267,6 +269,7 @@ impl Shared {
             was_dropped: AtomicBool::new(false),
             drop_warning: Once::new(),
             lock_claims: Arc::default(),
+            remote_workers: Mutex::default(),
             tag_names,
             metrics,
             data_dir,

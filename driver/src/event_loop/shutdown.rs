@@ -15,7 +15,11 @@ use mosaik_proto::{
 };
 
 use super::EventLoop;
-use crate::{groups::Stopping, streams::drain::ConsumerDrain, sync::event_source::Source};
+use crate::{
+    groups::Stopping,
+    streams::drain::ConsumerDrain,
+    sync::{event_source::Source, watch::lock},
+};
 
 /// LOCK-12: how long the holders of locks get to drop their guards.
 const LOCK_RELEASE: Duration = Duration::from_secs(1);
@@ -105,6 +109,7 @@ impl EventLoop {
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.shorten(by, self.clock.now.mono);
             self.groups.drain(shutdown.workers);
+            lock(&self.requests.shared.remote_workers).schedule = Some(shutdown.workers);
             let now = self.clock.now.mono;
             self.streams.stop_corridors(shutdown.end_of_work(now), now);
         }
@@ -126,7 +131,11 @@ impl EventLoop {
 
     /// Returns true while calls or the jobs of durable queues are running.
     fn is_working(&self) -> bool {
-        !self.functions.is_drained() || self.groups.is_draining()
+        !self.functions.is_drained() || self.has_workers()
+    }
+
+    fn has_workers(&self) -> bool {
+        self.groups.is_draining() || lock(&self.requests.shared.remote_workers).tasks > 0
     }
 
     fn drain_consumers(&mut self) {
@@ -187,7 +196,7 @@ impl EventLoop {
         self.drain_consumers();
         self.close_producers_if_due();
         self.eventual.publish(&self.node, self.clock.now.mono);
-        let is_draining = self.shutdown.is_some() && self.groups.is_draining();
+        let is_draining = self.shutdown.is_some() && self.has_workers();
         // Jobs that have used up their time still have to be returned.
         if let Some(shutdown) = &mut self.shutdown
             && shutdown.workers.cancel_at <= self.clock.now.mono
