@@ -31,6 +31,7 @@ pub(crate) struct Policy {
     pub(crate) readers: Audience,
     pub(crate) writers: Audience,
     pub(crate) creators: Audience,
+    pub(crate) gateways: Audience,
     /// Accepts the tickets whose claims grant names. Without it, the audiences have all names.
     pub(crate) rights: Option<Arc<dyn TicketValidator>>,
 }
@@ -95,6 +96,10 @@ impl Access {
             None => validators.find_map(|it| Grant::of(peer, it, self.now()).subject),
         };
         Identity { peer, subject, grant }
+    }
+
+    pub(crate) fn lists_gateway(&self, peer: &PeerEntry) -> bool {
+        self.policy.gateways.includes_at(peer, self.now())
     }
 
     /// Admits to a function of a name only the peers that may use it, and observes the others.

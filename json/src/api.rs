@@ -42,7 +42,8 @@ use crate::{
 /// Refusals and destructive operations are logged under the `tracing` target `mosaik::audit`.
 ///
 /// **The serving node acts with its own rights.** Clients need none of the tickets that an exposed
-/// collection, stream or function requires, and a function sees this node as its caller.
+/// collection, stream or function requires, and a function sees this node as its caller. A handler on
+/// this node also gets the [client](mosaik_driver::functions::CallContext::client).
 ///
 /// # Examples
 /// ```no_run
@@ -134,6 +135,17 @@ impl Api {
         self
     }
 
+    /// Sets the nodes of the HTTP servers whose word for the [name of a token] an exposed function gets.
+    /// Each can claim any name. This node always counts as one, and a gateway must be a writer too.
+    ///
+    /// [name of a token]: mosaik_driver::functions::CallContext::token_name
+    pub fn gateways(mut self, audience: Audience) -> Self {
+        if !self.policy.gateways.narrow(audience) {
+            self.repeated = Some("gateways");
+        }
+        self
+    }
+
     /// Limits each peer of the audiences to the names that its JWT tickets grant. The claims `read` and
     /// `write` list names and prefixes, as in `"mails,config*"` or `["*"]`. A malformed claim grants nothing.
     ///
@@ -172,8 +184,8 @@ impl Api {
         self
     }
 
-    /// Exposes a collection, a `Producer` or a `Caller`. Pass a clone to keep using a collection or
-    /// a producer. A reader handle offers only reads.
+    /// Exposes a collection, a `Producer`, a `Caller` or a `Handler`. Pass a clone to keep using a
+    /// collection or a producer, and a reference to keep a handler. A reader handle offers only reads.
     ///
     /// A `Caller` or a `Producer` reaches this node's own handlers and consumers only if the caller
     /// or the consumer was built `with_own(true)`.
@@ -333,6 +345,7 @@ impl fmt::Debug for Api {
             .field("readers", &self.policy.readers)
             .field("writers", &self.policy.writers)
             .field("creators", &self.policy.creators)
+            .field("gateways", &self.policy.gateways)
             .field("has_rights", &self.policy.rights.is_some())
             .field("resources", &self.resources)
             .finish_non_exhaustive()

@@ -13,6 +13,7 @@ mod retries;
 mod router;
 mod run;
 pub(crate) mod scope;
+pub(crate) mod slots;
 mod write;
 
 use std::{fmt, pin::pin, sync::Arc, time::Duration};

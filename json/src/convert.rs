@@ -46,7 +46,8 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
         check_kept(text, &output, &convert, at)?;
     } else if !is_document {
         // A number that is too large for an `f32` has become infinite, which `encode` refuses too.
-        serde_path_to_error::serialize(&value, Finite).map_err(|error| invalid(at(), &error))?;
+        serde_path_to_error::serialize(&value, Finite::<false>)
+            .map_err(|error| invalid(at(), &error))?;
     }
     Ok(value)
 }
@@ -128,7 +129,7 @@ pub(crate) fn elements(json: &str) -> Option<impl Iterator<Item = &RawValue>> {
 
 /// Serializes a value on one line (JSON-09, JSON-13).
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<String> {
-    finish_encoding(serde_json::to_string(value)?, &|| value.serialize(Finite))
+    finish_encoding(serde_json::to_string(value)?, &|| value.serialize(Finite::<false>))
 }
 
 fn finish_encoding(
@@ -141,22 +142,28 @@ fn finish_encoding(
     Ok(escape(text, is_unsafe))
 }
 
+pub(crate) type Object = ObjectWriter<false>;
+/// JSON-84: an object whose values a typed client must read back as they are.
+pub(crate) type ExactObject = ObjectWriter<true>;
+
 /// A JSON object that is being written. It keeps the first error until [`finish`](Self::finish).
 #[derive(Default)]
-pub(crate) struct Object {
+pub(crate) struct ObjectWriter<const EXACT: bool> {
     text: String,
     /// Where the text has the value that identifies the entry.
     key: Option<Range<usize>>,
     error: Option<String>,
 }
 
-impl Object {
+impl<const EXACT: bool> ObjectWriter<EXACT> {
     pub(crate) fn of<T: Serialize + ?Sized>(name: &str, value: &T) -> Self {
         Self::default().with(name, value)
     }
 
     pub(crate) fn with<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Self {
-        self.with_encoded(name, encode(value))
+        let check = || value.serialize(Finite::<EXACT>);
+        let json = serde_json::to_string(value).and_then(|text| finish_encoding(text, &check));
+        self.with_encoded(name, json)
     }
 
     fn with_encoded(mut self, name: &str, json: serde_json::Result<String>) -> Self {

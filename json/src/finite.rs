@@ -1,4 +1,4 @@
-//! Finds NaN and infinities, which `serde_json` would silently write as `null`.
+//! Finds the values that `serde_json` would silently write as `null`.
 
 use serde::{
     Serialize,
@@ -6,8 +6,9 @@ use serde::{
 };
 use serde_json::{Error, Result};
 
-/// A serializer that writes nothing, and fails at a float that is not finite.
-pub(crate) struct Finite;
+/// A serializer that writes nothing, and fails at a float that is not finite. If it is `EXACT`, it also
+/// fails at a `Some` that would be read as `None`.
+pub(crate) struct Finite<const EXACT: bool>;
 
 macro_rules! accept {
     ($($method:ident($($ty:ty),*))* => $output:ty = $value:expr) => {$(
@@ -27,7 +28,7 @@ macro_rules! descend {
 
 macro_rules! compound {
     ($($name:ident: $($method:ident($($ty:ty)?))+;)*) => {$(
-        impl ser::$name for Finite {
+        impl<const EXACT: bool> ser::$name for Finite<EXACT> {
             type Ok = ();
             type Error = Error;
 
@@ -44,7 +45,7 @@ macro_rules! compound {
 
 type Name = &'static str;
 
-impl ser::Serializer for Finite {
+impl<const EXACT: bool> ser::Serializer for Finite<EXACT> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = Self;
@@ -66,6 +67,16 @@ impl ser::Serializer for Finite {
         Err(Error::custom(format_args!("the number is {value}, which JSON cannot express")))
     }
 
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        value.serialize(Self)?;
+        // A longer text fails at its fifth byte.
+        let mut text = [0; 4];
+        if EXACT && serde_json::to_writer(&mut text[..], value).is_ok() && text == *b"null" {
+            return Err(Error::custom("a `Some` holds what JSON writes as `null`, like `None`"));
+        }
+        Ok(())
+    }
+
     accept! {
         serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64) serialize_i128(i128)
         serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64) serialize_u128(u128)
@@ -81,7 +92,7 @@ impl ser::Serializer for Finite {
         => Self = Self
     }
 
-    descend! { serialize_some() serialize_newtype_struct(Name) serialize_newtype_variant(Name, u32, Name) }
+    descend! { serialize_newtype_struct(Name) serialize_newtype_variant(Name, u32, Name) }
 }
 
 compound! {

@@ -3,26 +3,37 @@
 //! Each method is one [request](Client::request), and has its errors and its cancel safety. The types
 //! need not be those of the service, as long as their JSON is the same. [`Client::request_as`]
 //! reaches all other operations and arguments.
+//!
+//! A key or value that JSON would change is [`Invalid`](ErrorKind::Invalid): NaN, an infinity, a Rust map
+//! with compound keys, and a `Some` of what is written as `null`, such as `Some(None)` or `Some(())`.
 
+mod log;
 mod selection;
 mod transaction;
+mod worker;
 
 use std::{borrow::Borrow, fmt, marker::PhantomData, time::Duration};
 
 use futures::{Stream, StreamExt, future::ready};
+use mosaik_collections::NewJob;
 use serde::{
     Deserialize, Serialize,
     de::{DeserializeOwned, IgnoredAny},
 };
 use serde_json::value::RawValue;
 
-pub use self::{selection::Selection, transaction::Transaction};
+pub use self::{
+    selection::Selection,
+    transaction::Transaction,
+    worker::{Delivery, Worker},
+};
 pub use crate::client::lock::{Lease, Lock};
 use crate::{
     client::{Client, Lines, parse},
-    convert::{Object, encode},
+    convert::{ExactObject as Object, encode},
     error::{Error, ErrorKind, Result},
     operations::Verb,
+    wire::JobKey,
 };
 
 /// Defines a handle, and the method of [`Client`] that creates it.
@@ -68,6 +79,10 @@ handle! {
     /// A job `Queue` on other nodes.
     Queue queue T
 }
+handle! {
+    /// An event `Log` on other nodes.
+    Log log T
+}
 
 /// What a [watch](Map::watch) reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +104,8 @@ pub enum Event<K, V> {
     ResetEnd(Option<u64>),
 }
 
-/// One delivery of a job. It is delivered again unless it is [confirmed](Queue::confirm) in time.
+/// A job from [`Queue::take`]. Unlike that of a [`Worker`], it is not renewed: it is delivered again
+/// unless it is [confirmed](Queue::confirm) in time.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
 pub struct Job<T> {
@@ -101,6 +117,25 @@ pub struct Job<T> {
     pub deliveries: u32,
     /// The job.
     pub value: T,
+}
+
+/// What a [`Queue`] pushes: a reference to a value, or a [`NewJob`] with its options.
+pub trait Pushable<T> {
+    /// Returns the value, the delay, and the encoded order key and `once` key.
+    #[doc(hidden)]
+    fn job_parts(&self) -> (&T, Duration, [Option<&[u8]>; 2]);
+}
+
+impl<T> Pushable<T> for &T {
+    fn job_parts(&self) -> (&T, Duration, [Option<&[u8]>; 2]) {
+        (self, Duration::ZERO, [None; 2])
+    }
+}
+
+impl<T> Pushable<T> for NewJob<T> {
+    fn job_parts(&self) -> (&T, Duration, [Option<&[u8]>; 2]) {
+        self.parts()
+    }
 }
 
 #[derive(Clone)]
@@ -396,13 +431,16 @@ impl Counter {
 }
 
 impl<T: Serialize + DeserializeOwned> Queue<T> {
-    /// Adds a job, and returns its id.
-    pub async fn push(&self, job: &T) -> Result<u64> {
+    /// Adds a job, and returns its id. Pass a [`NewJob`] to set a delay or a key. The retries and the
+    /// limits are those of the handle that the service exposes.
+    ///
+    /// After [`ErrorKind::UnknownOutcome`], a retry is safe if the job has a [`once`](NewJob::once) key.
+    pub async fn push(&self, job: impl Pushable<T>) -> Result<u64> {
         #[derive(Deserialize)]
         struct Pushed {
             id: u64,
         }
-        Ok(self.0.send::<Pushed>(Verb::Push, Object::of("value", job)).await?.id)
+        Ok(self.0.send::<Pushed>(Verb::Push, new_job(&job)).await?.id)
     }
 
     /// Waits up to `wait` for a job, which must be confirmed within `timeout`.
@@ -463,6 +501,15 @@ impl Target {
     }
 }
 
+fn new_job<T: Serialize>(job: &impl Pushable<T>) -> Object {
+    let (value, delay, keys) = job.job_parts();
+    let [order_key, once] = keys.map(|key| key.map(|key| JobKey { encoded: key.into() }));
+    Object::of("value", value)
+        .with_some("delay_ms", (!delay.is_zero()).then(|| millis(delay)))
+        .with_some("order_key", order_key)
+        .with_some("once", once)
+}
+
 fn found<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -514,6 +561,6 @@ fn text(arguments: Object) -> Result<String> {
 }
 
 /// Rounds up, so that nothing ends early.
-fn millis(time: Duration) -> u64 {
+pub(crate) fn millis(time: Duration) -> u64 {
     time.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
 }

@@ -62,8 +62,8 @@ use crate::{
 
 /// A handle that an [`Api`](crate::Api) can serve.
 ///
-/// Every collection converts into one, as a writer or a reader, and so do a `Producer` and a
-/// `Caller`. Their types must implement `Serialize` and `Deserialize`.
+/// Every collection converts into one, as a writer or a reader, and so do a `Producer`, a
+/// `Caller` and a `Handler`. Their types must implement `Serialize` and `Deserialize`.
 pub struct Resource {
     pub(crate) kind: Kind,
     pub(crate) rust_type: RustType,
@@ -81,6 +81,8 @@ pub struct Resource {
     reopen: Option<Reopen>,
     successor: Option<Arc<Successor>>,
     pub(crate) participant: Option<Arc<dyn Participant>>,
+    /// A function is served for as long as its handler exists.
+    _handler: Option<Box<dyn Send + Sync>>,
 }
 
 /// The type of a handle.
@@ -171,6 +173,7 @@ impl Resource {
             reopen: None,
             successor: None,
             participant: None,
+            _handler: None,
         }
     }
 
@@ -261,6 +264,11 @@ impl Context {
     pub(crate) fn spawner(tasks: &Tasks) -> Spawn {
         let tasks = Arc::clone(tasks);
         Arc::new(move |task| _ = lock(&tasks).try_send(task))
+    }
+
+    /// JSON-83: returns true if this peer's word for the name of a token counts.
+    fn is_gateway(&self, peer: &PeerEntry) -> bool {
+        peer.id() == self.clock.id() || self.access.lists_gateway(peer)
     }
 
     /// Returns a timer that has an item each second while the node runs.

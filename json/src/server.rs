@@ -28,7 +28,9 @@ use crate::{
     operations::{Kind, Verb},
     resource::{Context, Replica, Request, Resource, Response, once::Once, queue, revocation},
     wait::{SECOND, before},
-    wire::{self, BatchHeader, Failure, Frame, Function, KIND, REVOKE, Validity, WriteHeader},
+    wire::{
+        self, BatchHeader, Failure, Frame, Function, KIND, REVOKE, Validity, WORKER, WriteHeader,
+    },
 };
 
 /// The streams that one `Api` keeps open.
@@ -312,11 +314,14 @@ impl Server {
         })?;
         caller.check(&self.name, operation.verb, &request.arguments)?;
         let arguments = Arguments::parse(&request.arguments)?;
-        arguments.only(&operation.arguments.iter().map(|it| it.name).collect::<Vec<_>>())?;
-        if let Some(missing) =
-            operation.arguments.iter().find(|it| it.required && !arguments.has(it.name))
-        {
-            return Err(arguments.invalid(missing.name, "missing"));
+        if matches!(operation.verb, Verb::Take | Verb::Confirm) && arguments.has(WORKER) {
+            arguments.only(&[WORKER])?;
+        } else {
+            arguments.only(&operation.arguments.iter().map(|it| it.name).collect::<Vec<_>>())?;
+            let mut required = operation.arguments.iter().filter(|it| it.required);
+            if let Some(missing) = required.find(|it| !arguments.has(it.name)) {
+                return Err(arguments.invalid(missing.name, "missing"));
+            }
         }
         Ok(Request {
             verb: operation.verb,

@@ -4,8 +4,9 @@
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
-use mosaik_proto::{Digest, PeerId};
+use mosaik_proto::{Digest, PeerId, collections::queue::Receipt};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::value::RawValue;
 
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -43,6 +44,8 @@ const BATCH: &str = "batch ";
 const WRITE: &str = "write ";
 /// The operation that voids the write with the same [`Validity`] (JSON-42).
 pub(crate) const REVOKE: &str = "revoke";
+/// The only argument of a worker's `take`, a [`Demand`], and of its `confirm`, its [`Report`]s (JSON-80).
+pub(crate) const WORKER: &str = "mosaik.worker";
 /// The longest time that a write can have.
 pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
 /// The field of the errors that concern an idempotency key.
@@ -114,7 +117,7 @@ pub(crate) struct WriteHeader {
     pub(crate) operation: String,
     pub(crate) id: Option<WriteId>,
     pub(crate) stage: Option<Stage>,
-    /// The name of the HTTP token whose key this write has (JSON-44).
+    /// The name of the HTTP token whose key this write has (JSON-44), or that makes this call (JSON-83).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
     /// The tokens of further claims that a `renew` renews (LOCK-13).
@@ -150,6 +153,41 @@ pub(crate) enum Stage {
     Grant { ttl_ms: u64 },
     /// This `unlock` leaves it alone if it was granted.
     Withdraw,
+}
+
+/// What a worker asks for.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Demand {
+    pub(crate) count: usize,
+    pub(crate) timeout_ms: u64,
+}
+
+/// A job in the response to a [`Demand`].
+#[derive(Deserialize)]
+pub(crate) struct Taken {
+    pub(crate) receipt: Receipt,
+    pub(crate) deliveries: u32,
+    pub(crate) is_last_attempt: bool,
+    pub(crate) value: Box<RawValue>,
+}
+
+/// What a worker says about a delivery. The numbers are milliseconds.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Report {
+    Confirm,
+    Renew,
+    Postpone(u64),
+    RetryAfter(u64),
+    /// The job was dropped, and waits for this time instead of its backoff.
+    Drop(Option<u64>),
+    Reject(String),
+}
+
+/// An order key or a `once` key of any type, as a `NewJob` encodes it (JSON-85).
+#[derive(Serialize, Deserialize)]
+pub(crate) struct JobKey {
+    pub(crate) encoded: Vec<u8>,
 }
 
 /// An item of a read's response. The response to a write is one `Line`.

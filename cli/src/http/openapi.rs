@@ -301,7 +301,7 @@ fn schemas() -> Map<String, Value> {
         "name": text,
         "op": { "type": "string", "enum": steps },
         "key": {}, "key_text": text, "value": {}, "ttl_ms": ttl, "delay_ms": unsigned,
-        "order_key": text, "once": text, "receipt": text,
+        "order_key": text, "once": text, "receipt": text, "reason": text,
     });
     let entry = json!({
         "key": {}, "key_text": text, "priority": {}, "value": {}, "ttl_ms": ttl,

@@ -134,7 +134,7 @@ impl<'a> Write<'a> {
                     header.token = client.token().filter(|_| id.is_chosen);
                 }
                 request.operation = header.to_operation();
-            } else if self.once.is_some() && client.token().is_some() {
+            } else if request.operation == Verb::Call.name() && client.token().is_some() {
                 let operation = request.operation;
                 let header =
                     WriteHeader { operation, token: client.token(), ..WriteHeader::default() };

@@ -62,7 +62,7 @@ subsets! {
     VecStep(is_step): Push;
     CellStep(is_step): Put, Del;
     CounterStep(is_step): Add;
-    QueueStep(is_step): Push, Confirm;
+    QueueStep(is_step): Push, Confirm, Release;
     LogStep(is_step): Append;
 }
 

@@ -107,8 +107,16 @@ verbs! {
 
 impl Verb {
     /// The verbs that a step of a transaction can have.
-    pub const STEPS: &[Self] =
-        &[Self::Put, Self::Del, Self::Touch, Self::Push, Self::Append, Self::Add, Self::Confirm];
+    pub const STEPS: &[Self] = &[
+        Self::Put,
+        Self::Del,
+        Self::Touch,
+        Self::Push,
+        Self::Append,
+        Self::Add,
+        Self::Confirm,
+        Self::Release,
+    ];
 
     /// Returns true if the operation needs the writers' audience, and false if the readers'.
     pub const fn writes(self) -> bool {

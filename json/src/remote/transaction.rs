@@ -1,13 +1,16 @@
 //! [`Transaction`], which builds the arguments of `txn`.
 
-use std::{borrow::Borrow, time::Duration};
+use std::{borrow::Borrow, fmt, sync::Arc, time::Duration};
 
+use futures::{FutureExt, future::BoxFuture};
 use serde::Serialize;
 
-use super::{Cell, Counter, Job, Lease, Map, Queue, matched, millis, text};
+use super::{
+    Cell, Counter, Delivery, Job, Lease, Map, Object, Pushable, Queue, matched, millis, new_job,
+    text, worker::shortened,
+};
 use crate::{
-    client::Client,
-    convert::Object,
+    client::{Client, slots::Claim},
     error::{Error, Result},
     operations::Verb,
 };
@@ -16,32 +19,33 @@ use crate::{
 ///
 /// # Examples
 /// ```
-/// # use std::time::Duration;
 /// # async fn example(client: mosaik::json::Client) -> Result<(), mosaik::json::Error> {
-/// let payments = client.queue::<i64>("payments");
 /// let revenue = client.counter("revenue");
-/// let minute = Duration::from_secs(60);
-/// while let Some(job) = payments.take(minute, minute).await? {
-///     client.transact().add(&revenue, job.value).confirm(&payments, &job).commit().await?;
+/// let mut worker = client.queue::<i64>("payments").worker(1);
+/// while let Some(job) = worker.next().await {
+///     client.transact().add(&revenue, *job).confirming(&job).await?;
 /// }
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "a transaction is sent by `commit`"]
+#[must_use = "a transaction is sent when it is awaited"]
 pub struct Transaction {
     client: Client,
     /// The first name, to which the request goes.
     addressed: Option<String>,
     conditions: Vec<Result<String>>,
     steps: Vec<Result<String>>,
+    /// The deliveries of workers that it ends.
+    claims: Vec<Arc<Claim>>,
 }
 
 impl Client {
     /// Starts a [`remote::Transaction`](Transaction).
     pub fn transact(&self) -> Transaction {
         let client = self.clone();
-        Transaction { client, addressed: None, conditions: Vec::new(), steps: Vec::new() }
+        let (conditions, steps, claims) = Default::default();
+        Transaction { client, addressed: None, conditions, steps, claims }
     }
 }
 
@@ -116,9 +120,9 @@ impl Transaction {
         self.step(log, Verb::Append, Object::of("value", value))
     }
 
-    /// Adds a job.
-    pub fn push<T: Serialize>(self, queue: &Queue<T>, job: &T) -> Self {
-        self.step(&queue.0.name, Verb::Push, Object::of("value", job))
+    /// Adds a job, as [`Queue::push`] does. A `once` key skips only this step.
+    pub fn push<T: Serialize>(self, queue: &Queue<T>, job: impl Pushable<T>) -> Self {
+        self.step(&queue.0.name, Verb::Push, new_job(&job))
     }
 
     /// Confirms a job. The transaction changes nothing if the job was delivered again, so the effects of
@@ -127,8 +131,22 @@ impl Transaction {
         self.step(&queue.0.name, Verb::Confirm, Object::of("receipt", &job.receipt))
     }
 
-    /// Sends the transaction. Returns false if a condition does not hold or a job is lost, and nothing
-    /// has changed.
+    /// Confirms the job of a [`Worker`](super::Worker). The transaction changes nothing if the job was
+    /// delivered again or removed, so its effects happen once, and it is safe to retry after any error.
+    /// If a condition does not hold, the worker keeps the job.
+    pub fn confirming<T>(self, job: &Delivery<T>) -> Self {
+        self.ending(&job.claim, Verb::Confirm, Object::default())
+    }
+
+    /// Like [`confirming`](Self::confirming), but fails this delivery. The job is retried after its
+    /// backoff. If this was its [last attempt](Delivery::is_last_attempt), it becomes a dead letter with
+    /// the first 1,024 bytes of `reason`.
+    pub fn failing<T>(self, job: &Delivery<T>, reason: impl fmt::Display) -> Self {
+        self.ending(&job.claim, Verb::Release, Object::of("reason", &shortened(&reason)))
+    }
+
+    /// Sends the transaction, as awaiting it does. Returns false if a condition does not hold or a job is
+    /// lost, and nothing has changed.
     ///
     /// # Errors
     /// As for [`request`](Client::request). [`Invalid`](crate::ErrorKind::Invalid) unless one `Api`
@@ -140,7 +158,17 @@ impl Transaction {
         let arguments = Object::default()
             .with_json("if", &array(self.conditions)?)
             .with_json("then", &array(self.steps)?);
-        matched(self.client.send(&name, Verb::Txn, &text(arguments)?).await.map(drop))
+        let result = self.client.send(&name, Verb::Txn, &text(arguments)?).await;
+        if result.is_ok() {
+            self.claims.iter().for_each(|claim| claim.on_ended());
+        }
+        matched(result.map(drop))
+    }
+
+    fn ending(mut self, claim: &Arc<Claim>, verb: Verb, fields: Object) -> Self {
+        self.claims.push(Arc::clone(claim));
+        let receipt = format!("{}-{}", claim.receipt.id, claim.receipt.token);
+        self.step(claim.queue(), verb, fields.with("receipt", &receipt))
     }
 
     fn condition(mut self, name: &str, fields: Object) -> Self {
@@ -153,6 +181,15 @@ impl Transaction {
         self.addressed.get_or_insert_with(|| name.into());
         self.steps.push(text(fields.with("name", name).with("op", verb.name())));
         self
+    }
+}
+
+impl IntoFuture for Transaction {
+    type Output = Result<bool>;
+    type IntoFuture = BoxFuture<'static, Result<bool>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        self.commit().boxed()
     }
 }
 

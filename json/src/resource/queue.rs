@@ -1,6 +1,7 @@
 //! The operations of `Queue`. A job is taken without a worker, under a deadline (JSON-11).
 
 mod steering;
+mod workers;
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +12,10 @@ use mosaik_collections::{
 };
 use mosaik_driver::LocalNode;
 use mosaik_proto::{
-    collections::queue::{Answer, Command, Delivery, Failure, Receipt},
+    collections::{
+        Blob,
+        queue::{Answer, Command, Delivery, Failure, Receipt},
+    },
     limits,
 };
 
@@ -20,7 +24,7 @@ use super::{
 };
 use crate::{
     arguments::{Arguments, Json},
-    convert::{Object, elements},
+    convert::{Object, ObjectWriter, elements},
     error::{Error, ErrorKind, Result},
     memory::{Buffers, MEMORY_PATIENCE, Step, cost::COPIES},
     operations::{
@@ -28,7 +32,7 @@ use crate::{
         subsets::{QueueRead, QueueWrite},
     },
     wait::{SECOND, TICK},
-    wire::{MAX_REQUEST_BYTES, NO_JOB},
+    wire::{JobKey, MAX_REQUEST_BYTES, NO_JOB, WORKER},
 };
 
 /// The time in which a job must be confirmed, unless `take` says otherwise.
@@ -138,6 +142,8 @@ fn any_write<T: Value + Json>(
 ) -> Result<Write> {
     let arguments = &request.arguments;
     let command = match verb {
+        QueueWrite::Take if arguments.has(WORKER) => return workers::take(queue, request),
+        QueueWrite::Confirm if arguments.has(WORKER) => return workers::report(queue, request),
         QueueWrite::Push => return push(queue, arguments),
         QueueWrite::Postpone => return steering::postpone(queue, arguments),
         QueueWrite::Replace => return steering::replace(queue, arguments),
@@ -170,9 +176,11 @@ fn any_write<T: Value + Json>(
         }
         QueueWrite::Reject => {
             let reason: String = arguments.optional("reason")?.unwrap_or_default();
-            let reason = &reason[..reason.floor_char_boundary(limits::QUEUE_REASON_BYTES)];
-            let cause = Failure::Rejected(reason.as_bytes().into());
-            Command::Release { receipt: receipt(arguments)?, cause, delay_ms: None }
+            Command::Release {
+                receipt: receipt(arguments)?,
+                cause: rejection(&reason),
+                delay_ms: None,
+            }
         }
         QueueWrite::Release => {
             let delay_ms = arguments.millis("delay_ms")?.map(millis);
@@ -195,24 +203,32 @@ fn push<T: Value + Json>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<W
 
 pub(super) fn new_jobs<T: Json>(arguments: &Arguments<'_>) -> Result<Vec<NewJob<T>>> {
     let delay = arguments.millis("delay_ms")?.unwrap_or_default();
-    let order_key: Option<String> = arguments.optional("order_key")?;
-    let once = arguments.once()?;
-    if arguments.has("values") && once.is_some() {
+    let keys = [job_key(arguments, "order_key")?, job_key(arguments, "once")?];
+    if arguments.has("values") && arguments.has("once") {
         return Err(arguments.invalid("once", "cannot be combined with `values`"));
     }
     check_count(arguments)?;
-    let job = |value: T| {
-        let job = NewJob::new(value).after(delay);
-        let job = order_key.iter().fold(job, NewJob::ordered_by);
-        once.iter().fold(job, NewJob::once)
-    };
+    let job = |value: T| NewJob::new(value).after(delay).with_keys(keys.clone());
     Ok(arguments.values()?.into_iter().map(job).collect())
+}
+
+/// Reads a key, which is a string, or comes encoded from a typed client.
+fn job_key(arguments: &Arguments<'_>, name: &str) -> Result<Option<Blob>> {
+    if arguments.text(name).is_some_and(|text| text.starts_with('{')) {
+        return Ok(Some(arguments.required::<JobKey>(name)?.encoded.into()));
+    }
+    let key = if name == "once" { arguments.once()? } else { arguments.optional(name)? };
+    Ok(key.map(|key| mosaik_proto::wire::encode(&key).into()))
+}
+
+fn rejection(reason: &str) -> Failure {
+    Failure::Rejected(reason[..reason.floor_char_boundary(limits::QUEUE_REASON_BYTES)].into())
 }
 
 /// Refuses a push that no command can hold, before its jobs take a hundred times the size of their text.
 pub(crate) fn check_count(arguments: &Arguments<'_>) -> Result<()> {
     let Some(values) = arguments.text("values") else { return Ok(()) };
-    let key_bytes = arguments.optional::<String>("order_key")?.map_or(0, |key| key.len());
+    let key_bytes = job_key(arguments, "order_key")?.map_or(0, |key| key.len());
     let most = limits::COMMAND_BYTES / (JOB_LEAST_BYTES + key_bytes);
     let may_exceed = values.len() / 2 > most && !arguments.is_dry_run();
     if may_exceed && elements(values).is_some_and(|mut values| values.nth(most).is_some()) {
@@ -237,15 +253,20 @@ fn takeable<T: Value>(queue: &Queue<T>) -> u64 {
     if queue.is_paused() { 0 } else { queue.stats().ready }
 }
 
+/// A client that polls an empty queue writes nothing, so the replica must be current.
+async fn sync_if_empty<T: Value>(queue: &Queue<T>) -> Result<()> {
+    if takeable(queue) > 0 {
+        return Ok(());
+    }
+    Replica::Raft(queue.admin(), queue.when().clone()).sync().await
+}
+
 async fn take<T: Value + Json>(
     queue: Queue<T>,
     timeout: Duration,
     buffers: Arc<Buffers>,
 ) -> Result<String> {
-    // A client that polls an empty queue writes nothing, so the replica must be current.
-    if takeable(&queue) == 0 {
-        Replica::Raft(queue.admin(), queue.when().clone()).sync().await?;
-    }
+    sync_if_empty(&queue).await?;
     let is_replaying = Attempt::current().is_some_and(|it| it.is_replaying());
     // A refusal would say that nothing has changed.
     let is_charged = !is_replaying && buffers.memory().is_limited();
@@ -267,18 +288,24 @@ async fn take<T: Value + Json>(
 
 fn job<T: Value + Json>(delivery: &Delivery) -> Result<String> {
     let Receipt { id, token, .. } = delivery.receipt;
-    let value =
-        T::decode(&delivery.payload).map_err(|why| Error::new(ErrorKind::Unconvertible, why))?;
     let job = Object::of("id", &id)
         .with("receipt", &format!("{id}-{token}"))
         .with("token", &token)
-        .with("deliveries", &delivery.deliveries)
-        .with("value", &value)
-        .finish()?;
+        .with("deliveries", &delivery.deliveries);
+    Object::default().with_json("job", &with_value::<T, false>(job, delivery)?).finish()
+}
+
+fn with_value<T: Value + Json, const EXACT: bool>(
+    job: ObjectWriter<EXACT>,
+    delivery: &Delivery,
+) -> Result<String> {
+    let value =
+        T::decode(&delivery.payload).map_err(|why| Error::new(ErrorKind::Unconvertible, why))?;
+    let job = job.with("value", &value).finish()?;
     if job.len() > MAX_REQUEST_BYTES {
         return Err(Error::new(ErrorKind::Unconvertible, "the job's JSON is too large"));
     }
-    Object::default().with_json("job", &job).finish()
+    Ok(job)
 }
 
 /// JSON-09: counts a failed delivery, as a Rust worker does for a job that it cannot decode.

@@ -16,7 +16,7 @@ use futures::{
 };
 use mosaik_driver::{
     Datum, LocalNode,
-    functions::{CallError, Caller},
+    functions::{CallError, Caller, Handler},
     groups::Groups,
     internal::memory::{Charge, Evict, Purpose},
     streams::{
@@ -73,9 +73,28 @@ impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res
                 None => Digest::from_parts(&["mosaik.json/", &key]),
             });
             let timeout = Duration::from_millis(request.cursor.unwrap_or(0)).min(CALL_TIMEOUT_MAX);
-            let caller = caller.clone().waiting_at_least(timeout);
+            let client = request.caller;
+            let token = request.token.clone().filter(|_| request.context.is_gateway(client));
+            let caller = caller.clone().waiting_at_least(timeout).on_behalf_of(client.id(), token);
             Ok(call(caller, value, once, request.context.clock.clone()).boxed())
         })
+    }
+}
+
+impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<&Handler<Req, Res, E>>
+    for Resource
+{
+    fn from(handler: &Handler<Req, Res, E>) -> Self {
+        handler.own_caller().into()
+    }
+}
+
+impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Handler<Req, Res, E>>
+    for Resource
+{
+    fn from(handler: Handler<Req, Res, E>) -> Self {
+        let resource = Self::from(&handler);
+        Self { _handler: Some(Box::new(handler)), ..resource }
     }
 }
 

@@ -110,10 +110,11 @@ fn convert(
     let directory = &request.context.directory;
     let mut participants =
         Participants { addressed, others: BTreeMap::new(), directory, missing: None };
-    // A lock is looked up in the local replica. So is a job with follow-ups, which the client may have
-    // taken through another node.
-    let reads_replica =
-        condition_count > 0 || has_step(request, Verb::Confirm) && has_step(request, Verb::Push);
+    // A lock is looked up in the local replica. So is a job that fails or has follow-ups, which the client
+    // may have taken through another node.
+    let reads_replica = condition_count > 0
+        || has_step(request, Verb::Release)
+        || has_step(request, Verb::Confirm) && has_step(request, Verb::Push);
     let terms = match (participants.terms(conditions, steps), participants.missing.take()) {
         (Err(error), Some(name)) if !request.arguments.flag("dry_run")? => {
             return Ok(confirm_missing(name, error, replica, Arc::clone(directory)).boxed());

@@ -191,6 +191,15 @@ impl<T: Value + Json> Participant for Queue<T> {
                     Ok(transaction.confirming_receipt(&queue, receipt))
                 }))
             }
+            QueueStep::Release => {
+                arguments.only(&["name", "op", "receipt", "reason"])?;
+                let receipt = receipt(arguments)?;
+                let reason: String = arguments.optional("reason")?.unwrap_or_default();
+                let queue = self.clone();
+                Ok(Box::new(move |transaction, _| {
+                    Ok(transaction.failing_receipt(&queue, receipt, &reason))
+                }))
+            }
         }
     }
 
