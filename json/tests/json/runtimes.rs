@@ -6,6 +6,7 @@ use mosaik::{
     driver::Network,
     json::{Api, Audience, Client},
 };
+use mosaik_testkit::{size, soon};
 
 /// Makes concurrent writes, and watches them.
 async fn count(service: &Network, tool: &Network) {
@@ -49,4 +50,36 @@ fn on_smol() {
         let service = Network::builder(&name).with_solo_bootstrap(true).build().await.unwrap();
         count(&service, &Network::new(&name).await.unwrap()).await;
     });
+}
+
+/// Gives each of many workers one job, beside a store with many rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn workers_add_no_member_to_the_group() {
+    let name = mosaik_testkit::unique("json");
+    let service = mosaik::Network::builder(&name).with_solo_bootstrap(true).build().await.unwrap();
+    let store = <Store>::new(&service, "store");
+    let jobs = soon(store.queue::<u64>("jobs")).await.unwrap();
+    for first in (0..size::pick(1_000, 300_000)).step_by(1_000) {
+        let rows = (first..first + 1_000).map(|row| (row, "x".repeat(100)));
+        soon(store.map::<u64, String>("history").extend(rows)).await.unwrap();
+    }
+    let api = Api::new(&service).writers(Audience::anybody()).with("jobs", jobs.clone());
+    tokio::spawn(api.serve().unwrap());
+
+    let mut held = Vec::new();
+    let mut nodes = Vec::new();
+    for number in 0..size::pick(5, 50) {
+        soon(jobs.push(number)).await.unwrap();
+        let node = mosaik::Network::builder(&name).with_bootstrap(service.local().addr());
+        let node = node.build().await.unwrap();
+        let worker = Client::new(&node).queue::<u64>("jobs").worker(1);
+        let mut worker = worker.with_session_timeout(mosaik_testkit::long_timeout());
+        held.push((soon(worker.next()).await.unwrap(), worker));
+        nodes.push(node);
+    }
+    let status = store.admin().status();
+    assert_eq!((status.voters.len(), status.bonds.len()), (1, 0));
+    assert!(nodes.iter().all(|node| node.discovery().me().groups().is_empty()));
+    soon(try_join_all(held.into_iter().map(|(job, _)| job.confirm()))).await.unwrap();
+    assert!(jobs.is_empty());
 }

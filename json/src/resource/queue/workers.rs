@@ -1,9 +1,10 @@
 //! The requests of a worker without a replica, each of which concerns many jobs (JSON-80).
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::join_all};
 use mosaik_collections::{Queue, Value};
+use mosaik_driver::LocalNode;
 use mosaik_proto::collections::queue::{Answer, Command, Delivery, Failure, Receipt, SLOTS};
 use serde::de::DeserializeOwned;
 
@@ -16,6 +17,7 @@ use crate::{
     convert::{ExactObject, Object},
     error::{Error, ErrorKind, Result, unknown_outcome},
     memory::{MEMORY_PATIENCE, Step, cost::COPIES},
+    wait::before,
     wire::{Demand, MAX_REQUEST_BYTES, Report, WORKER},
 };
 
@@ -23,6 +25,8 @@ use crate::{
 const TAKE_BYTES: usize = 1 << 20;
 /// The reports in one request. A worker renews the jobs in its slots, and as many that are ending.
 const REPORTS: usize = 2 * SLOTS as usize;
+const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
+const NO_QUORUM: &str = "the leader or the quorum was lost";
 
 pub(super) fn take<T: Value + Json>(queue: Queue<T>, request: &Request<'_>) -> Result<Write> {
     let Demand { count, timeout_ms } = argument(request)?;
@@ -50,12 +54,25 @@ pub(super) fn report<T: Value>(queue: Queue<T>, request: &Request<'_>) -> Result
     if reports.len() > REPORTS {
         return Err(Error::invalid("arguments", format_args!("more than {REPORTS} reports")));
     }
+    let clock = request.context.clock.clone();
     Ok(async move {
         let writes = reports.into_iter().map(|(receipt, it)| queue.execute(command(receipt, it)));
-        let results = join_all(writes).await.into_iter();
+        let results = before(cut_off(&queue, &clock), join_all(writes)).await;
+        let results = results.ok_or_else(|| unknown_outcome(NO_QUORUM))?.into_iter();
         conclude(&Vec::from_iter(results.map(|result| result.err().map(write_error))))
     }
     .boxed())
+}
+
+/// Resolves when this node has lacked a quorum for longer than an election takes. Its writes would wait
+/// for the client's whole timeout, while other nodes may have one.
+async fn cut_off<T: Value>(queue: &Queue<T>, clock: &LocalNode) {
+    loop {
+        queue.when().offline().await;
+        if before(clock.sleep(CUT_OFF_AFTER), queue.when().online()).await.is_none() {
+            return;
+        }
+    }
 }
 
 fn argument<T: DeserializeOwned>(request: &Request<'_>) -> Result<T> {
@@ -133,7 +150,7 @@ fn conclude(errors: &[Option<Error>]) -> Result<String> {
             error.as_ref().is_none_or(|error| error.kind() == ErrorKind::UnknownOutcome)
         };
         if errors.iter().any(may_be_applied) {
-            return Err(unknown_outcome("the leader or the quorum was lost"));
+            return Err(unknown_outcome(NO_QUORUM));
         }
         return Err(failure.clone());
     }
