@@ -23,6 +23,7 @@ mod scripts;
 mod servers;
 mod short_lived;
 mod streams;
+mod workers;
 
 use std::{collections::BTreeSet, fmt, future::ready, time::Duration};
 
@@ -107,6 +108,7 @@ impl Product {
         loaders::run(self.seed, self.trace)?;
         corridor::run(self.seed, self.trace)?;
         lone_node::run(self.seed, self.trace)?;
+        workers::run(self.seed, self.trace)?;
         Ok(report)
     }
 

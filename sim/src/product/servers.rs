@@ -79,6 +79,10 @@ impl Servers {
         configure: fn(NetworkBuilder) -> NetworkBuilder,
     ) -> (Host, Network) {
         let host = self.cluster.add_node(Role::Client, configure);
+        self.start_client(rng, host)
+    }
+
+    pub(super) fn start_client(&mut self, rng: &mut Rng, host: HostId) -> (Host, Network) {
         for server in self.hosts {
             self.cluster.world().set_latency(host, server, millis(rng, 5, 30));
         }
