@@ -1,13 +1,15 @@
 //! Durable queues and logs in a `Store`, compared with JetStream (`nats-server` from `PATH`).
 //!
-//! `cargo bench --bench queues [-- [--jobs N] [--backlog N] [--rounds N] [rates|latency|backlog]...]`
+//! `cargo bench --bench queues [-- [--jobs N] [--backlog N] [--rounds N] [rates|workers|latency|backlog]...]`
 //!
 //! Both systems have three processes on loopback with default settings, and jobs of 256 bytes.
 //! mosaik's callers run in the leader, unless a row says `follower`. JetStream's are a client of the
 //! stream's leader. Each rate is the median of the rounds, in which the systems take turns.
+//! In `workers`, both systems have a client in this process, which works off a backlog.
 
 mod member;
 mod nats;
+mod remote;
 
 use std::{
     fs,
@@ -24,6 +26,7 @@ use mosaik_bench_support::{
     report::{comparison, median, percentile, result},
 };
 use nats::Nats;
+use remote::Remote;
 
 /// The work, the number of callers, and the member in which they run.
 const RATES: [(Work, u64, usize); 8] = [
@@ -38,6 +41,8 @@ const RATES: [(Work, u64, usize); 8] = [
 ];
 /// One caller gets this many times fewer jobs than 64 callers.
 const FEWER: u64 = 40;
+/// The slots of a worker without a replica.
+const SLOTS: u64 = 64;
 
 #[derive(Parser)]
 struct Options {
@@ -60,6 +65,7 @@ struct Options {
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Part {
     Rates,
+    Workers,
     Latency,
     Backlog,
 }
@@ -79,6 +85,7 @@ fn main() -> Result<()> {
             fs::create_dir(&dir)?;
             let outcome = match part {
                 Part::Rates => rates(&options, &dir),
+                Part::Workers => workers(&options, &dir),
                 Part::Latency => latency(&options, &dir),
                 Part::Backlog => backlog(&options, &dir),
             };
@@ -118,6 +125,33 @@ fn rates(options: &Options, dir: &Path) -> Result<()> {
     }
     let time = duration(&mut cluster, Cluster::LEADER, Request::Replay(options.jobs))?;
     result("queues/replay", rate(options.jobs, time), "1/s");
+    Ok(())
+}
+
+/// Compares a worker without a replica with a pull consumer.
+fn workers(options: &Options, dir: &Path) -> Result<()> {
+    let mut nats = Nats::start(dir)?;
+    let mut cluster = Cluster::start(dir)?;
+    cluster.settle()?;
+    cluster.ask(Cluster::LEADER, Request::Expose)?;
+    let remote = Remote::connect(&cluster.seeds())?;
+    let count = options.jobs;
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
+    for _ in 0..options.rounds {
+        cluster.ask(Cluster::LEADER, Request::FillExposed(count))?;
+        ours.push(rate(count, remote.confirm(SLOTS, count)?));
+        if let Some(nats) = &mut nats {
+            theirs.push(rate(count, nats.measure_pulls(SLOTS, count)?));
+        }
+    }
+    let name = format!("queues/remote-worker/{SLOTS}");
+    println!("# {name} rounds: ours {ours:.0?}, jetstream {theirs:.0?}");
+    if theirs.is_empty() {
+        result(&name, median(ours), "1/s");
+    } else {
+        comparison(&name, median(ours), "jetstream", median(theirs), "1/s");
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use futures::future::try_join_all;
 use mosaik::{
     Bytes, Network,
     collections::{Queue, Store},
+    json::{Api, Audience},
 };
 use mosaik_bench_support::cluster::Response;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ const CALLERS: u64 = 64;
 const BATCH: u64 = 1_000;
 /// The collection of a [`Request::Rate`], which is deleted afterwards.
 const SCRATCH: &str = "scratch";
+pub(crate) const NETWORK: &str = "queues";
+/// The queue of the worker without a replica. Its jobs are text, which JSON does not expand.
+pub(crate) const EXPOSED: &str = "exposed";
 
 /// The operation whose rate is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,11 +58,15 @@ pub(crate) enum Request {
     Hold,
     /// Waits for a job, and confirms it.
     Take,
+    /// Serves the queue [`EXPOSED`] to clients.
+    Expose,
+    /// Pushes this many jobs to it.
+    FillExposed(u64),
 }
 
 #[tokio::main]
 pub(crate) async fn run(dir: &str, seeds: &[&str]) -> Result<()> {
-    let builder = Network::builder("queues").with_addresses(([127, 0, 0, 1], 0));
+    let builder = Network::builder(NETWORK).with_addresses(([127, 0, 0, 1], 0));
     let network = builder.with_data_dir(dir).with_bootstrap(seeds).build().await?;
     let store = <Store>::new(&network, "store");
     println!("{}", network.local().addr());
@@ -104,6 +112,16 @@ async fn respond(network: Network, store: Store, request: Request) -> Result<Res
             mem::forget((worker, job));
         }
         Request::Take => confirm(&queue, 1, 1, false).await?,
+        Request::Expose => {
+            let api = Api::new(&network).writers(Audience::anybody());
+            tokio::spawn(api.with(EXPOSED, store.queue::<String>(EXPOSED).await?).serve()?);
+        }
+        Request::FillExposed(count) => {
+            let queue = store.queue::<String>(EXPOSED).await?.with_max_bytes(u64::MAX);
+            for batch in batches(count) {
+                queue.push_many(vec!["x".repeat(JOB_BYTES); batch.len()]).await?;
+            }
+        }
     }
     Ok(response)
 }

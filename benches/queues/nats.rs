@@ -54,13 +54,8 @@ impl Nats {
 
     /// Runs `work` on a new stream with three replicas, from a client of the stream's leader.
     pub(crate) fn measure(&mut self, work: Work, callers: u64, count: u64) -> Result<Duration> {
-        self.streams += 1;
-        let name = format!("s{}", self.streams);
-        let retention = if work == Work::Append { "limits" } else { "workqueue" };
-        let stream =
-            json!({"name": name, "retention": retention, "storage": "file", "num_replicas": 3});
-        let leader = self.create(&format!("STREAM.CREATE.{name}"), &stream)?;
-        let mut client = Client::connect(self.ports[leader])?;
+        let (name, mut client) =
+            self.new_stream(if work == Work::Append { "limits" } else { "workqueue" })?;
         if work == Work::Jobs {
             let config = json!({
                 "durable_name": "worker", "deliver_subject": format!("jobs.{name}"),
@@ -71,8 +66,33 @@ impl Nats {
             self.create(&format!("CONSUMER.DURABLE.CREATE.{name}.worker"), &consumer)?;
         }
         let time = client.run(&name, work, callers, count)?;
-        Client::connect(self.ports[leader])?.call(&format!("STREAM.DELETE.{name}"), "")?;
-        Ok(time)
+        self.delete(&name).map(|()| time)
+    }
+
+    /// Times a pull consumer that works off `count` messages.
+    pub(crate) fn measure_pulls(&mut self, slots: u64, count: u64) -> Result<Duration> {
+        let (name, mut client) = self.new_stream("workqueue")?;
+        client.run(&name, Work::Push, slots, count)?;
+        // Like mosaik's worker, it has as many acknowledgements in flight as it has slots.
+        let config = json!({"durable_name": "worker", "ack_policy": "explicit", "max_ack_pending": 2 * slots});
+        let consumer = json!({"stream_name": name, "config": config});
+        self.create(&format!("CONSUMER.DURABLE.CREATE.{name}.worker"), &consumer)?;
+        let time = client.pull(&name, slots, count)?;
+        self.delete(&name).map(|()| time)
+    }
+
+    /// Creates a stream with three replicas. Returns its name, and a client of its leader.
+    fn new_stream(&mut self, retention: &str) -> Result<(String, Client)> {
+        self.streams += 1;
+        let name = format!("s{}", self.streams);
+        let stream =
+            json!({"name": name, "retention": retention, "storage": "file", "num_replicas": 3});
+        let leader = self.create(&format!("STREAM.CREATE.{name}"), &stream)?;
+        Ok((name, Client::connect(self.ports[leader])?))
+    }
+
+    fn delete(&self, stream: &str) -> Result<()> {
+        Client::connect(self.ports[0])?.call(&format!("STREAM.DELETE.{stream}"), "").map(drop)
     }
 
     /// Creates a stream or a consumer, and returns the number of its leader.
@@ -152,6 +172,35 @@ impl Client {
                         self.publish(stream, "stored", &[7; JOB_BYTES])?;
                     }
                 }
+            }
+        }
+        Ok(started.elapsed())
+    }
+
+    /// Acknowledges each message, and asks for as many as it has free slots whenever it has nothing left to
+    /// read. Waits for the confirmation of each acknowledgement.
+    fn pull(&mut self, stream: &str, slots: u64, count: u64) -> Result<Duration> {
+        let next = format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.worker");
+        let started = Instant::now();
+        let mut requested = 0;
+        let mut received = 0;
+        let mut confirmed = 0;
+        while confirmed < count {
+            let wanted = count.min(received + slots);
+            if wanted > requested && (requested == received || self.reader.buffer().is_empty()) {
+                let batch = json!({ "batch": wanted - requested });
+                self.publish(&next, "pulled", batch.to_string().as_bytes())?;
+                requested = wanted;
+            }
+            self.receive()?;
+            match self.line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+                [_, _, _, reply, _] => {
+                    let reply = reply.to_owned();
+                    self.publish(&reply, "confirmed", b"+ACK")?;
+                    received += 1;
+                }
+                [_, subject, ..] if subject.ends_with("confirmed") => confirmed += 1,
+                _ => bail!("a pull was refused: {:?}", self.line),
             }
         }
         Ok(started.elapsed())
