@@ -23,6 +23,7 @@ guide!(cluster_without_rust, "guides/cluster-without-rust.md", "json");
 guide!(discovery, "guides/discovery.md");
 guide!(streams, "guides/streams.md");
 guide!(job_queues, "guides/job-queues.md");
+guide!(services, "guides/services.md", "json");
 guide!(event_logs, "guides/event-logs.md");
 guide!(functions, "guides/functions.md");
 guide!(collections, "guides/collections.md");

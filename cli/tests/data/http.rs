@@ -16,3 +16,4 @@ mod starting;
 mod streams;
 mod tls;
 mod tokens;
+mod webhooks;
