@@ -13,6 +13,7 @@ pub(crate) mod layouts;
 pub(crate) mod lock_claims;
 pub(crate) mod one_or_many;
 pub(crate) mod rankings;
+mod remote_workers;
 pub(crate) mod requirements;
 pub(crate) mod reread;
 mod revocations;
@@ -55,11 +56,11 @@ use mosaik_storage::internal::{Background, Memory};
 
 use self::{
     catalog::{Catalog, CatalogMirror},
+    remote_workers::RemoteWorkers,
     zones::{ZoneResource, Zones},
 };
 use crate::{
     data_dir::DataDirectory,
-    network::remote_workers::RemoteWorkers,
     repair::Repairs,
     runtime::{Machines, clock::Clock},
     sync::{

@@ -109,7 +109,10 @@ impl EventLoop {
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.shorten(by, self.clock.now.mono);
             self.groups.drain(shutdown.workers);
-            lock(&self.requests.shared.remote_workers).schedule = Some(shutdown.workers);
+            let mut remote = lock(&self.requests.shared.remote_workers);
+            remote.cancel_at = Some(shutdown.workers.cancel_at);
+            remote.release_at = Some(shutdown.workers.release_at);
+            drop(remote);
             let now = self.clock.now.mono;
             self.streams.stop_corridors(shutdown.end_of_work(now), now);
         }

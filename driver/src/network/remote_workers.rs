@@ -6,14 +6,7 @@ use futures_util::future::BoxFuture;
 use mosaik_proto::time::Instant;
 
 use super::LocalNode;
-use crate::{groups::Stopping, shared::Lifecycle, sync::watch::lock};
-
-/// The workers of a node whose queues are on other nodes.
-#[derive(Debug, Default)]
-pub(crate) struct RemoteWorkers {
-    pub(crate) tasks: usize,
-    pub(crate) schedule: Option<Stopping>,
-}
+use crate::{shared::Lifecycle, sync::watch::lock};
 
 /// The methods of [`LocalNode`] for such workers.
 pub trait WorkerTasks {
@@ -26,8 +19,11 @@ pub trait WorkerTasks {
     /// Resolves when [`is_stopping`](Self::is_stopping) is true.
     fn stopping(&self) -> BoxFuture<'_, ()>;
 
-    /// Returns true if the shutdown has reached this step, or the node has stopped.
-    fn has_reached(&self, step: fn(Stopping) -> Instant) -> bool;
+    /// Returns true once the shutdown tells running jobs to stop, or the node has stopped.
+    fn cancels_jobs(&self) -> bool;
+
+    /// Returns true once the shutdown returns them to their queues, or the node has stopped.
+    fn releases_jobs(&self) -> bool;
 }
 
 impl WorkerTasks for LocalNode {
@@ -49,8 +45,17 @@ impl WorkerTasks for LocalNode {
         Box::pin(self.shared.lifecycle.until(|now| (*now != Lifecycle::Running).then_some(())))
     }
 
-    fn has_reached(&self, step: fn(Stopping) -> Instant) -> bool {
-        let schedule = lock(&self.shared.remote_workers).schedule;
-        self.shared.has_stopped() || schedule.is_some_and(|it| step(it) <= self.shared.clock.mono())
+    fn cancels_jobs(&self) -> bool {
+        let step = lock(&self.shared.remote_workers).cancel_at;
+        has_reached(self, step)
     }
+
+    fn releases_jobs(&self) -> bool {
+        let step = lock(&self.shared.remote_workers).release_at;
+        has_reached(self, step)
+    }
+}
+
+fn has_reached(node: &LocalNode, step: Option<Instant>) -> bool {
+    node.shared.has_stopped() || step.is_some_and(|at| at <= node.shared.clock.mono())
 }

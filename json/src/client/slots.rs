@@ -215,7 +215,7 @@ impl Slots {
         let node = self.node();
         node.stopping().await;
         self.ledger.change(Ledger::close);
-        while !node.has_reached(|it| it.release_at) && node.sleep(TICK).await {}
+        while !node.releases_jobs() && node.sleep(TICK).await {}
         let running = self.ledger.read(Ledger::running).into_iter();
         let reports: Vec<_> = running.map(|receipt| (receipt, Report::Drop(Some(0)))).collect();
         // If this fails, their deadlines return them.
@@ -255,7 +255,7 @@ impl Claim {
     pub(crate) fn is_lost(&self) -> bool {
         let now = self.slots.client.uptime();
         !self.slots.ledger.read(|ledger| ledger.holds(self.receipt, now))
-            || self.slots.node().has_reached(|it| it.cancel_at)
+            || self.slots.node().cancels_jobs()
     }
 
     pub(crate) async fn lost(&self) {

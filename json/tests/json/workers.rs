@@ -76,7 +76,7 @@ fn json_80_a_worker_fills_its_slots_and_ends_jobs_in_every_way() {
 }
 
 #[test]
-fn a_transaction_fails_or_confirms_a_job_once() {
+fn que_61_a_transaction_fails_or_confirms_a_job_once() {
     simulate(|[service, tool]| async move {
         let jobs = alone(&service).await;
         let client = tool.client();
