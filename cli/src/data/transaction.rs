@@ -17,7 +17,7 @@ const EXAMPLE: &str = r#"Example:
                         {"name":"orders", "op":"push", "value":"a pear"}]}'
 
 A condition has a key with one of value, version and exists, or the token of a lock.
-An op is put, del, touch, push, append, add or confirm, with the arguments of that operation.
+An op is put, del, touch, push, append, add, confirm or release, with its arguments.
 The exit code is 1 if a condition does not hold."#;
 
 #[derive(Args)]

@@ -221,7 +221,9 @@ fn json_82_a_shutdown_awaits_running_jobs_and_returns_the_others() {
 fn json_82_an_idle_worker_delays_no_shutdown_and_an_unawaited_confirmation_is_sent() {
     simulate(|[service, tool, other]| async move {
         let jobs = alone(&service).await;
-        jobs.push(1).await.unwrap();
+        // The node for comparison is a client too, because any write prolongs a shutdown.
+        let pusher = other.client().queue::<u64>("jobs");
+        pusher.push(&1).await.unwrap();
         let mut worker = tool.client().queue::<u64>("jobs").worker(3);
         let job = worker.next().await.unwrap();
         tool.host.sleep(SECOND).await;
