@@ -2,7 +2,7 @@
 
 mod losses;
 
-use std::{collections::BTreeSet, fmt, ops::Range};
+use std::{borrow::Cow, collections::BTreeSet, fmt, ops::Range};
 
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -13,7 +13,7 @@ use serde_json::{de::StrRead, value::RawValue};
 
 use crate::{
     document::Document,
-    error::{Error, ErrorKind, Result, escape, is_unsafe},
+    error::{Error, ErrorKind, Result, escape, has_unsafe, is_unsafe},
     finite::Finite,
     memory::PART_BYTES,
     wire::MAX_REQUEST_BYTES,
@@ -85,7 +85,7 @@ fn may_lose(text: &str, is_document: bool) -> bool {
     if is_document {
         // A document loses nothing, but its escapes can make it six times as long.
         return text.len() > MAX_REQUEST_BYTES
-            || text.len() > MAX_REQUEST_BYTES / 6 && text.contains(is_unsafe);
+            || text.len() > MAX_REQUEST_BYTES / 6 && has_unsafe(text);
     }
     // A shorter scalar fits 64 bits.
     text.len() >= 20 || text.contains(['{', '['])
@@ -192,6 +192,9 @@ impl<const EXACT: bool> ObjectWriter<EXACT> {
 
     pub(crate) fn with_json(mut self, name: &str, json: &str) -> Self {
         let start = if self.text.is_empty() { "{\"" } else { ",\"" };
+        if self.text.is_empty() {
+            self.text.reserve(json.len() + LATER_FIELDS_BYTES);
+        }
         self.text.extend([start, name, "\":", json]);
         if matches!(name, "key" | "offset" | "id") {
             self.key = Some(self.text.len() - json.len()..self.text.len());
@@ -273,8 +276,12 @@ impl<'de> Visitor<'de> for UniqueKeys {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
+        #[derive(Deserialize)]
+        #[serde(transparent)]
+        struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
         let mut keys = BTreeSet::new();
-        while let Some(key) = fields.next_key::<String>()? {
+        while let Some(Key(key)) = fields.next_key()? {
             if let Some(key) = keys.replace(key) {
                 return Err(de::Error::custom(format_args!("duplicate key `{key}`")));
             }

@@ -1,11 +1,11 @@
 //! [`Document`], a value that can be any JSON.
 
-use std::{any::type_name, fmt, str::FromStr};
+use std::{any::type_name, borrow::Cow, fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::value::RawValue;
 
-use crate::error::{escape, is_unsafe};
+use crate::error::{escape, has_unsafe, is_unsafe};
 
 /// The nesting at which `serde_json` refuses a value (JSON-03).
 const LEVELS: usize = 128;
@@ -57,27 +57,44 @@ impl Document {
     }
 
     fn compact(json: &RawValue) -> serde_json::Result<Self> {
-        let mut text = String::with_capacity(json.get().len());
-        let mut place = Place::Outside;
-        let mut depth = 0;
-        for c in json.get().chars() {
-            match (place, c) {
-                (Place::Outside, ' ' | '\t' | '\n' | '\r') => continue,
-                (Place::Outside, '[' | '{') => depth += 1,
-                (Place::Outside, ']' | '}') => depth -= 1,
-                (Place::Outside, '"') | (Place::Escape, _) => place = Place::String,
-                (Place::String, '\\') => place = Place::Escape,
-                (Place::String, '"') => place = Place::Outside,
-                _ => {}
+        match without_white_space(json.get())? {
+            Cow::Borrowed(text) if !has_unsafe(text) => Ok(Self(json.to_owned())),
+            // JSON-13: a value that is read has these escapes, and must equal the stored one.
+            text => RawValue::from_string(escape(text.into_owned(), is_unsafe)).map(Self),
+        }
+    }
+}
+
+/// Removes the white space between the tokens of valid JSON. Fails if that has too many levels.
+pub(crate) fn without_white_space(json: &str) -> serde_json::Result<Cow<'_, str>> {
+    let mut kept = String::new();
+    // The text from here on is not copied yet.
+    let mut start = 0;
+    let mut depth = 0;
+    let bytes = json.as_bytes();
+    let mut at = 0;
+    while let Some(byte) = bytes.get(at) {
+        at += 1;
+        match byte {
+            b' ' | b'\t' | b'\n' | b'\r' => {
+                kept.push_str(&json[start..at - 1]);
+                start = at;
             }
-            if depth >= LEVELS {
+            b'[' | b'{' if depth + 1 == LEVELS => {
                 return Err(serde_json::Error::custom("recursion limit exceeded"));
             }
-            text.push(c);
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
+            b'"' => {
+                while bytes.get(at).is_some_and(|byte| *byte != b'"') {
+                    at += if bytes[at] == b'\\' { 2 } else { 1 };
+                }
+                at += 1;
+            }
+            _ => {}
         }
-        // JSON-13: a value that is read has these escapes, and must equal the stored one.
-        RawValue::from_string(escape(text, is_unsafe)).map(Self)
     }
+    Ok(if start == 0 { json.into() } else { (kept + &json[start..]).into() })
 }
 
 impl FromStr for Document {
@@ -130,11 +147,15 @@ impl fmt::Debug for Document {
     }
 }
 
-/// Where a character of valid JSON is.
-#[derive(Clone, Copy)]
-enum Place {
-    Outside,
-    String,
-    /// After a backslash in a string.
-    Escape,
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_white_space_between_tokens_is_removed() {
+        let compact = r#"{"é \" [":["\\",1," "]}"#;
+        let spaced = concat!(r#" { "é \" [" : [ "\\" ,"#, "\r\n\t", r#"1, " " ] } "#);
+        assert_eq!(without_white_space(spaced).unwrap(), compact);
+        assert!(matches!(without_white_space(compact), Ok(Cow::Borrowed(_))));
+    }
 }

@@ -283,9 +283,23 @@ pub(crate) fn is_unsafe(c: char) -> bool {
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Replaces the matching characters with their JSON escapes.
+/// Returns true if a character is unsafe. Most text has no byte that begins one, which is faster to find.
+pub(crate) fn has_unsafe(text: &str) -> bool {
+    const BEGINS_ONE: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = 0;
+        while byte < table.len() {
+            table[byte] = matches!(byte, ..0x20 | 0x7f | 0xc2 | 0xd8 | 0xe2);
+            byte += 1;
+        }
+        table
+    };
+    text.as_bytes().iter().any(|byte| BEGINS_ONE[usize::from(*byte)]) && text.contains(is_unsafe)
+}
+
+/// Replaces the matching characters with their JSON escapes. Only unsafe ones can match.
 pub(crate) fn escape(text: String, matches: impl Fn(char) -> bool + Copy) -> String {
-    if !text.contains(matches) {
+    if !has_unsafe(&text) {
         return text;
     }
     let mut escaped = String::with_capacity(text.len());
@@ -297,4 +311,16 @@ pub(crate) fn escape(text: String, matches: impl Fn(char) -> bool + Copy) -> Str
         }
     }
     escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_13_the_search_by_bytes_finds_every_unsafe_character() {
+        for c in '\0'..=char::MAX {
+            assert_eq!(has_unsafe(c.encode_utf8(&mut [0; 4])), is_unsafe(c), "{c:?}");
+        }
+    }
 }

@@ -3,14 +3,12 @@
 //! serde buffers the input of tagged, untagged and flattened types, and reports nothing that it
 //! ignores there. It also fills a struct from an array, by position.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
 use super::elements;
+use crate::document::without_white_space;
 
 /// A value that hardly any type accepts, and that is recognized if one keeps it.
 const PROBE: &str = r#"[{"mosaik.json/probe":[]}]"#;
@@ -32,67 +30,75 @@ pub(super) fn find(
     output: &str,
     convert: &dyn Fn(&str) -> Option<String>,
 ) -> Option<Loss> {
+    if input == output {
+        return None;
+    }
+    // Most encoders write spaces, and parts with equal texts need no search.
+    let input = &*without_white_space(input).unwrap_or_else(|_| input.trim_ascii().into());
     let probed = BTreeSet::new();
-    let mut search = Search { input, output, convert, path: String::new(), probed };
-    let why = search.compare(input.trim_ascii(), output).err()?;
-    Some(Loss { path: search.path, why })
+    let mut search = Search { input, output, convert, probed };
+    search.compare(input, output).err()
+}
+
+impl Loss {
+    fn here(why: &'static str) -> Result<(), Self> {
+        Err(Self { path: String::new(), why })
+    }
+
+    fn below(self, step: String) -> Self {
+        Self { path: step + &self.path, ..self }
+    }
 }
 
 struct Search<'a> {
     input: &'a str,
     output: &'a str,
     convert: &'a dyn Fn(&str) -> Option<String>,
-    path: String,
     /// The fields that were probed, each with the fields that its object has kept.
     probed: BTreeSet<(String, Vec<String>)>,
 }
 
 impl Search<'_> {
-    /// Compares a slice of the input with its counterpart. After an error, `path` leads to the loss.
-    fn compare(&mut self, given: &str, kept: &str) -> Result<(), &'static str> {
+    /// Compares a slice of the input with its counterpart.
+    fn compare(&mut self, given: &str, kept: &str) -> Result<(), Loss> {
         match (given.as_bytes().first(), kept.as_bytes().first()) {
             _ if given == kept => Ok(()),
-            (Some(b'['), Some(b'{')) => Err("expected an object, not an array"),
+            (Some(b'['), Some(b'{')) => Loss::here("expected an object, not an array"),
             (Some(b'['), Some(b'[')) => self.compare_arrays(given, kept),
             (Some(b'{'), Some(b'{')) => self.compare_objects(given, kept),
             _ if is_rounded(given, kept) => {
-                Err("the integer has more than 64 bits, and would be rounded")
+                Loss::here("the integer has more than 64 bits, and would be rounded")
             }
             _ => Ok(()),
         }
     }
 
-    fn compare_arrays(&mut self, given: &str, kept: &str) -> Result<(), &'static str> {
+    fn compare_arrays(&mut self, given: &str, kept: &str) -> Result<(), Loss> {
         let items = |text| elements(text).into_iter().flatten();
-        let length = self.path.len();
         for (index, (given, kept)) in items(given).zip(items(kept)).enumerate() {
-            _ = write!(self.path, "[{index}]");
-            self.compare(given.get(), kept.get())?;
-            self.path.truncate(length);
+            self.compare(given.get(), kept.get()).map_err(|it| it.below(format!("[{index}]")))?;
         }
         Ok(())
     }
 
-    fn compare_objects(&mut self, given: &str, kept: &str) -> Result<(), &'static str> {
+    fn compare_objects(&mut self, given: &str, kept: &str) -> Result<(), Loss> {
         let fields = |text| serde_json::from_str::<Fields<'_>>(text).unwrap_or_default();
         let kept = fields(kept);
-        let length = self.path.len();
         for (name, given) in fields(given) {
-            _ = write!(self.path, ".{name}");
-            match kept.get(&name) {
-                Some(kept) => self.compare(given.get(), kept.get())?,
-                None if self.is_ignored(name, given.get(), &kept) => return Err("unknown field"),
-                None => {}
-            }
-            self.path.truncate(length);
+            let result = match kept.get(&name) {
+                Some(kept) => self.compare(given.get(), kept.get()),
+                None if self.is_ignored(&name, given.get(), &kept) => Loss::here("unknown field"),
+                None => Ok(()),
+            };
+            result.map_err(|it| it.below(format!(".{name}")))?;
         }
         Ok(())
     }
 
     /// Tells an ignored field from an alias or one with `skip_serializing_if`: its value makes no difference.
-    fn is_ignored(&mut self, name: String, value: &str, siblings: &Fields<'_>) -> bool {
+    fn is_ignored(&mut self, name: &str, value: &str, siblings: &Fields<'_>) -> bool {
         if self.probed.len() == PROBES
-            || !self.probed.insert((name, siblings.keys().cloned().collect()))
+            || !self.probed.insert((name.into(), siblings.keys().cloned().collect()))
         {
             return false;
         }
