@@ -1,7 +1,8 @@
 //! Compares values whose types need not implement `PartialEq` (JSON-21).
 
 use std::{
-    any::type_name,
+    any::{Any, type_name},
+    collections::BTreeMap,
     fmt::{self, Write as _},
 };
 
@@ -13,15 +14,24 @@ use serde::{
 };
 use serde_json::{Error, Result, value::RawValue};
 
-use crate::{convert::elements, surrogates::LoneSurrogate, wire::short_hash};
+use crate::{convert::elements, document::Document, surrogates::LoneSurrogate, wire::short_hash};
 
 /// The size above which the start of a list is replaced by its hash.
 const LIST_BYTES: usize = 1_024;
 
 /// Returns true if two values differ at most in the order of their maps and hash sets, or in the
 /// spelling of JSON that they hold as text.
-pub(crate) fn are_equal<T: Serialize>(first: &T, second: &T) -> bool {
-    matches!([first, second].map(|value| value.serialize(Normalizer)), [Ok(a), Ok(b)] if a == b)
+pub(crate) fn are_equal<T: Serialize + 'static>(stored: &T, expected: &T) -> bool {
+    let values = [stored, expected];
+    let forms = match values.map(|value| (value as &dyn Any).downcast_ref::<Document>()) {
+        // MEM-31: a request is charged for the value that it expects, and not for the stored one.
+        [Some(stored), Some(expected)] => {
+            let room = expected.as_str().matches([':', '[']).count();
+            [stored, expected].map(|document| Form::of_stored_json(document.as_str(), room))
+        }
+        _ => values.map(|value| value.serialize(Normalizer)),
+    };
+    matches!(forms, [Ok(a), Ok(b)] if a == b)
 }
 
 /// The normal form of a value. A tree would take fifty times the size of an array of digits.
@@ -36,12 +46,27 @@ enum Form {
 }
 
 impl Form {
-    fn of_json(json: &str) -> Result<Self> {
+    /// The form of JSON that exceeds its room. No JSON is empty.
+    const TOO_LARGE: Self = Self::Scalar(String::new());
+
+    fn of_stored_json(json: &str, room: usize) -> Result<Self> {
+        // A condition has a stored value in the form in which it was read.
+        match LoneSurrogate::find(json) {
+            Some(_) => Self::of_json(&LoneSurrogate::replace_all(json.into()), room),
+            None => Self::of_json(json, room),
+        }
+    }
+
+    /// The form is exact if the JSON has at most `room` arrays and fields. It keeps no more fields.
+    fn of_json(json: &str, room: usize) -> Result<Self> {
         if let Some(items) = elements(json) {
-            return Self::list(items.map(|item| Self::of_json(item.get())));
+            let Some(room) = room.checked_sub(1) else { return Ok(Self::TOO_LARGE) };
+            return Self::list(items.map(|item| Self::of_json(item.get(), room)));
         }
         Ok(match json.bytes().next() {
-            Some(b'{') => serde_json::Deserializer::from_str(json).deserialize_map(JsonFields)?,
+            Some(b'{') => {
+                serde_json::Deserializer::from_str(json).deserialize_map(JsonFields { room })?
+            }
             Some(b'"') => Self::Text(serde_json::from_str(json)?),
             Some(b'-' | b'0'..=b'9') => Self::Scalar(number(json).unwrap_or_else(|| json.into())),
             _ => Self::Scalar(json.into()),
@@ -86,7 +111,9 @@ impl Form {
 type Hash = [u8; 16];
 
 /// Reads the form of a JSON object. Of fields with the same name, the last counts.
-struct JsonFields;
+struct JsonFields {
+    room: usize,
+}
 
 impl<'de> Visitor<'de> for JsonFields {
     type Value = Form;
@@ -96,15 +123,18 @@ impl<'de> Visitor<'de> for JsonFields {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> std::result::Result<Form, A::Error> {
-        let mut pairs = Vec::new();
+        let mut pairs = BTreeMap::new();
         while let Some((name, value)) = fields.next_entry::<String, &RawValue>()? {
-            let value = Form::of_json(value.get()).map_err(serde::de::Error::custom)?;
-            pairs.push([Form::Text(name).hash(), value.hash()]);
+            if pairs.len() > self.room {
+                continue;
+            }
+            let name = Form::Text(name).hash();
+            let count = pairs.len() + usize::from(!pairs.contains_key(&name));
+            let room = self.room.checked_sub(count);
+            let value = room.map_or(Ok(Form::TOO_LARGE), |room| Form::of_json(value.get(), room));
+            pairs.insert(name, value.map_err(serde::de::Error::custom)?.hash());
         }
-        pairs.reverse();
-        pairs.sort_by_key(|[name, _]| *name);
-        pairs.dedup_by_key(|[name, _]| *name);
-        Ok(Form::map(pairs))
+        Ok(Form::map(pairs.into_iter().map(Into::into).collect()))
     }
 }
 
@@ -165,11 +195,7 @@ impl Parts {
             Self::List(list) => Ok(Form::List(list)),
             Self::Map(pairs, _) => Ok(Form::map(pairs)),
             Self::RawJson(forms) => match &forms[..] {
-                // A condition has a stored value in the form in which it was read.
-                [_, Form::Text(json)] if LoneSurrogate::find(json).is_some() => {
-                    Form::of_json(&LoneSurrogate::replace_all(json.clone()))
-                }
-                [_, Form::Text(json)] => Form::of_json(json),
+                [_, Form::Text(json)] => Form::of_stored_json(json, usize::MAX),
                 _ => Form::list(forms.into_iter().map(Ok)),
             },
         }
@@ -290,4 +316,34 @@ compound! {
     SerializeMap: serialize_key() serialize_value();
     SerializeStruct: serialize_field(field);
     SerializeStructVariant: serialize_field(field);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mem_31_a_form_ignores_what_exceeds_its_room() {
+        let form = |json, room| Form::of_json(json, room).unwrap();
+        for pair in [[r#"{"a":1,"b":2,"c":3}"#, r#"{"a":1,"b":4}"#], ["[[1]]", "[[2,3]]"]] {
+            assert!(form(pair[0], 1) == form(pair[1], 1), "{pair:?}");
+            assert!(form(pair[0], 2) != form(pair[1], 2), "{pair:?}");
+        }
+    }
+
+    #[test]
+    fn json_21_a_document_with_more_parts_is_equal_only_if_later_fields_replace_them() {
+        for (first, second, is_equal) in [
+            (r#"{"a":{"b":[[1]],"c":2},"a":1}"#, r#"{"a":1}"#, true),
+            (r#"{"a":0,"b":[],"a":[{"c":1.0}]}"#, r#"{"b":[],"a":[{"c":1}]}"#, true),
+            (r#"{"a":1,"b":2}"#, r#"{"a":1}"#, false),
+            (r#"{"a":1,"a":[1]}"#, r#"{"a":1}"#, false),
+            (r#"{"a":1}"#, "{}", false),
+            ("[[]]", "[]", false),
+            ("[]", r#""""#, false),
+        ] {
+            let [a, b] = [first, second].map(|json| json.parse::<Document>().unwrap());
+            assert_eq!([are_equal(&a, &b), are_equal(&b, &a)], [is_equal; 2], "{first}, {second}");
+        }
+    }
 }

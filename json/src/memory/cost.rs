@@ -23,6 +23,8 @@ const ALLOCATION_BYTES: u64 = 48;
 const NUMBER_BYTES: u64 = 8;
 /// The memory of an entry of a map there, with the copies of its key for the checks of JSON-02.
 const MAP_ENTRY_BYTES: u64 = 320;
+/// The memory of a field of a document while a condition compares it (JSON-21).
+const COMPARED_FIELD_BYTES: u64 = 80;
 /// The fields beyond which an object is taken for a map.
 const STRUCT_FIELDS: u64 = 32;
 
@@ -34,7 +36,8 @@ pub(crate) fn of_request(resource: &Resource, text: &str) -> u64 {
     let copies = if arguments.is_dry_run() { COPIES / 2 } else { COPIES };
     let elements = if count == 0 { 0 } else { count * of_element(resource, &arguments, text) };
     if resource.has_documents() {
-        return copies * shape.bytes + elements;
+        let compared = arguments.text("if").map_or(0, |it| Shape::of(it).map_entries);
+        return copies * shape.bytes + elements + compared * COMPARED_FIELD_BYTES;
     }
     // The figure of an entry includes its object, its key and its value.
     let nested = shape.allocations.saturating_sub(3 * count) * ALLOCATION_BYTES;
