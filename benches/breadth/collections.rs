@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, hint::black_box, time::Duration};
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, future::try_join_all};
-use mosaik::collections::{Map, Step, eventual};
+use mosaik::collections::{Map, Step, WriteBatch, eventual};
 use serde_json::json;
 
 use crate::scene::{BATCH, Order, Scene, Subject, cases, key, order};
@@ -17,6 +17,8 @@ cases! {
     page, 10_000: "map: list ten of N";
     export, 2_000: "map: export N, per entry";
     import, 500: "map: import N, per entry";
+    load, 2_000: "map: put N with a `WriteBatch`, per entry";
+    load_dropped, 2_000: "map: put N and await the last, per entry";
     put_with_ttl, 5_000: "map: put with a TTL among N such";
     put_beside_ephemeral, 2_000: "map: put among N ephemeral entries";
     put_beside_watches, 50: "map: put beside N HTTP watches of other keys";
@@ -89,6 +91,31 @@ async fn import(scene: &Scene) -> Result<Subject> {
         .request("put", move |_, _| json!({ "entries": Vec::from_iter((0..size).map(line)) }))
         .command("put", (0..size).map(|number| line(number).to_string() + "\n").collect())
         .per(size))
+}
+
+async fn load(scene: &Scene) -> Result<Subject> {
+    let size = scene.size;
+    let map = map(scene).await?;
+    let load = async move |at| {
+        let mut batch = WriteBatch::new();
+        for number in 0..size {
+            batch.add(|| map.insert(key(number), order(at))).await?;
+        }
+        Ok(batch.finish().await?)
+    };
+    Ok(Subject::new(load).per(size))
+}
+
+async fn load_dropped(scene: &Scene) -> Result<Subject> {
+    let size = scene.size;
+    let map = map(scene).await?;
+    let load = async move |at| {
+        for number in 1..size {
+            drop(map.insert(key(number), order(at)));
+        }
+        Ok(map.insert(key(0), order(at)).await?)
+    };
+    Ok(Subject::new(load).per(size))
 }
 
 async fn put_with_ttl(scene: &Scene) -> Result<Subject> {

@@ -5,8 +5,6 @@
 //! | row | what is measured |
 //! |---|---|
 //! | `map/insert/W/K` | inserts per second of `K` tasks. `W` is `1w2r` (one writer, two readers), or the leader (`3w-leader`) or a follower (`3w-follower`) of three writers |
-//! | `map/extend/100k` | the time to commit 100 batches of 1,000 new keys |
-//! | `map/load/{batch,dropped}` | the rate of 300,000 inserts by one task, with a `WriteBatch` and with dropped futures |
 //! | `map/catchup/N` | the time until a new reader has all N keys while 64 tasks write, in the slowest round |
 //! | `map/online` | the time until a new reader of an empty map is online, for the slowest of 50 |
 //! | `eventual/insert/3/K` | inserts per second of `K` tasks into an eventual map, counted when all three members have them |
@@ -36,8 +34,6 @@ fn main() {
     kind.block_on(async {
         let runtime = NodeRuntime::new(kind);
         replicated::inserts(&options, &runtime).await;
-        replicated::extend(&options, &runtime).await;
-        replicated::load(&options, &runtime).await;
         replicated::online(&options, &runtime).await;
         replicated::catchup(&options, &runtime).await;
         eventual::inserts(&options, &runtime).await;

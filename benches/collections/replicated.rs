@@ -8,7 +8,7 @@ use std::{
 use futures::future::join_all;
 use mosaik::{
     NetworkId,
-    collections::{MapReader, MapWriter, WriteBatch},
+    collections::{MapReader, MapWriter},
     discovery::Config,
     driver::Network,
 };
@@ -103,57 +103,6 @@ pub(crate) async fn inserts(options: &Options, runtime: &NodeRuntime) {
             println!("# p50 {name} ours={:.1} us", median(medians));
         }
         nodes.shutdown().await;
-    }
-}
-
-/// Measures the time to commit 100 batches of 1,000 new keys.
-pub(crate) async fn extend(options: &Options, runtime: &NodeRuntime) {
-    let name = "map/extend/100k";
-    if !options.wants(name) {
-        return;
-    }
-    let mut times = Vec::new();
-    for _ in 0..options.rounds {
-        let nodes = Nodes::new(runtime, 2).await;
-        let map = MapWriter::new(nodes.at(0), "filled");
-        let reader = Reader::reader(nodes.at(1), "filled");
-        let first = map.insert(key(0), 0).await.expect("the write commits");
-        reader.when().reaches(first).await;
-        let begun = Instant::now();
-        fill(&map, 100_000).await;
-        times.push(begun.elapsed().as_secs_f64() * 1e3);
-        nodes.shutdown().await;
-    }
-    result(name, median(times), "ms");
-}
-
-/// Measures the inserts per second of one task that does not await each of them.
-pub(crate) async fn load(options: &Options, runtime: &NodeRuntime) {
-    const COUNT: usize = 300_000;
-    for (name, is_batch) in [("map/load/batch", true), ("map/load/dropped", false)] {
-        if !options.wants(name) {
-            continue;
-        }
-        let mut rates = Vec::new();
-        for _ in 0..options.rounds {
-            let nodes = Nodes::new(runtime, 1).await;
-            let map = MapWriter::<String, u64>::new(nodes.at(0), "loaded");
-            map.insert(key(0), 0).await.expect("the write commits");
-            let begun = Instant::now();
-            if is_batch {
-                let mut batch = WriteBatch::new();
-                for at in 1..=COUNT {
-                    batch.add(|| map.insert(key(at), 0)).await.expect("the writes commit");
-                }
-                batch.finish().await.expect("the writes commit");
-            } else {
-                (1..COUNT).for_each(|at| drop(map.insert(key(at), 0)));
-                map.insert(key(COUNT), 0).await.expect("the writes commit");
-            }
-            rates.push(COUNT as f64 / begun.elapsed().as_secs_f64());
-            nodes.shutdown().await;
-        }
-        result(name, median(rates), "inserts/s");
     }
 }
 
