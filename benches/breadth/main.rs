@@ -8,8 +8,8 @@
 //! of them together, so other load on the machine changes it little. It needs Linux.
 //!
 //! A *gap* is the larger of two factors: by which an operation costs more at ten times the size, and by
-//! which a path costs more than Rust and as many of that path's cheapest requests together. The output
-//! ends with the largest.
+//! which a path costs more than it must. That is the sum of the cost in Rust, of as many of the path's
+//! cheapest requests, and for a bulk operation of parsing its JSON once. The output ends with the largest.
 //!
 //! `MOSAIK_BIN` names the `mosaik` program. Without it, the benchmark builds the program with cargo.
 

@@ -40,6 +40,8 @@ pub(crate) struct Measurement {
     pub(crate) costs: Costs,
     /// The requests for each unit.
     pub(crate) requests: f64,
+    /// The microseconds per unit in which `serde_json` reads the requests and their responses.
+    pub(crate) parsing: f64,
 }
 
 /// The nodes and the processes that all cases share.
@@ -113,7 +115,9 @@ impl Paths {
         self.serve(&scene, &mut subject).await?;
         let mut costs = Costs::default();
         costs[0] = Some(self.time(time, async |number| (subject.rust)(number).await).await?);
+        let mut parsing = 0.0;
         if !subject.requests.is_empty() {
+            parsing = self.parsing(&scene.name, &subject, time).await?;
             costs[1] = Some(self.through_client(&scene.name, &subject, time).await?);
             costs[2] = Some(self.through_http(&scene.name, &subject, time).await?);
             costs[3] = Some(self.through_cli(&scene.name, &subject, time).await?);
@@ -122,7 +126,8 @@ impl Paths {
         store.delete().await?;
         let units = subject.units as f64;
         let costs = costs.map(|cost| Some(cost? / units));
-        Ok(Measurement { costs, requests: subject.requests.len() as f64 / units })
+        let requests = subject.requests.len() as f64 / units;
+        Ok(Measurement { costs, requests, parsing: parsing / units })
     }
 
     async fn serve(&self, scene: &Scene, subject: &mut Subject) -> Result<()> {
@@ -147,6 +152,16 @@ impl Paths {
             sleep(30 * TICK).await;
         }
         Ok(())
+    }
+
+    /// Times what any path has to do with the text of a bulk operation.
+    async fn parsing(&self, name: &str, subject: &Subject, time: Duration) -> Result<f64> {
+        let Some((operation, arguments)) = subject.bulk_request() else { return Ok(0.0) };
+        let response = self.client.request(name, operation, &arguments).await?;
+        let mut texts: Vec<String> = response.try_collect().await?;
+        texts.push(arguments);
+        let parse = |text: &String| serde_json::from_str::<Value>(text).map(drop);
+        self.time(time, async |_| Ok(texts.iter().try_for_each(parse)?)).await
     }
 
     async fn through_client(&self, name: &str, subject: &Subject, time: Duration) -> Result<f64> {
@@ -182,6 +197,12 @@ impl Paths {
         time: Duration,
         mut send: impl AsyncFnMut(&str, String) -> Result<String>,
     ) -> Result<f64> {
+        // Building these arguments can cost more than the request.
+        if let Some((operation, arguments)) = subject.bulk_request() {
+            return self
+                .time(time, async |_| send(operation, arguments.clone()).await.map(drop))
+                .await;
+        }
         let operation = async |number| {
             let mut previous = Value::Null;
             for (operation, arguments) in &subject.requests {

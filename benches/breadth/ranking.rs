@@ -31,8 +31,8 @@ impl Row {
             Some((factor, format!("at ten times the size, through {}", PATHS[path])))
         });
         let overhead = (1..PATHS.len()).filter_map(|path| {
-            let factor = tenfold[path]? / (tenfold[0]? + floors[path]? * self.tenfold.requests);
-            Some((factor, format!("through {}", PATHS[path])))
+            let least = tenfold[0]? + floors[path]? * self.tenfold.requests + self.tenfold.parsing;
+            Some((tenfold[path]? / least, format!("through {}", PATHS[path])))
         });
         growth.chain(overhead).max_by(|a, b| a.0.total_cmp(&b.0))
     }

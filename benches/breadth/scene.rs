@@ -122,6 +122,12 @@ impl Subject {
     pub(crate) fn per(self, units: usize) -> Self {
         Self { units, ..self }
     }
+
+    /// Returns the request of an operation that has many units, and its arguments.
+    pub(crate) fn bulk_request(&self) -> Option<(&'static str, String)> {
+        let (operation, arguments) = self.requests.first().filter(|_| self.units > 1)?;
+        Some((*operation, arguments(0, &Value::Null).to_string()))
+    }
 }
 
 /// A value with nested parts, escapes and letters beyond ASCII.
