@@ -5,8 +5,8 @@ use std::fmt;
 use futures::Stream;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Event, Map};
-use crate::{convert::Object, error::Result};
+use super::{Event, Map, Object};
+use crate::error::Result;
 
 /// Some entries of a [`Map`], to list or to watch. Created by [`Map::select`].
 ///
