@@ -68,13 +68,17 @@ impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res
                 None => decode("null", &String::new)
                     .map_err(|_| arguments.invalid("value", "missing"))?,
             };
+            let client = request.caller;
+            let token = request.token.clone().filter(|_| request.context.is_gateway(client));
+            // JSON-83: any other client can invent a token's name, and must not get that token's responses.
             let once = arguments.once()?.map(|key| match &request.token {
+                Some(name) if token.is_some() => {
+                    Digest::from_parts(&["mosaik.json+", name, "\n", &key])
+                }
                 Some(token) => Digest::from_parts(&["mosaik.json\n", token, "\n", &key]),
                 None => Digest::from_parts(&["mosaik.json/", &key]),
             });
             let timeout = Duration::from_millis(request.cursor.unwrap_or(0)).min(CALL_TIMEOUT_MAX);
-            let client = request.caller;
-            let token = request.token.clone().filter(|_| request.context.is_gateway(client));
             let caller = caller.clone().waiting_at_least(timeout).on_behalf_of(client.id(), token);
             Ok(call(caller, value, once, request.context.clock.clone()).boxed())
         })
