@@ -7,7 +7,7 @@ use mosaik::{
     json::{Audience, Client, ErrorKind, internal::Verb},
 };
 
-use crate::support::{Node, SECOND, simulate};
+use crate::support::{Node, SECOND, parse, simulate};
 
 /// The caller, the client and the name of the token.
 type Seen = (PeerId, Option<PeerId>, Option<String>);
@@ -47,6 +47,34 @@ fn json_83_a_handler_gets_its_client_and_a_token_only_from_its_node_or_a_gateway
             let client = node.host.peer_id();
             assert_eq!(seen, (me, Some(client), (client != other).then(|| token.clone())));
         }
+    });
+}
+
+#[test]
+fn json_83_a_client_that_invents_a_token_does_not_get_its_responses() {
+    simulate(|[service, gateway, tool]| async move {
+        let [listed, other] = [&gateway, &tool].map(|node| node.host.peer_id());
+        service
+            .serve(service.api().gateways(Audience::only(listed)).with("whoami", whoami(&service)));
+        for (node, client) in [(&gateway, listed), (&tool, other), (&service, listed)] {
+            let http = node.client().for_http(Verb::Call, "", Some("billing"), None);
+            let line = http.request_one("whoami", "call", r#"{"once":"k"}"#).await.unwrap();
+            let seen: Seen = serde_json::from_value(parse(&line)["value"].take()).unwrap();
+            assert_eq!(seen.1, Some(client));
+        }
+    });
+}
+
+#[test]
+fn disc_35_a_caller_shuts_down_without_waiting_for_its_handlers() {
+    simulate(|[service, tool]| async move {
+        let _handler = whoami(&service);
+        let caller = tool.network.functions().caller::<(), Seen, ()>().with_function_id("whoami");
+        let caller = caller.build();
+        caller.call(()).await.unwrap();
+        let began = service.now();
+        tool.network.shutdown().await;
+        assert!(service.now() - began < SECOND / 4, "{:?}", service.now() - began);
     });
 }
 

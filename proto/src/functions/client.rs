@@ -15,9 +15,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::{
-    Failure, Flow, Form, Report, Returned, Target, Terms,
+    Failure, Flow, Form, Output, Report, Returned, Target, Terms,
     backlog::PinnedHandler,
-    context::{Cx, Timer},
+    context::{Cx, LOOPBACK, Timer},
     frames,
     handlers::{Caller, Choice},
     health::Outcome,
@@ -596,6 +596,17 @@ impl Client {
                 self.may_have_run(&self.calls[&id]) || !self.calls[&id].attempts.is_empty();
             let failure = if may_have_run { Failure::Lost } else { Failure::Unavailable };
             self.end(id, Err(failure), cx);
+        }
+        // DISC-35: a peer keeps the connection, and so this node, waiting while a channel is open.
+        let ours = cx.shared.channels.iter().filter(|(_, rpc)| rpc.ours);
+        for (channel, peer) in ours.map(|(channel, rpc)| (*channel, rpc.peer)).collect::<Vec<_>>() {
+            if !LOOPBACK.contains(&channel) {
+                cx.close(channel, CloseCode::SUCCESS);
+            }
+            if let Some(channel) = self.probes.forget_channel(&peer) {
+                cx.out.push(Output::Close(channel, CloseCode::SUCCESS));
+            }
+            self.rtt_probes.close(&peer, cx);
         }
     }
 }
