@@ -1,5 +1,6 @@
 //! End-to-end tests that run the CLI against real nodes on loopback.
 
+mod absent_nodes;
 #[cfg(unix)]
 mod backup_access;
 #[cfg(unix)]

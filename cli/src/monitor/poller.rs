@@ -97,9 +97,10 @@ impl Poller {
         while let Some(own) = self.network.inspect().await {
             let catalog = self.network.discovery().catalog();
             let left = self.announced_departures(&catalog).await;
+            let departed = self.earlier_departures().await;
             let pause = {
                 let mut survey = self.lock();
-                survey.own = Arc::new(own);
+                (survey.own, survey.departed) = (Arc::new(own), departed);
                 survey.update(&catalog, &left, self.now());
                 retention::forget_gone(&mut survey.nodes, self.now());
                 let next = schedule.next(&survey, self.now());
@@ -124,9 +125,21 @@ impl Poller {
         let absent = Vec::from_iter(self.lock().nodes.iter().filter(is_open).map(|(it, _)| *it));
         let mut left = Vec::new();
         for peer in absent {
-            left.extend(self.network.has_left(peer).await.then_some(peer));
+            left.extend(self.network.discovery().time_since_leave(peer).await.map(|_| peer));
         }
         left
+    }
+
+    /// Returns the missed peers that shut down before this client saw them. Their leave messages
+    /// come with the catalog (DISC-36).
+    async fn earlier_departures(&self) -> BTreeMap<PeerId, Duration> {
+        let missed = self.lock().missed();
+        let mut departed = BTreeMap::new();
+        for peer in missed {
+            let age = self.network.discovery().time_since_leave(peer).await;
+            departed.extend(age.map(|age| (peer, age)));
+        }
+        departed
     }
 
     /// Polls a node until its rates are known or, if `stay` is set, until it leaves.

@@ -1,6 +1,10 @@
 //! The data that a monitoring client has collected about one network.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use mosaik::{
     Digest, NetworkId, PeerId,
@@ -33,6 +37,8 @@ pub(crate) struct NetworkReports {
     pub(crate) own: Arc<Report>,
     pub(crate) now: Instant,
     pub(crate) nodes: BTreeMap<PeerId, NodeRecord>,
+    /// How long ago the peers shut down that reports miss, and that this client does not list.
+    pub(crate) departed: BTreeMap<PeerId, Duration>,
     /// The keys of local inspection that the runtime directory had when it was last read.
     pub(super) keys: Arc<BTreeMap<PeerId, Digest>>,
 }
@@ -93,8 +99,22 @@ pub(crate) enum State {
 
 impl NetworkReports {
     pub(super) fn new(network: NetworkId, label: Option<String>, guest: PeerId) -> Self {
-        let (own, nodes, keys) = Default::default();
-        Self { network, labels: Vec::from_iter(label), guest, own, now: Instant::ZERO, nodes, keys }
+        let (own, nodes, departed, keys) = Default::default();
+        let labels = Vec::from_iter(label);
+        Self { network, labels, guest, own, now: Instant::ZERO, nodes, departed, keys }
+    }
+
+    /// Returns the voters of all reported groups.
+    pub(crate) fn voters(&self) -> impl Iterator<Item = &PeerId> {
+        let topics = self.nodes.values().flat_map(|node| node.topics.values());
+        topics.flat_map(|(topic, _)| &topic.membership).flat_map(|member| &member.voters)
+    }
+
+    /// Returns the peers that are not listed, but are voters or cannot be reached by a node.
+    pub(super) fn missed(&self) -> BTreeSet<PeerId> {
+        let obstacles = self.nodes.values().flat_map(|it| &it.report).flat_map(|it| &it.obstacles);
+        let unreached = obstacles.filter(|it| it.cause == Cause::Unreachable).map(|it| &it.peer);
+        self.voters().chain(unreached).filter(|it| !self.nodes.contains_key(it)).copied().collect()
     }
 
     /// Updates the set of nodes from the discovery catalog. `left` have announced their shutdown.

@@ -180,7 +180,9 @@ impl Diagnosis<'_> {
                         }
                         false
                     }
-                    (Cause::Unreachable, None) => report.known == 0,
+                    (Cause::Unreachable, None) => {
+                        report.known == 0 && !index.is_restarting(&obstacle.peer)
+                    }
                     // A node that is exiting refuses connections as if it were at its limit.
                     (Cause::Busy, _)
                         if obstacle.by_peer
@@ -437,7 +439,7 @@ impl Diagnosis<'_> {
         let (there, needed) = (group.voters - group.missing.len(), group.voters / 2 + 1);
         // A group that is committing has a quorum, even if this client cannot reach its voters.
         let has_quorum = there >= needed || group.leader.is_some() && subject.rate > Some(0.0);
-        let has_left = |peer: &PeerId| index.state(peer) == Some(State::Left);
+        let has_left = |peer: &PeerId| index.has_left(peer);
         let missing = group.missing.iter().map(|peer| {
             index.name_and_id(peer) + if has_left(peer) { ", which has shut down" } else { "" }
         });

@@ -144,11 +144,20 @@ impl<'a> NetworkIndex<'a> {
 
     /// Returns true if a node is in the middle of an orderly restart, as far as anyone can tell.
     pub(super) fn is_restarting(&self, peer: &PeerId) -> bool {
-        let has_just_left = self.nodes.get(peer).is_some_and(|node| {
-            matches!(node.state, State::Stopping | State::Left)
-                && node.seen.gone.is_none_or(|gone| self.survey.now < gone + RESTART_TIME)
-        });
+        let has_just_left = match self.nodes.get(peer) {
+            Some(node) => {
+                matches!(node.state, State::Stopping | State::Left)
+                    && node.seen.gone.is_none_or(|gone| self.survey.now < gone + RESTART_TIME)
+            }
+            None => self.survey.departed.get(peer).is_some_and(|age| *age < RESTART_TIME),
+        };
         has_just_left || self.is_starting(peer)
+    }
+
+    /// Returns true if a peer has announced its shutdown, whether or not this client saw it run.
+    pub(super) fn has_left(&self, peer: &PeerId) -> bool {
+        self.state(peer)
+            .map_or_else(|| self.survey.departed.contains_key(peer), |it| it == State::Left)
     }
 
     pub(super) fn state(&self, peer: &PeerId) -> Option<State> {

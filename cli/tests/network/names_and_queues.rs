@@ -108,5 +108,6 @@ async fn ins_12_members_and_groups_have_names_also_while_they_are_down() {
 
     soon(third.shutdown()).await;
     host.expect_output("members a", 0, &["unreachable  db-3_#_1_name"]).await;
+    // A clean stop becomes a problem after a minute.
     host.expect_output("why Ledger", 1, &["cannot reach db-3_#_1_name ("]).await;
 }

@@ -5,6 +5,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use mosaik_proto::{
@@ -114,6 +115,15 @@ impl Discovery {
     #[must_use]
     pub fn events(&self) -> Events<Event> {
         self.shared.catalog.events.subscribe().with_budget(self.shared.budget.for_handle())
+    }
+
+    /// Returns how long ago a peer announced its shutdown, by its clock, unless it has returned.
+    #[doc(hidden)]
+    pub async fn time_since_leave(&self, peer: PeerId) -> Option<Duration> {
+        let ms = self.shared.query(move |node, now| {
+            Some(now.wall.0.saturating_sub(node.catalog().tombstone(&peer)?.wall().0))
+        });
+        ms.await?.map(Duration::from_millis)
     }
 
     /// Merges a signed entry that the application obtained out of band. Returns true if the entry

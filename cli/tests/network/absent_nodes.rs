@@ -1,0 +1,61 @@
+//! What `top --once` and `why` say of nodes that went away before they started (CLI-12).
+
+use mosaik::{Network, collections::Map, discovery::{Config, EndpointAddr}, inspect::Cause};
+use mosaik_testkit::{eventually, eventually_async, soon};
+
+use super::diagnosis::shop;
+use crate::host::Host;
+
+async fn member(host: &Host, name: &str, seeds: Vec<EndpointAddr>) -> (Network, Map<u8, u8>) {
+    let builder = host.builder(name).with_data_dir(host.0.join(name)).with_founders(3);
+    // Without automatic bootstrap, a node saves no members.
+    let builder = builder.with_discovery(Config::builder());
+    let node: Network = builder.with_bootstrap(seeds).build().await.expect("a node");
+    let map = Map::new(&node, "stock");
+    (node, map)
+}
+
+/// Waits until a node reports that its dials of some peer have failed.
+async fn fails_to_dial(node: &Network) {
+    eventually_async(async || {
+        let obstacles = node.inspect().await.expect("a report").obstacles;
+        let has_failed = obstacles.iter().any(|it| it.cause == Cause::Unreachable);
+        if has_failed { Ok(()) } else { Err(format!("{obstacles:?}")) }
+    })
+    .await;
+}
+
+/// Starts `db-1` to `db-3`, which are the voters of the map `stock`.
+async fn cluster(host: &Host) -> Vec<(Network, Map<u8, u8>)> {
+    let mut members = Vec::<(Network, _)>::new();
+    for name in ["db-1", "db-2", "db-3"] {
+        let seeds = Vec::from_iter(members.iter().map(|(node, _)| node.local().addr()));
+        members.push(member(host, name, seeds).await);
+    }
+    soon(members[0].1.insert(1, 1)).await.expect("committed");
+    host.expect_output("groups db-1 --wait redundant", 0, &[]).await;
+    host.expect_output("members db-1", 0, &["db-2", "db-3"]).await;
+    members
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_12_a_voter_that_has_just_shut_down_is_a_warning() {
+    let host = Host::new();
+    let members = cluster(&host).await;
+    soon(members[2].0.shutdown()).await;
+    let warning = "voter away: collection stock: it continues without db-3";
+    let (top, why) = tokio::join!(host.run("top --once"), host.run("why stock"));
+    assert!(top.code == 0 && top.out.contains(warning), "{top:?}");
+    assert!(why.code == 0 && why.out.contains("`stock` works") && why.out.contains(warning), "{why:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_12_a_seed_that_has_just_shut_down_is_no_problem() {
+    let (host, seed, stock) = shop().await;
+    eventually(|| stock.discovery().catalog().peers_count() == 1).await;
+    soon(seed.shutdown()).await;
+    stock.discovery().dial(seed.local().addr()).await;
+    fails_to_dial(&stock).await;
+    let top = host.run("top --once").await;
+    assert!(top.code == 0 && top.out.contains("stock"), "{top:?}");
+}
