@@ -140,6 +140,15 @@ impl<'a> Answer<'a> {
             .partition(|it| it.warning.is_none());
         let name = &format::clean(name);
         (answer.verdict, answer.summary) = answer.judge(overview, name, from);
+        let voter = overview.named_topics().find_map(|topic| topic.missing_voter(name));
+        if let Some(voter) = voter.filter(|_| answer.subjects.is_empty() && answer.nodes.is_empty())
+        {
+            let own = overview.findings().filter(|it| it.nodes.contains(&voter));
+            (answer.troubles, answer.warnings) = own.partition(|it| it.warning.is_none());
+            answer.verdict = Verdict::Trouble;
+            answer.summary = format!("`{name}` is a voter that is down or out of reach.");
+            return answer;
+        }
         if let Some(near) = overview.near_name(name).filter(|_| answer.nodes.is_empty()) {
             answer.summary = format!("{} Did you mean `{near}`?", answer.summary);
         }

@@ -180,8 +180,11 @@ impl Diagnosis<'_> {
                         }
                         false
                     }
+                    // A group reports a voter that nobody reaches, which is probably down.
                     (Cause::Unreachable, None) => {
-                        report.known == 0 && !index.is_restarting(&obstacle.peer)
+                        report.known == 0
+                            && !index.is_restarting(&obstacle.peer)
+                            && !index.is_voter(&obstacle.peer)
                     }
                     // A node that is exiting refuses connections as if it were at its limit.
                     (Cause::Busy, _)

@@ -160,6 +160,10 @@ impl<'a> NetworkIndex<'a> {
             .map_or_else(|| self.survey.departed.contains_key(peer), |it| it == State::Left)
     }
 
+    pub(super) fn is_voter(&self, peer: &PeerId) -> bool {
+        self.survey.voters().any(|voter| voter == peer)
+    }
+
     pub(super) fn state(&self, peer: &PeerId) -> Option<State> {
         self.nodes.get(peer).map(|node| node.state)
     }

@@ -79,10 +79,7 @@ impl Node {
 
     /// Returns true if `text` is the node's name, its id, or a prefix of its id.
     pub(crate) fn matches_name(&self, text: &str) -> bool {
-        let names = [self.name.as_str(), self.name.split('#').next().unwrap_or_default()];
-        names.iter().any(|name| name.eq_ignore_ascii_case(&text.replace(' ', "_")))
-            || text.split('@').next().is_some_and(|id| id.parse() == Ok(self.id))
-            || text.len() >= 4 && self.id.to_string().starts_with(&text.to_lowercase())
+        is_named(&self.name, &self.id, text)
     }
 
     /// Describes the node in lines of text. `others` is used to look up the names of its peers.
@@ -124,6 +121,14 @@ impl Node {
         }));
         lines
     }
+}
+
+/// Returns true if `text` is `name`, `id`, or a prefix of `id`.
+pub(super) fn is_named(name: &str, id: &PeerId, text: &str) -> bool {
+    let names = [name, name.split('#').next().unwrap_or_default()];
+    names.iter().any(|name| name.eq_ignore_ascii_case(&text.replace(' ', "_")))
+        || text.split('@').next().is_some_and(|it| it.parse() == Ok(*id))
+        || text.len() >= 4 && id.to_string().starts_with(&text.to_lowercase())
 }
 
 fn addresses<S: Serializer>(entry: &PeerEntry, serializer: S) -> Result<S::Ok, S::Error> {

@@ -9,8 +9,8 @@ const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in
                              directory.";
 const VERSION_ADVICE: &str = "Upgrade the older node. One before 0.1.7 must be upgraded to 0.1.7 first, unless you stop \
     all nodes and upgrade them together.";
-const QUORUM_ADVICE: &str = "Start the missing voters. If they are permanently lost, run `mosaik recover DATA_DIR` on a surviving \
-    member. See docs/operations/runbook.md.";
+const QUORUM_ADVICE: &str = "Start the missing voters, or check the network path to those that run. If they are \
+    permanently lost, run `mosaik recover DATA_DIR` on a surviving member. See docs/operations/runbook.md.";
 const SILENCE_ADVICE: &str = "Check its process, and start it again if it has ended. If it runs, look in its log for a \
     blocking call that stalls it, and check the network path to it.";
 const NETWORK_ADVICE: &str = "Correct the seed's address if it belongs to another network. Correct the network's \

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::{
     network_index::{Kind, NetworkIndex, Participant, Participants},
+    node,
     problem::{self, Problem, Warning},
     stored,
 };
@@ -239,6 +240,15 @@ impl TopicSummary {
     pub(super) fn is_unwritten(&self) -> bool {
         self.group.as_ref().is_some_and(|group| group.voters <= 1)
             && self.parts.iter().all(|part| part.count == 0)
+    }
+
+    /// Returns the missing voter that has this name or id.
+    pub(crate) fn missing_voter(&self, text: &str) -> Option<PeerId> {
+        let group = self.group.as_ref()?;
+        let is_named = |peer: &PeerId| {
+            group.voter_names.get(peer).is_some_and(|name| node::is_named(name, peer, text))
+        };
+        group.missing.iter().copied().find(is_named)
     }
 
     /// Returns its form and name. A function of JSON access goes by the name that it serves.

@@ -1,7 +1,12 @@
 //! What `top --once` and `why` say of nodes that went away before they started (CLI-12).
 
-use mosaik::{Network, collections::Map, discovery::{Config, EndpointAddr}, inspect::Cause};
-use mosaik_testkit::{eventually, eventually_async, soon};
+use mosaik::{
+    Network,
+    collections::Map,
+    discovery::{Config, EndpointAddr},
+    inspect::Cause,
+};
+use mosaik_testkit::{CommandOutput, eventually, eventually_async, soon};
 
 use super::diagnosis::shop;
 use crate::host::Host;
@@ -46,7 +51,10 @@ async fn cli_12_a_voter_that_has_just_shut_down_is_a_warning() {
     let warning = "voter away: collection stock: it continues without db-3";
     let (top, why) = tokio::join!(host.run("top --once"), host.run("why stock"));
     assert!(top.code == 0 && top.out.contains(warning), "{top:?}");
-    assert!(why.code == 0 && why.out.contains("`stock` works") && why.out.contains(warning), "{why:?}");
+    assert!(
+        why.code == 0 && why.out.contains("`stock` works") && why.out.contains(warning),
+        "{why:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,4 +66,27 @@ async fn cli_12_a_seed_that_has_just_shut_down_is_no_problem() {
     fails_to_dial(&stock).await;
     let top = host.run("top --once").await;
     assert!(top.code == 0 && top.out.contains("stock"), "{top:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_13_absent_voters_are_named_and_no_firewall_is_blamed() {
+    let host = Host::new();
+    let mut seeds = Vec::new();
+    for (node, _) in cluster(&host).await.into_iter().rev() {
+        seeds.push(node.local().addr());
+        soon(node.shutdown()).await;
+    }
+    // A restarted node has no leave messages, so the others look as if they had crashed.
+    let (survivor, _map) = member(&host, "db-1", seeds[..2].to_vec()).await;
+    fails_to_dial(&survivor).await;
+    let named = ["no quorum", "db-2 (", "db-3 (", "Start the missing voters"];
+    let ran = tokio::join!(
+        host.expect_output("top --once", 1, &named),
+        host.expect_output("why stock", 1, &named),
+        host.expect_output("why db-3", 1, &named),
+    );
+    assert!(ran.2.out.starts_with("`db-3` is a voter that is down"), "{}", ran.2.out);
+    for CommandOutput { out, .. } in <[_; 3]>::from(ran) {
+        assert!(!out.contains("unreachable:") && !out.contains("UDP"), "{out}");
+    }
 }
