@@ -194,7 +194,9 @@ impl<'a> Answer<'a> {
             let touches = trouble.nodes.iter().any(is_concerned);
             let belongs = match trouble.subject {
                 _ if !networks.is_empty() && !networks.contains(&trouble.network) => false,
-                _ if !self.nodes.is_empty() && trouble.warning.is_some() => false,
+                _ if !self.nodes.is_empty() && trouble.warning.is_some() => {
+                    touches && trouble.warning == Some(Warning::Refused)
+                }
                 Some(_) if !self.nodes.is_empty() => touches,
                 Some(_) if trouble.content.is_some() => {
                     self.contents.iter().any(|it| it.has(trouble))

@@ -164,6 +164,7 @@ impl Diagnosis<'_> {
     /// Finds failing connections. Old failures with peers that have left are ignored.
     fn links(&mut self) {
         let index = self.index;
+        let mut outsiders = BTreeMap::<_, Vec<_>>::new();
         for node in index.nodes.values().filter(|node| node.state == State::Up) {
             let Some(report) = &node.seen.report else { continue };
             for obstacle in &report.obstacles {
@@ -177,6 +178,16 @@ impl Diagnosis<'_> {
                             format!("{here} has refused {there}, which is in another network");
                         if recent {
                             self.warn(Warning::Stranger, [node.peer], text);
+                        }
+                        false
+                    }
+                    // Access control works as intended, unless it keeps out a voter.
+                    (Cause::Secret | Cause::Ticket | Cause::Denied, None)
+                        if !obstacle.by_peer && !index.is_voter(&obstacle.peer) =>
+                    {
+                        if recent {
+                            let refusal = (obstacle.peer, obstacle.cause, &obstacle.text);
+                            outsiders.entry(refusal).or_default().push(node.peer);
                         }
                         false
                     }
@@ -207,6 +218,13 @@ impl Diagnosis<'_> {
                     self.obstacle(node.peer, obstacle);
                 }
             }
+        }
+        for ((peer, cause, reason), nodes) in outsiders {
+            let text =
+                format!("{} is refused by {}: {reason}", self.name(&peer), self.names(&nodes));
+            let refusal = self.add(cause, nodes.into_iter().chain([peer]), text);
+            refusal.warning = Some(Warning::Refused);
+            refusal.advice = format!("{} {}", Warning::Refused.advice(), refusal.advice);
         }
     }
 

@@ -59,6 +59,8 @@ pub(crate) enum Warning {
     Stopped,
     VoterRestarting,
     Stranger,
+    /// A peer outside the network was not admitted. The cause and the title are those of the reason.
+    Refused,
 }
 
 impl Problem {
@@ -113,7 +115,7 @@ impl Warning {
             Self::NoWorker => "jobs are waiting, and it has no worker",
             Self::Paused => "it is paused",
             Self::Stopped => "all its voters have shut down",
-            Self::VoterRestarting | Self::Stranger => return None,
+            Self::VoterRestarting | Self::Stranger | Self::Refused => return None,
         })
     }
 
@@ -152,6 +154,9 @@ impl Warning {
                 "other network",
                 "Ignore it, unless that process is meant to be in this network, and has a mistyped name for it.",
             ),
+            Self::Refused => {
+                (Cause::Denied, "refused", "This matters only if that process is meant to connect.")
+            }
         }
     }
 }

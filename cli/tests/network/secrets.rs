@@ -61,6 +61,28 @@ async fn commands_take_the_secret_from_a_file_or_the_environment() {
     assert!(!ran.out.contains("till") && !ran.out.contains(&other));
 }
 
+/// CLI-13
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_wrong_secret_is_one_warning() {
+    let host = Host::new();
+    let [secret, other] = [(); 2].map(|()| mosaik::Digest::random().to_string());
+    let till: Network = host.builder("till").with_secret(&secret).build().await.unwrap();
+    let stock = host.builder("stock").with_secret(&secret).with_bootstrap(till.local().addr());
+    let stock: Network = stock.build().await.unwrap();
+    let seeds = format!("-n shop -b {},{}", till.local().addr(), stock.local().addr());
+    let refused = format!("top --once {seeds} --key other.key MOSAIK_SECRET={other}");
+    host.expect_output(&refused, 3, &["secret mismatch"]).await;
+
+    let [top, why] =
+        ["top --once --json", "why till"].map(|it| format!("{it} {seeds} MOSAIK_SECRET={secret}"));
+    let (top, why) = tokio::join!(host.run(&top), host.run(&why));
+    assert!(why.code == 0 && why.out.contains("is refused by stock, till"), "{why:?}");
+    let (overview, none) = (top.json(), serde_json::json!([]));
+    assert_eq!((top.code, &overview["troubles"]), (0, &none), "{top:?}");
+    let warnings = overview["warnings"].as_array().unwrap();
+    assert!(matches!(&warnings[..], [only] if only["cause"] == "secret"), "{warnings:?}");
+}
+
 #[tokio::test]
 async fn an_unusable_secret_is_refused_and_never_shown() {
     let host = Host::new();
