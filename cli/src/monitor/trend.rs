@@ -37,6 +37,8 @@ struct Sample {
     failed: u64,
     /// The writes of each collection of a store, by its key and type.
     writes: BTreeMap<([u8; 11], String), u64>,
+    /// The waiting and the running jobs of each queue.
+    jobs: BTreeMap<String, (u64, u64)>,
 }
 
 impl Trend {
@@ -47,7 +49,11 @@ impl Trend {
         if self.samples.back().is_some_and(|last| last.at > at || last.count > count) {
             *self = Self::default();
         }
-        let last = self.samples.back().map(|last| Sample { writes: BTreeMap::new(), ..*last });
+        let last = self.samples.back().map(|last| Sample {
+            writes: BTreeMap::new(),
+            jobs: BTreeMap::new(),
+            ..*last
+        });
         let last = last.as_ref();
         let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(at));
         let moved = last.is_some_and(|last| last.count < count);
@@ -65,7 +71,16 @@ impl Trend {
         }
         if last.is_none_or(|last| last.at < at) {
             let writes = topic.collections.iter().map(|it| (identity(it), it.writes)).collect();
-            self.samples.push_back(Sample { at, count, bytes, failed, writes });
+            let jobs =
+                topic.queues.iter().map(|it| (it.name.clone(), (it.backlog, it.unacknowledged)));
+            self.samples.push_back(Sample {
+                at,
+                count,
+                bytes,
+                failed,
+                writes,
+                jobs: jobs.collect(),
+            });
         }
         while self.samples.get(1).is_some_and(|second| at - second.at >= WINDOW_MS) {
             self.samples.pop_front();
@@ -87,6 +102,14 @@ impl Trend {
             self.samples.iter().filter_map(|it| Some((it.at, it.writes.get(&identity)?)));
         let ((since, first), (at, last)) = (known.next()?, known.next_back()?);
         Some(last.saturating_sub(*first) as f64 * 1e3 / (at - since) as f64)
+    }
+
+    /// Returns true if a job of this queue has run, or its backlog has shrunk, within the samples. One
+    /// sample is not enough, because it may fall between two jobs.
+    pub(crate) fn is_worked_on(&self, queue: &str) -> bool {
+        let jobs = self.samples.iter().filter_map(|it| it.jobs.get(queue));
+        jobs.clone().any(|(_, running)| *running > 0)
+            || jobs.clone().zip(jobs.skip(1)).any(|((before, _), (after, _))| after < before)
     }
 
     /// Returns how long a backlog has made no progress, if that is at least [`MIN_PROBLEM_MS`].
@@ -127,7 +150,7 @@ fn identity(collection: &Collection) -> ([u8; 11], String) {
 
 #[cfg(test)]
 mod tests {
-    use mosaik::inspect::Role;
+    use mosaik::inspect::{JobQueue, Role};
 
     use super::*;
 
@@ -152,5 +175,20 @@ mod tests {
         topic.count += SKIPPED_INDEX;
         trend.add(1_100, &topic);
         assert_eq!(trend.rates(), None);
+    }
+
+    #[test]
+    fn a_queue_is_worked_on_between_its_jobs_too() {
+        let (mut trend, mut topic) =
+            (Trend::default(), Topic::new(Role::Replica, "t".into(), "u8"));
+        topic.queues.push(JobQueue::default());
+        let mut sample = |second: u64, backlog, running| {
+            (topic.queues[0].backlog, topic.queues[0].unacknowledged) = (backlog, running);
+            trend.add(second * 1_000, &topic);
+            trend.is_worked_on("")
+        };
+        assert_eq!([sample(0, 5, 0), sample(1, 6, 0)], [false; 2]);
+        assert_eq!([sample(2, 6, 1), sample(3, 6, 0)], [true; 2]);
+        assert_eq!([sample(6, 6, 0), sample(7, 5, 0)], [false, true]);
     }
 }

@@ -37,6 +37,8 @@ pub(crate) struct Content {
     /// The commands that it applies per second.
     pub(crate) rate: Option<f64>,
     pub(crate) jobs: Option<JobQueue>,
+    /// See [`QueueSummary::more_workers`].
+    pub(crate) more_workers: bool,
     /// `ok`, `unavailable` while its topic does not work, or the title of its own problem or warning.
     pub(crate) state: &'static str,
     pub(crate) trouble: Option<Cause>,
@@ -64,7 +66,8 @@ impl Content {
                 let JobQueue { backlog, unacknowledged, dead_letters, .. } = queue.jobs;
                 content.entries =
                     Some(backlog.saturating_add(unacknowledged).saturating_add(dead_letters));
-                content.jobs = Some(queue.jobs.clone());
+                (content.jobs, content.more_workers) =
+                    (Some(queue.jobs.clone()), queue.more_workers);
             }
         }
         all
@@ -85,6 +88,7 @@ impl Content {
             bytes: None,
             rate: None,
             jobs: None,
+            more_workers: false,
             state: if topic.live().any(Part::works) || topic.group.is_none() {
                 "ok"
             } else {

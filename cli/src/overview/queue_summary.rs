@@ -22,6 +22,11 @@ pub(crate) struct QueueSummary {
     pub(crate) id: Digest,
     #[serde(flatten)]
     pub(crate) jobs: JobQueue,
+    /// True if `jobs.workers` is only a lower bound. No node knows which clients are busy with a job.
+    pub(crate) more_workers: bool,
+    /// True for a durable queue whose jobs have run in the last seconds.
+    #[serde(skip)]
+    is_worked_on: bool,
 }
 
 impl QueueSummary {
@@ -37,34 +42,39 @@ impl QueueSummary {
             let entry = queues.entry(&queue.name);
             entry.and_modify(|total| add(total, queue)).or_insert_with(|| queue.clone());
         }
-        let summary = |jobs| Self {
-            kind: topic.kind,
-            network: topic.network.clone(),
-            topic: topic.name.clone(),
-            id: topic.id,
-            jobs,
+        let replica = participants.most_recent().filter(|_| topic.kind == Kind::Collection);
+        let summary = |jobs: JobQueue| {
+            let is_worked_on = replica.is_some_and(|it| it.trend.is_worked_on(&jobs.name));
+            Self {
+                kind: topic.kind,
+                network: topic.network.clone(),
+                topic: topic.name.clone(),
+                id: topic.id,
+                more_workers: is_worked_on && jobs.workers == 0,
+                is_worked_on,
+                jobs,
+            }
         };
         queues.into_values().map(summary).collect()
     }
 
     /// Counts the clients of JSON access that wait for a job as workers, if one of `calls` exposes the
-    /// queue under its own name. A running job is no sign of a worker, because its client may be dead.
+    /// queue under its own name.
     pub(super) fn add_clients(&mut self, calls: &[TopicSummary]) {
         let waits = calls
             .iter()
             .find(|call| call.network == self.network && call.awaited_queue() == Some(self.name()));
         let Some(waits) = waits.filter(|_| self.kind == Kind::Collection) else { return };
         self.jobs.workers = self.jobs.workers.saturating_add(waits.lag);
+        self.more_workers = self.is_worked_on;
     }
 
     /// Returns the warning if nothing will take the queue's jobs.
     pub(crate) fn warning(&self) -> Option<Warning> {
-        let JobQueue { workers, backlog, unacknowledged, oldest_ms, paused, .. } = self.jobs;
-        // A client that works on a job comes back for the next one.
-        let has_clients = self.kind == Kind::Collection && unacknowledged > 0;
+        let JobQueue { workers, backlog, oldest_ms, paused, .. } = self.jobs;
         // A stream does not know the age of the jobs that it has not offered yet.
         let is_old = oldest_ms.is_none_or(|age| age >= MIN_PROBLEM_MS);
-        let lacks_workers = workers == 0 && backlog > 0 && is_old && !has_clients;
+        let lacks_workers = workers == 0 && backlog > 0 && is_old && !self.more_workers;
         if paused { Some(Warning::Paused) } else { lacks_workers.then_some(Warning::NoWorker) }
     }
 
@@ -91,10 +101,14 @@ impl QueueSummary {
         let JobQueue { backlog, unacknowledged, .. } = self.jobs;
         let oldest =
             self.jobs.oldest_ms.map(|ms| format!(", oldest {}", format::millis(ms as f64)));
+        let workers = match (self.more_workers, self.jobs.workers as usize) {
+            (true, 0) => "an unknown number of busy workers".into(),
+            (true, known) => format!("at least {}", format::count(known, "worker")),
+            (false, known) => format::count(known, "worker"),
+        };
         format!(
-            "  {}: {}, {backlog} waiting, {unacknowledged} unacknowledged{}, {}",
+            "  {}: {workers}, {backlog} waiting, {unacknowledged} unacknowledged{}, {}",
             self.label(),
-            format::count(self.jobs.workers as usize, "worker"),
             oldest.unwrap_or_default(),
             format::count(self.jobs.dead_letters as usize, "dead letter"),
         )

@@ -327,6 +327,11 @@ fn topic_cells(subject: &TopicSummary) -> Vec<(Column, String)> {
 fn queue_cells(queue: &QueueSummary) -> Vec<(Column, String)> {
     let jobs = &queue.jobs;
     let count = |count: u64| format::amount(count as f64);
+    let workers = match (queue.more_workers, jobs.workers) {
+        (true, 0) => "busy".into(),
+        (true, known) => count(known) + "+",
+        (false, known) => count(known),
+    };
     vec![
         (Column::text("", 0), queue.topic.clone()),
         (Column::text("NETWORK", 3), queue.network.clone()),
@@ -334,7 +339,7 @@ fn queue_cells(queue: &QueueSummary) -> Vec<(Column, String)> {
         (Column::number("BACKLOG", 0, 5), count(jobs.backlog)),
         (Column::number("UNACKED", 0, 5), count(jobs.unacknowledged)),
         (Column::number("OLDEST", 1, 6), or_dash(jobs.oldest_ms, |ms| format::millis(ms as f64))),
-        (Column::number("WORKERS", 1, 4), count(jobs.workers)),
+        (Column::number("WORKERS", 1, 4), workers),
         (Column::number("DEAD", 2, 4), count(jobs.dead_letters)),
     ]
 }

@@ -5,7 +5,10 @@ use mosaik_testkit::soon;
 
 use crate::{
     host::Host,
-    network::{diagnosis::Order, mistakes::scenes::Ledger},
+    network::{
+        diagnosis::{Order, shop},
+        mistakes::scenes::Ledger,
+    },
 };
 
 #[tokio::test]
@@ -80,6 +83,32 @@ async fn top_shows_clients_as_workers_and_hides_the_functions_of_json_access() {
     assert_eq!(waits["failed"], 0);
     let top = host.expect_output("top --once", 0, &["QUEUES"]).await;
     assert!(!top.out.contains("mosaik.json/"), "{}", top.out);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn busy_clients_are_not_shown_as_no_workers() {
+    use mosaik::json::{Api, Audience, Client};
+
+    let (host, till, stock) = shop().await;
+    let mails = mosaik::collections::Queue::<u8>::new(&till, "mails");
+    soon(mails.push_many([1, 2])).await.unwrap();
+    let api = Api::new(&till).writers(Audience::anybody()).with("mails", mails);
+    tokio::spawn(api.serve().unwrap());
+    let mails = Client::new(&stock).queue::<u8>("mails");
+    let mut first = mails.worker(1);
+    let _running = soon(first.next()).await;
+    tokio::join!(
+        host.expect_output("why mails", 0, &["an unknown number of busy workers, 1 waiting"]),
+        host.expect_output("top --once", 0, &[" busy "]),
+        host.expect_output("top --once --json", 0, &[r#""more_workers":true"#]),
+    );
+
+    let mut second = mails.worker(2);
+    let _running = soon(second.next()).await;
+    tokio::join!(
+        host.expect_output("why mails", 0, &["at least 1 worker, 0 waiting, 2 unacknowledged"]),
+        host.expect_output("top --once", 0, &[" 1+ "]),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

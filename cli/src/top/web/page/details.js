@@ -114,7 +114,7 @@ function ofTopic(item) {
 }
 
 /** @type {(item: ContentItem) => Child[]} */
-function ofContent({ content: { type, entries, bytes, jobs, network }, owner }) {
+function ofContent({ content: { type, entries, bytes, jobs, more_workers, network }, owner }) {
   return [
     facts([
       ["Type", type],
@@ -123,7 +123,7 @@ function ofContent({ content: { type, entries, bytes, jobs, network }, owner }) 
       ["Waiting", jobs?.backlog],
       ["Running", jobs?.unacknowledged],
       ["Oldest", typeof jobs?.oldest_ms === "number" && duration(jobs.oldest_ms)],
-      ["Workers", jobs?.workers],
+      ["Workers", more_workers ? (jobs?.workers ? `${jobs.workers}+` : "busy") : jobs?.workers],
       ["Dead letters", jobs?.dead_letters],
       ["Network", network],
     ]),

@@ -95,6 +95,7 @@ interface Content {
   state: string;
   trouble: string | null;
   jobs: Jobs | null;
+  more_workers?: boolean;
 }
 
 interface Jobs {
