@@ -94,7 +94,7 @@ impl Overview {
             queues.iter_mut().for_each(|queue| queue.add_clients(&self.calls));
             // The queues of a store that is down cannot have workers.
             if subject.group.is_none() || subject.live().any(Part::works) {
-                found.extend(queues.iter().filter_map(|queue| warning_of(queue, &subject)));
+                found.extend(queues.iter().filter_map(|queue| warning_of(index, queue, &subject)));
             }
             self.contents.extend(Content::of(&subject, ends, &queues));
             self.queues.extend(queues);
@@ -165,11 +165,16 @@ impl Overview {
 }
 
 /// Returns the warning for a queue whose jobs nothing will take.
-fn warning_of(queue: &QueueSummary, topic: &TopicSummary) -> Option<Problem> {
+fn warning_of(
+    index: &NetworkIndex<'_>,
+    queue: &QueueSummary,
+    topic: &TopicSummary,
+) -> Option<Problem> {
     let waiting = format::count(queue.jobs.backlog as usize, "job");
     let text = format!("{} in the {}: {waiting} waiting", queue.label(), topic.label());
     let nodes = topic.live().map(|part| part.id).collect();
     let mut warning = Problem::warning(&queue.network, queue.warning()?, nodes, text);
-    warning.advice = warning.advice.replace("NAME", queue.name());
+    let target = format!("{} -n {}", queue.name(), index.network_argument());
+    warning.advice = warning.advice.replace("NAME", &target);
     Some(Problem { subject: Some(queue.id), content: Some(queue.label()), ..warning })
 }

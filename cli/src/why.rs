@@ -226,6 +226,13 @@ impl<'a> Answer<'a> {
             self.warnings.iter().filter_map(|it| Some((it, it.warning.and_then(Warning::reason)?)));
         let reasons = Vec::from_iter(reasons);
         let is_store = self.subjects.iter().any(|it| it.form == "store" && it.matches_name(name));
+        // Other networks may have something of the same name that works.
+        let failing = self.troubles.iter().chain(reasons.iter().map(|(it, _)| *it));
+        let networks = BTreeSet::from_iter(failing.map(|it| &it.network));
+        let place = match overview.networks.len() > 1 && !networks.is_empty() {
+            true => format!(" in the network {}", format::list(networks)),
+            false => String::new(),
+        };
         let summary = match reasons[..] {
             _ if !works && self.parts(from_id).next().is_none() => {
                 return absent(overview, name, from.or_else(|| self.nodes.first().copied()));
@@ -244,7 +251,7 @@ impl<'a> Answer<'a> {
             }
             [] => "does not work: its nodes are not connected".into(),
         };
-        (Verdict::Trouble, format!("`{name}` {summary}."))
+        (Verdict::Trouble, format!("`{name}`{place} {summary}."))
     }
 
     fn describe(&self, overview: &Overview, name: &str, from: Option<PeerId>) -> Vec<String> {

@@ -193,6 +193,16 @@ impl<'a> NetworkIndex<'a> {
         self.labels.get(id).map_or_else(|| format!("#{}", format::short(id)), |it| (*it).to_owned())
     }
 
+    /// Returns the value of `--network` that selects this network: its id if the name is unknown, or
+    /// would need quotes in a shell.
+    pub(super) fn network_argument(&self) -> String {
+        let is_plain = |c: char| c.is_alphanumeric() || "-_.:/".contains(c);
+        match self.labels.get(&self.survey.network) {
+            Some(name) if name.chars().all(is_plain) && !name.starts_with('-') => (*name).into(),
+            _ => self.survey.network.to_string(),
+        }
+    }
+
     /// Returns the tags of a node, each by its name if that is known.
     pub(super) fn tag_names(&self, peer: &PeerId) -> Vec<String> {
         let tags = self.nodes.get(peer).into_iter().flat_map(|node| node.seen.entry.tags());

@@ -95,7 +95,7 @@ impl Problem {
 
     /// Returns a one-line description of the problem.
     pub(crate) fn headline(&self) -> String {
-        format!("{}: {}", self.title, self.text)
+        format!("{}: {} (network {})", self.title, self.text, self.network)
     }
 
     /// Returns the headline and a line of advice.

@@ -39,7 +39,13 @@ async fn cli_13_a_queue_without_workers_does_not_work_but_its_neighbour_does() {
     assert!(!healthy.out.contains("no worker"), "{}", healthy.out);
 
     soon(jobs.pause()).await.unwrap();
-    host.expect_output("why invoices", 1, &["it is paused", "`mosaik resume invoices`"]).await;
+    let _other: Network = host.builder("other").with_network_id("blog").build().await.unwrap();
+    let named = [
+        "`invoices` in the network shop does not work: it is paused",
+        "1 job waiting (network shop)",
+        "`mosaik resume invoices -n shop`",
+    ];
+    host.expect_output("why invoices", 1, &named).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
