@@ -54,7 +54,7 @@ struct Answer<'a> {
     nodes: Vec<&'a Node>,
 }
 
-#[derive(Clone, Copy, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Verdict {
     Works,
@@ -272,30 +272,22 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// Explains why no report mentions the name: it does not exist, or inspection is disabled.
+/// Explains why no report mentions the name: it does not exist, or a node has not reported.
 fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, String) {
-    let hidden = |node: &&Node| node.state.is_present() && !node.state.is_reported();
+    let hidden = |node: &&Node| matches!(node.state, State::NoReport | State::Refuses);
     let mute: Vec<_> = overview.nodes.iter().filter(hidden).collect();
     let offering: Vec<_> =
         mute.iter().filter(|it| offers(&it.entry, name)).map(|it| &it.name).collect();
+    let restarting = overview
+        .nodes
+        .iter()
+        .filter(|it| it.state == State::New || it.state == State::Stopping && it.report.is_none());
+    let restarting = Vec::from_iter(restarting.map(|it| describe_node(it, name).1));
     match only {
         _ if overview.nodes.is_empty() => {
             (Verdict::Unknown, "Every node refused this client's connection.".into())
         }
-        Some(node) if node.state == State::Up => (
-            Verdict::Trouble,
-            format!("{} has no stream, function, group or collection `{name}`.", node.name),
-        ),
-        Some(node) if !node.state.is_present() => {
-            (Verdict::Trouble, format!("{} is not responding.", node.name))
-        }
-        Some(node) => (
-            Verdict::Unknown,
-            format!(
-                "No report from {}: inspection is disabled for this client. {ENABLE_INSPECTION}",
-                node.name
-            ),
-        ),
+        Some(node) => describe_node(node, name),
         None if !offering.is_empty() => {
             let nodes = format::list(offering);
             (
@@ -313,6 +305,9 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
                 format!("No report mentions `{name}`, but {why}. {ENABLE_INSPECTION}"),
             )
         }
+        None if !restarting.is_empty() => {
+            (Verdict::Unknown, format!("No report mentions `{name}`. {}", restarting.join(" ")))
+        }
         None => {
             let nodes = format::count(overview.nodes.len(), "node");
             let mut text = format!(
@@ -326,6 +321,25 @@ fn absent(overview: &Overview, name: &str, only: Option<&Node>) -> (Verdict, Str
             (Verdict::Trouble, text)
         }
     }
+}
+
+/// Explains why no report of one node shows that `name` works.
+fn describe_node(node: &Node, name: &str) -> (Verdict, String) {
+    let (verdict, fact) = match node.state {
+        State::Up => {
+            (Verdict::Trouble, format!("has no stream, function, group or collection `{name}`"))
+        }
+        State::Silent | State::Lost => (Verdict::Trouble, "is not responding".into()),
+        State::Left => (Verdict::Trouble, "has shut down".into()),
+        State::Stopping => (Verdict::Unknown, "is shutting down".into()),
+        State::New => (Verdict::Unknown, "has not reported since it started".into()),
+        State::NoReport | State::Refuses => {
+            let why = "inspection is disabled for this client";
+            let text = format!("No report from {}: {why}. {ENABLE_INSPECTION}", node.name);
+            return (Verdict::Unknown, text);
+        }
+    };
+    (verdict, format!("{} {fact}.", node.name))
 }
 
 /// Returns the names of all topics and collections. Those that resemble `wanted` come first.
@@ -348,4 +362,32 @@ fn offers(entry: &PeerEntry, name: &str) -> bool {
         || entry.serves(&id)
         || entry.has_group_of(&GroupKey::from_secret(name).trace())
         || entry.stream_types().any(|(_, mark)| mark.is_named(name))
+}
+
+#[cfg(test)]
+#[cfg(feature = "sim")]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::monitor::Demo;
+
+    #[test]
+    fn a_node_without_a_report_is_explained_by_its_state() {
+        let mut overview = Overview::of(&Demo::new(Demo::NODES).advance(Duration::ZERO).unwrap());
+        let name = overview.nodes[0].name.clone();
+        for (state, verdict, fact) in [
+            (State::New, Verdict::Unknown, "has not reported since it started"),
+            (State::Stopping, Verdict::Unknown, "is shutting down"),
+            (State::NoReport, Verdict::Unknown, "inspection is disabled"),
+            (State::Left, Verdict::Trouble, "has shut down"),
+        ] {
+            (overview.nodes[0].state, overview.nodes[0].report) = (state, None);
+            let [own, other] =
+                [name.as_str(), "unheard-of"].map(|it| Answer::of(&overview, it, None));
+            assert!(own.verdict == verdict && own.summary.contains(fact), "{}", own.summary);
+            assert!(other.verdict == verdict, "{}", other.summary);
+            assert_eq!(other.summary.contains(fact), state != State::Left, "{}", other.summary);
+        }
+    }
 }

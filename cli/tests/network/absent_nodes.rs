@@ -6,7 +6,7 @@ use mosaik::{
     discovery::{Config, EndpointAddr},
     inspect::Cause,
 };
-use mosaik_testkit::{CommandOutput, eventually, eventually_async, soon};
+use mosaik_testkit::{CommandOutput, eventually, eventually_async, long_timeout, soon};
 
 use super::diagnosis::shop;
 use crate::host::Host;
@@ -89,4 +89,26 @@ async fn cli_13_absent_voters_are_named_and_no_firewall_is_blamed() {
     for CommandOutput { out, .. } in <[_; 3]>::from(ran) {
         assert!(!out.contains("unreachable:") && !out.contains("UDP"), "{out}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_12_a_node_that_finishes_its_work_is_stopping_and_no_problem() {
+    let (host, till, stock) = shop().await;
+    let (has_begun, mut begun) = tokio::sync::mpsc::unbounded_channel();
+    let handler = till.functions().handler().with_function_id("price").serve(move |n: u8, _| {
+        _ = has_begun.send(n);
+        std::future::pending::<Result<u8, ()>>()
+    });
+    let _handler = handler.unwrap();
+    let caller = stock.functions().caller::<u8, u8, ()>().with_function_id("price");
+    let caller = caller.with_call_timeout(long_timeout()).build();
+    tokio::spawn(async move { caller.call(1).await });
+    soon(begun.recv()).await;
+    tokio::spawn(till.shutdown_within(long_timeout()));
+    let why = format!("why {}", till.local().id());
+    let (_, why) = tokio::join!(
+        host.expect_output("top --once --json", 0, &[r#""state":"stopping""#]),
+        host.expect_output(&why, 3, &["is shutting down."]),
+    );
+    assert!(!why.out.contains("inspection"), "{}", why.out);
 }
