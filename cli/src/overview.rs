@@ -69,7 +69,7 @@ impl Overview {
         }
         overview.contents.sort_by_cached_key(|it| (it.state == "ok", it.name.clone()));
         sort_by(&mut overview.nodes, |a, b| a.order().cmp(&b.order()));
-        overview.queues.sort_by_cached_key(|it| (it.warning().is_none(), it.topic.clone()));
+        overview.queues.sort_by_cached_key(|it| (it.warnings().is_empty(), it.topic.clone()));
         for kind in Kind::ALL {
             overview.topics_mut(kind).sort_by(|a, b| a.order().cmp(&b.order()));
         }
@@ -94,7 +94,10 @@ impl Overview {
             queues.iter_mut().for_each(|queue| queue.add_clients(&self.calls));
             // The queues of a store that is down cannot have workers.
             if subject.group.is_none() || subject.live().any(Part::works) {
-                found.extend(queues.iter().filter_map(|queue| warning_of(index, queue, &subject)));
+                for queue in &queues {
+                    let kinds = queue.warnings().into_iter();
+                    found.extend(kinds.map(|kind| warning_of(index, queue, &subject, kind)));
+                }
             }
             self.contents.extend(Content::of(&subject, ends, &queues));
             self.queues.extend(queues);
@@ -164,17 +167,21 @@ impl Overview {
     }
 }
 
-/// Returns the warning for a queue whose jobs nothing will take.
+/// Describes a warning of a queue.
 fn warning_of(
     index: &NetworkIndex<'_>,
     queue: &QueueSummary,
     topic: &TopicSummary,
-) -> Option<Problem> {
-    let waiting = format::count(queue.jobs.backlog as usize, "job");
-    let text = format!("{} in the {}: {waiting} waiting", queue.label(), topic.label());
+    kind: Warning,
+) -> Problem {
+    let jobs = match kind {
+        Warning::DeadLetters => format::count(queue.jobs.dead_letters as usize, "dead letter"),
+        _ => format::count(queue.jobs.backlog as usize, "job") + " waiting",
+    };
+    let text = format!("{} in the {}: {jobs}", queue.label(), topic.label());
     let nodes = topic.live().map(|part| part.id).collect();
-    let mut warning = Problem::warning(&queue.network, queue.warning()?, nodes, text);
+    let mut warning = Problem::warning(&queue.network, kind, nodes, text);
     let target = format!("{} -n {}", queue.name(), index.network_argument());
     warning.advice = warning.advice.replace("NAME", &target);
-    Some(Problem { subject: Some(queue.id), content: Some(queue.label()), ..warning })
+    Problem { subject: Some(queue.id), content: Some(queue.label()), ..warning }
 }

@@ -29,11 +29,14 @@ pub(super) fn nearest<'a>(
 }
 
 impl Overview {
-    /// Returns a name that is in use and resembles `typed`, unless `typed` is in use too.
+    /// Returns a name that resembles `typed`, unless `typed` is in use. If `typed` exists, the other
+    /// has to be in use, because nothing says which of two empty ones is meant.
     pub(crate) fn near_name(&self, typed: &str) -> Option<&String> {
-        let topics = self.named_topics().filter(|it| it.providers > 0 && !it.is_unwritten());
-        let topics = Vec::from_iter(topics);
-        let contents = self.contents.iter().filter(|it| !it.is_empty());
+        let is_unknown = !self.named_topics().any(|it| it.matches_name(typed))
+            && !self.contents.iter().any(|it| it.matches_name(typed));
+        let topics = self.named_topics().filter(|it| it.providers > 0);
+        let topics = Vec::from_iter(topics.filter(|it| is_unknown || !it.is_unwritten()));
+        let contents = self.contents.iter().filter(|it| is_unknown || !it.is_empty());
         let mut named = self.contents.iter().filter(|it| it.matches_name(typed));
         if topics.iter().any(|it| it.matches_name(typed)) || named.any(|it| !it.is_empty()) {
             return None;
@@ -49,7 +52,13 @@ impl Overview {
                 let has_workers = it.jobs.as_ref().is_some_and(|jobs| jobs.workers > 0);
                 it.network == own.network && has_workers && it.is_empty()
             });
-            let near = nearest(&own.name, idle.map(|it| &it.name))?;
+            let unserved = self
+                .calls
+                .iter()
+                .filter(|it| it.network == own.network && it.providers == 0 && it.users > 0);
+            let awaited =
+                Vec::from_iter(unserved.filter_map(|it| it.awaited_queue()).map(String::from));
+            let near = nearest(&own.name, idle.map(|it| &it.name).chain(&awaited))?;
             return Some(format!(
                 "`{near}` has an idle worker; if one of the two names is a typo, correct it. Otherwise start a worker for this queue."
             ));

@@ -56,6 +56,7 @@ pub(crate) enum Warning {
     NeedsOwn,
     NoWorker,
     Paused,
+    DeadLetters,
     Stopped,
     VoterRestarting,
     Stranger,
@@ -115,7 +116,9 @@ impl Warning {
             Self::NoWorker => "jobs are waiting, and it has no worker",
             Self::Paused => "it is paused",
             Self::Stopped => "all its voters have shut down",
-            Self::VoterRestarting | Self::Stranger | Self::Refused => return None,
+            Self::DeadLetters | Self::VoterRestarting | Self::Stranger | Self::Refused => {
+                return None;
+            }
         })
     }
 
@@ -142,6 +145,11 @@ impl Warning {
                 Cause::Blocked,
                 "paused",
                 "To continue, run `mosaik resume NAME`, or call `resume()`.",
+            ),
+            Self::DeadLetters => (
+                Cause::Failing,
+                "dead letters",
+                "See why they failed with `mosaik jobs NAME --state dead` or `dead_letters()`, and then revive or remove them.",
             ),
             Self::Stopped => {
                 (Cause::Blocked, "stopped", "Start them again. The data is in their directories.")

@@ -69,13 +69,17 @@ impl QueueSummary {
         self.more_workers = self.is_worked_on;
     }
 
-    /// Returns the warning if nothing will take the queue's jobs.
-    pub(crate) fn warning(&self) -> Option<Warning> {
+    /// Returns a warning if nothing will take the queue's jobs, and one if it holds dead letters.
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
         let JobQueue { workers, backlog, oldest_ms, paused, .. } = self.jobs;
         // A stream does not know the age of the jobs that it has not offered yet.
         let is_old = oldest_ms.is_none_or(|age| age >= MIN_PROBLEM_MS);
         let lacks_workers = workers == 0 && backlog > 0 && is_old && !self.more_workers;
-        if paused { Some(Warning::Paused) } else { lacks_workers.then_some(Warning::NoWorker) }
+        let idle =
+            if paused { Some(Warning::Paused) } else { lacks_workers.then_some(Warning::NoWorker) };
+        // A stream only counts its dead letters, so nothing could end such a warning.
+        let holds_dead = self.kind == Kind::Collection && self.jobs.dead_letters > 0;
+        idle.into_iter().chain(holds_dead.then_some(Warning::DeadLetters)).collect()
     }
 
     /// Returns the name in its store, that of the consumer group, or that of a standalone queue.

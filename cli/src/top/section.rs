@@ -173,7 +173,7 @@ impl Row<'_> {
             | Self::Content(Content { trouble: Some(_), .. }) => LineStyle::Bad,
             Self::TopicSummary(subject) if subject.state == "ok" => LineStyle::Plain,
             Self::TopicSummary(_) => LineStyle::Doubtful,
-            Self::Queue(queue) if queue.warning().is_some() => LineStyle::Doubtful,
+            Self::Queue(queue) if !queue.warnings().is_empty() => LineStyle::Doubtful,
             Self::Content(content) if content.state != "ok" => LineStyle::Doubtful,
             Self::Queue(_) | Self::Content(_) => LineStyle::Plain,
         }

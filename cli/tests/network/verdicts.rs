@@ -3,7 +3,7 @@
 use mosaik::{
     Cbor, Network,
     collections::{CollectionConfig, Map, Store},
-    json::{Api, Audience},
+    json::{Api, Audience, Client},
 };
 use mosaik_testkit::{CommandOutput, eventually, soon};
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,47 @@ async fn cli_13_a_mistyped_name_gets_the_near_one_and_no_recovery() {
     for CommandOutput { out, .. } in <[_; 3]>::from(ran) {
         assert!(!out.contains("recover"), "{out}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_13_an_empty_queue_is_suggested_and_so_is_that_of_a_worker_without_a_replica() {
+    let (host, till, stock) = shop().await;
+    let [depot, _copy] = depots([&till, &stock]).await;
+    let jobs = soon(depot.queue::<u8>("invoices")).await.unwrap();
+    host.expect_output("why invoces", 1, &["was not found", "Did you mean `invoices`?"]).await;
+
+    let api = Api::new(&till).writers(Audience::anybody()).with("invoices", jobs.clone());
+    tokio::spawn(api.serve().unwrap());
+    let mut worker = Client::new(&stock).queue::<u8>("invoice").worker(1);
+    tokio::spawn(async move { worker.next().await.map(drop) });
+    soon(jobs.push(1)).await.unwrap();
+    tokio::join!(
+        host.expect_output("why invoices", 1, &["no worker", "`invoice` has an idle worker"]),
+        host.expect_output("top --once", 0, &["no worker", "`invoice` has an idle worker"]),
+        host.expect_output("why invoice", 1, &["Did you mean `invoices`?"]),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cli_13_dead_letters_are_a_warning_until_they_are_removed() {
+    let (host, till, stock) = shop().await;
+    let [depot, _copy] = depots([&till, &stock]).await;
+    let jobs = soon(depot.queue::<u8>("invoices")).await.unwrap();
+    let id = soon(jobs.push(1)).await.unwrap();
+    let mut worker = jobs.worker(1);
+    soon(soon(worker.next()).await.unwrap().reject("no such customer")).await.unwrap();
+    let named = [
+        "dead letters: queue invoices in the store depot: 1 dead letter",
+        "`mosaik jobs invoices -n shop --state dead`",
+    ];
+    tokio::join!(
+        host.expect_output("why invoices", 0, &named),
+        host.expect_output("top --once", 0, &named)
+    );
+
+    soon(jobs.remove(id)).await.unwrap();
+    let why = host.expect_output("why invoices", 0, &["0 dead letters"]).await;
+    assert!(!why.out.contains("dead letters:"), "{}", why.out);
 }
 
 #[tokio::test(flavor = "multi_thread")]
