@@ -1,7 +1,7 @@
 # The tutorial's service and the CLI, for mosaik.yaml. From the root of the repository:
 #   docker build -f deploy/kv.Containerfile -t registry.example/kv:1 .
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --profile production -p kv -p mosaik-cli --no-default-features

@@ -116,7 +116,7 @@ pub use mosaik_driver::groups::{
 #[cfg(feature = "otel")]
 pub use mosaik_driver::opentelemetry;
 pub use mosaik_driver::{
-    Cbor, Datum,
+    Cbor, CodecError, Datum,
     inspect::{self, Inspection},
 };
 #[cfg(feature = "tokio")]

@@ -13,6 +13,7 @@ use rustls::{
 };
 
 fn provider() -> CryptoProvider {
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let mut provider = ring::default_provider();
     provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
     provider

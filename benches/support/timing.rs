@@ -64,6 +64,6 @@ impl Timer {
 /// Returns `target/criterion`.
 fn directory() -> PathBuf {
     let program = env::current_exe().expect("the benchmark has a path");
-    let target = program.ancestors().nth(3).expect("the benchmark is in target/<profile>/deps");
+    let target = program.ancestors().nth(6).expect("the benchmark is in cargo's build directory");
     target.join("criterion")
 }

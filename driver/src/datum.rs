@@ -2,6 +2,7 @@
 
 mod canonical;
 mod cbor;
+mod codec_error;
 mod field_hash;
 mod forward_macros;
 mod layout;
@@ -23,6 +24,7 @@ pub(crate) use self::layout::layout_of;
 pub use self::{
     canonical::Canonical,
     cbor::Cbor,
+    codec_error::CodecError,
     field_hash::{nth_placeholder, placeholder_count},
     ordered::tuple_elements,
 };
@@ -170,7 +172,7 @@ pub trait Datum: Sized + Send + 'static {
 pub(crate) fn decode_as_slice<D: Datum>(buffer: &Bytes, encoding: &[u8]) -> Option<D> {
     let mut value = None;
     let bytes = (&mut value as &mut dyn Any).downcast_mut::<Option<Bytes>>()?;
-    if let Ok((content, [])) = postcard::take_from_bytes::<&[u8]>(encoding) {
+    if let Ok(content) = postcard::from_bytes_exact::<&[u8]>(encoding) {
         *bytes = Some(buffer.slice_ref(content));
     }
     value
@@ -178,8 +180,8 @@ pub(crate) fn decode_as_slice<D: Datum>(buffer: &Bytes, encoding: &[u8]) -> Opti
 
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
-    type EncodeError = postcard::Error;
-    type DecodeError = postcard::Error;
+    type EncodeError = CodecError;
+    type DecodeError = CodecError;
 
     fn fields() -> u64 {
         fields::<T>()
@@ -199,16 +201,13 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         })
     }
 
-    fn encode(&self) -> Result<Bytes, postcard::Error> {
+    fn encode(&self) -> Result<Bytes, CodecError> {
         stack_buffer::to_bytes(self).or_else(|_| round_trip::encode(self).map_err(|it| it.0))
     }
 
     #[inline]
-    fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        match postcard::take_from_bytes(bytes)? {
-            (value, []) => Ok(value),
-            _ => Err(postcard::Error::DeserializeBadEncoding),
-        }
+    fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        postcard::from_bytes_exact(bytes).map_err(CodecError::of_decoding)
     }
 
     #[inline]
@@ -219,7 +218,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     #[inline]
-    fn encode_into(&self, into: &mut BytesMut) -> Result<(), postcard::Error> {
+    fn encode_into(&self, into: &mut BytesMut) -> Result<(), CodecError> {
         let start = into.len();
         stack_buffer::encode(self, into).or_else(|_| {
             into.truncate(start);
@@ -227,15 +226,15 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
         })
     }
 
-    fn encode_ordered(&self) -> Result<Bytes, postcard::Error> {
-        ordered::encode(self).map(Bytes::from).map_err(|_| postcard::Error::SerdeSerCustom)
+    fn encode_ordered(&self) -> Result<Bytes, CodecError> {
+        ordered::encode(self).map(Bytes::from).map_err(|_| CodecError::Unencodable)
     }
 
-    fn decode_ordered(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        ordered::decode(bytes).map_err(|_| postcard::Error::SerdeDeCustom)
+    fn decode_ordered(bytes: &[u8]) -> Result<Self, CodecError> {
+        ordered::decode(bytes).map_err(|_| CodecError::Malformed)
     }
 
-    fn prove(encoding: &[u8]) -> Result<(), postcard::Error> {
+    fn prove(encoding: &[u8]) -> Result<(), CodecError> {
         Self::decode(encoding).map(drop)
     }
 
@@ -270,12 +269,12 @@ mod tests {
     #[test]
     fn a_skipped_field_is_rejected() {
         let skips = Skips { a: None, b: 1, c: vec![9, 0] };
-        assert!(Skips::decode(&postcard::to_stdvec(&skips).unwrap()).is_ok());
-        assert_eq!(skips.encode(), Err(postcard::Error::SerdeSerCustom));
+        assert!(Skips::decode(&postcard::to_vec(&skips).unwrap()).is_ok());
+        assert_eq!(skips.encode(), Err(CodecError::Unencodable));
         let nested = vec![Some((1, Skips { a: None, b: 1, c: vec![] }))];
-        assert_eq!(nested.encode_into(&mut BytesMut::new()), Err(postcard::Error::SerdeSerCustom));
+        assert_eq!(nested.encode_into(&mut BytesMut::new()), Err(CodecError::Unencodable));
         let whole = Skips { a: Some(1), ..skips };
-        assert_eq!(whole.encode().unwrap()[..], postcard::to_stdvec(&whole).unwrap());
+        assert_eq!(whole.encode().unwrap()[..], postcard::to_vec(&whole).unwrap());
     }
 
     #[test]

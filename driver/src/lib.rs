@@ -68,7 +68,7 @@ mod telemetry;
 pub mod transport;
 
 pub use self::{
-    datum::{Cbor, Datum},
+    datum::{Cbor, CodecError, Datum},
     event_loop::start,
     network::{
         LocalNode, Network, addresses::Addresses, admission::Admission, builder::NetworkBuilder,

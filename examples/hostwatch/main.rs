@@ -33,7 +33,8 @@ use crate::{reading::Reading, runtimes::Runtime, table::HostTable};
 
 stream!(
     /// The stream on which every host publishes one reading per second.
-    Readings = Reading, "hostwatch"
+    Readings = Reading,
+    "hostwatch"
 );
 
 /// Watches all hosts on which this program runs.

@@ -189,7 +189,7 @@ mod tests {
     fn traits(items: &[Item]) -> Vec<String> {
         let of = |item: &Item| match item {
             Item::Impl(item) => {
-                let path = &item.trait_.as_ref().expect("a trait").1;
+                let path = &item.trait_.as_ref().expect("a trait").0;
                 Some(path.segments.last().expect("a segment").ident.to_string())
             }
             _ => None,

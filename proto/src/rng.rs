@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use rand_chacha::{
     ChaCha8Rng,
-    rand_core::{RngCore, SeedableRng},
+    rand_core::{Rng as _, SeedableRng},
 };
 
 /// A deterministic random number generator (ChaCha8). It must not be used for keys or cryptographic
@@ -65,7 +65,7 @@ impl Rng {
     /// Returns 32 random bytes.
     pub fn bytes(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
-        RngCore::fill_bytes(&mut self.stream, &mut bytes);
+        self.stream.fill_bytes(&mut bytes);
         bytes
     }
 

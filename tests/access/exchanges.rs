@@ -289,7 +289,7 @@ impl Part {
 
     async fn administer(&self) {
         let administrator = Administrator(self.host.clone());
-        for number in 0.. {
+        for number in 0..usize::MAX {
             match administrator.run(&self.network, number, CALL_TIMEOUT).await {
                 Ok(()) => self.probe.count(),
                 Err(remote::Error::Refused(why)) => {

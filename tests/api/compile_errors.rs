@@ -1,35 +1,49 @@
 //! Tests that the compiler's messages for common mistakes lead to the fix.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use mosaik_testkit::CommandOutput;
+use mosaik_testkit::{CommandOutput, TempDir, profile_dir};
 
-/// True if a build in `deps` is of this checkout's `mosaik`. The checks of released programs build
-/// older versions into the same directory, but cargo gives only workspace members relative paths.
-fn is_of_this_checkout(deps: &Path, rlib: &str) -> bool {
-    let stem = rlib.trim_start_matches("lib").trim_end_matches(".rlib");
+/// Lists the entries of a directory, and nothing for a file.
+fn entries(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(dir).into_iter().flatten().map(|entry| entry.expect("an entry").path())
+}
+
+/// True if a build is of this checkout's `mosaik`. The checks of released programs build older
+/// versions into the same directory, but cargo gives only workspace members relative paths.
+fn is_of_this_checkout(rlib: &Path) -> bool {
+    let stem = rlib.file_stem().and_then(|it| it.to_str()?.strip_prefix("lib")).expect("a library");
     let root = format!(" {}", Path::new("src").join("lib.rs").display());
-    fs::read_to_string(deps.join(format!("{stem}.d"))).is_ok_and(|sources| sources.contains(&root))
+    fs::read_to_string(rlib.with_file_name(format!("{stem}.d"))).is_ok_and(|it| it.contains(&root))
+}
+
+/// Returns the latest build of a library. Lints build no `rlib`, and may have used other features.
+fn library(name: &str) -> PathBuf {
+    let builds = entries(profile_dir().join("build").join(name));
+    let files = builds.flat_map(|build| entries(build.join("out")));
+    let rlibs = files.filter(|file| file.extension().is_some_and(|it| it == "rlib"));
+    let rlibs = rlibs.filter(|file| name != "mosaik" || is_of_this_checkout(file));
+    let latest = rlibs.max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok());
+    latest.expect(name).with_extension("rmeta")
 }
 
 /// Type-checks a library against the latest build of `mosaik`, and returns the errors.
 fn errors(source: &str) -> String {
-    let test = env::current_exe().expect("a path");
-    let deps = test.parent().expect("a directory");
-    let out = mosaik_testkit::TempDir::new();
+    let out = TempDir::new();
+    let builds = entries(profile_dir().join("build")).flat_map(entries);
+    let paths = builds.map(|build| format!("-Ldependency={}\n", build.join("out").display()));
+    // They may be too many for a command line.
+    let arguments = out.path().join("arguments");
+    fs::write(&arguments, String::from_iter(paths)).expect("a temporary file");
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     rustc.args(["-", "--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings"]);
-    rustc.arg("--out-dir").arg(out.path()).arg(format!("-Ldependency={}", deps.display()));
+    rustc.arg("--out-dir").arg(out.path()).arg(format!("@{}", arguments.display()));
     for name in ["mosaik", "anyhow"] {
-        let is_build = |file: &str| {
-            file.starts_with(&format!("lib{name}-"))
-                && file.ends_with(".rlib")
-                && (name != "mosaik" || is_of_this_checkout(deps, file))
-        };
-        let files = fs::read_dir(deps).expect("a directory").flatten();
-        let builds = files.filter(|file| file.file_name().to_str().is_some_and(is_build));
-        let latest = builds.max_by_key(|file| file.metadata().and_then(|it| it.modified()).ok());
-        rustc.arg(format!("--extern={name}={}", latest.expect(name).path().display()));
+        rustc.arg(format!("--extern={name}={}", library(name).display()));
     }
     CommandOutput::with_input(&mut rustc, format!("use mosaik::prelude::*;\n{source}")).err
 }

@@ -128,7 +128,7 @@ fn ids_are_stored() {
     assert_eq!(json, format!("{HEX:?}"));
     assert_eq!(serde_json::from_str::<UniqueId>(&json).expect("JSON"), id);
     assert!(serde_json::from_str::<UniqueId>(r#""my-app""#).is_err(), "stored ids are not names");
-    let bytes = postcard::to_stdvec(&id).expect("postcard");
+    let bytes = postcard::to_vec(&id).expect("postcard");
     assert_eq!(bytes, id.as_bytes(), "32 bytes without a length");
     assert_eq!(postcard::from_bytes::<UniqueId>(&bytes).expect("postcard"), id);
 
@@ -136,7 +136,7 @@ fn ids_are_stored() {
     let json = serde_json::to_string(&peer).expect("JSON");
     assert_eq!(json, format!("\"{peer}\""));
     assert_eq!(serde_json::from_str::<PeerId>(&json).expect("JSON"), peer);
-    assert_eq!(postcard::to_stdvec(&peer).expect("postcard"), peer.as_bytes());
+    assert_eq!(postcard::to_vec(&peer).expect("postcard"), peer.as_bytes());
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn lock_03_a_release_without_a_quorum_is_repeated() {
         let mut voters = Voters::new(seed);
         let leader = voters.leader();
         // The first write also opens the client session, without which no claim reaches the log.
-        let guard = Some(voters.acquire(leader)).filter(|_| holds);
+        let guard = holds.then_some(voters.acquire(leader));
         voters.hosts.pass(SECOND);
         for at in 0..3 {
             voters.hosts.isolate(HostId(at));

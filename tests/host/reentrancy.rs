@@ -52,6 +52,7 @@ impl Drop for OnDrop {
     }
 }
 
+#[expect(clippy::manual_noop_waker, reason = "only its drop matters")]
 impl Wake for OnDrop {
     fn wake(self: Arc<Self>) {}
 }

@@ -170,7 +170,7 @@ fn payload(number: u64) -> Bytes {
 async fn produce(node: Network) {
     let producer = node.streams().produce::<Bytes>();
     producer.when().subscribed().await;
-    for number in 0.. {
+    for number in 0..u64::MAX {
         producer.send(payload(number)).await.expect("the node runs");
     }
 }

@@ -64,7 +64,7 @@ async fn open(shop: &Store) -> Queue<u64> {
 async fn produce(shop: Store, run: u64) {
     let jobs = open(&shop).await;
     let orders = shop.set::<u64>("orders");
-    for order in run << 32.. {
+    for order in run << 32..u64::MAX {
         let placing = shop.transact().then(&orders, Step::Insert(order, ()));
         if placing.then(&jobs, order.into()).await.is_ok() {
             println!("acknowledged {order}");

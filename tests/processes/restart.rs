@@ -45,7 +45,7 @@ async fn produce(network: NetworkId, secret: &str, run: u64, known: EndpointAddr
         .expect("a node");
     let builder = node.streams().producer::<Item>().with_stream_id(STREAM);
     let producer = builder.build().expect("there is exactly one producer");
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let body = Bytes::from(vec![number as u8; 100]);
         producer.send(Item { run, number, body }).await.expect("sent");
     }

@@ -130,7 +130,7 @@ impl Recorder for Expiry {
         assert!(
             key.labels().map(|label| (label.key(), label.value())).eq([("fmspc", "f00102030405")])
         );
-        Gauge::from_arc(Arc::clone(&self.0))
+        Arc::clone(&self.0).into()
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {

@@ -158,6 +158,7 @@ impl Messaging for Quinn {
 fn client_config() -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(CERTIFICATE)?)?;
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let mut provider = rustls::crypto::ring::default_provider();
     provider.cipher_suites.retain(|it| it.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256);
     let tls = rustls::ClientConfig::builder_with_provider(Arc::new(provider))

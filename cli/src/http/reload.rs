@@ -69,7 +69,7 @@ pub(super) async fn follow<const N: usize, T: Reloaded<N>>(target: &T) -> Infall
             (files, reads)
         });
         // Only a runtime that is stopping cancels the read.
-        let Ok((returned, reads)) = polled.await else { return pending().await };
+        let Ok((returned, reads)) = polled.await else { pending().await };
         files = returned;
         let repeats = reads.iter().map(|(_, repeats)| *repeats).min().unwrap_or_default();
         let seen = reads.map(|(contents, _)| contents);

@@ -106,6 +106,7 @@ fn configure(
     let chain = normalized(chain).and_then(|text| parse_chain(&text)).map_err(in_certificate)?;
     let deadlines = certificate_expiry::deadlines(&chain);
     let key = normalized(key).and_then(|text| parse_key(&text)).map_err(in_key)?;
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(|it| it.to_string())?;
     let config = builder.with_no_client_auth().with_single_cert(chain, key);

@@ -40,6 +40,7 @@ impl Request<'_> {
         let uri = url.parse::<Uri>().ok();
         let uri = uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.ok_or("--url: expected a URL such as https://pccs.example:8081")?;
+        #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
         let tls = TlsConfig::builder()
             .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .disable_verification(self.insecure);

@@ -44,19 +44,26 @@ pub(super) struct Identity {
     xfam: Option<[u8; 8]>,
 }
 
+/// Calls a builder's setter if there is a value for it.
+fn with<B, T>(builder: B, value: Option<T>, set: impl FnOnce(B, T) -> B) -> B {
+    match value {
+        Some(value) => set(builder, value),
+        None => builder,
+    }
+}
+
 impl Identity {
     /// Adds the expected values to `image`.
     pub(super) fn require(&self, image: MeasurementsCriteria) -> MeasurementsCriteria {
-        let bits = |bytes: Option<[u8; 8]>| bytes.map(u64::from_le_bytes).into_iter();
-        let image = self.mrconfigid.into_iter().fold(image, |it, id| it.require_mrconfigid(id));
-        let image = self.mrowner.into_iter().fold(image, |it, id| it.require_mrowner(id));
-        let image =
-            self.mrownerconfig.into_iter().fold(image, |it, id| it.require_mrownerconfig(id));
-        let image = self.mrseam.into_iter().fold(image, |it, id| it.require_mrseam(id));
-        let image = self.mrsignerseam.into_iter().fold(image, |it, id| it.require_mrsignerseam(id));
-        let image = self.mrservicetd.into_iter().fold(image, |it, id| it.require_mrservicetd(id));
-        let image = bits(self.tdattributes).fold(image, MeasurementsCriteria::require_attributes);
-        bits(self.xfam).fold(image, MeasurementsCriteria::require_xfam)
+        let bits = |bytes: Option<[u8; 8]>| bytes.map(u64::from_le_bytes);
+        let image = with(image, self.mrconfigid, MeasurementsCriteria::require_mrconfigid);
+        let image = with(image, self.mrowner, MeasurementsCriteria::require_mrowner);
+        let image = with(image, self.mrownerconfig, MeasurementsCriteria::require_mrownerconfig);
+        let image = with(image, self.mrseam, MeasurementsCriteria::require_mrseam);
+        let image = with(image, self.mrsignerseam, MeasurementsCriteria::require_mrsignerseam);
+        let image = with(image, self.mrservicetd, MeasurementsCriteria::require_mrservicetd);
+        let image = with(image, bits(self.tdattributes), MeasurementsCriteria::require_attributes);
+        with(image, bits(self.xfam), MeasurementsCriteria::require_xfam)
     }
 
     /// Returns the caveat of a verdict for which `registers` were compared, if it has one.

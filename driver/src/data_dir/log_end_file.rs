@@ -56,7 +56,7 @@ pub(crate) fn store(disk: &dyn Disk, claims: &[DeletionClaim]) -> io::Result<()>
 fn slots(file: &dyn DiskFile) -> io::Result<Vec<Option<DeletionClaim>>> {
     let mut bytes = vec![0; file.length()?.min((SLOTS * SLOT_BYTES) as u64) as usize];
     let length = read_full(file, &mut bytes, 0)?;
-    Ok(bytes[..length].chunks_exact(SLOT_BYTES).map(decode).collect())
+    Ok(bytes[..length].as_chunks().0.iter().map(decode).collect())
 }
 
 fn encode(claim: &DeletionClaim) -> Vec<u8> {
@@ -67,7 +67,7 @@ fn encode(claim: &DeletionClaim) -> Vec<u8> {
     bytes
 }
 
-fn decode(slot: &[u8]) -> Option<DeletionClaim> {
+fn decode(slot: &[u8; SLOT_BYTES]) -> Option<DeletionClaim> {
     let (bytes, checksum) = slot.split_last_chunk::<CHECKSUM_BYTES>()?;
     DeletionClaim::decode_with_end(bytes)
         .filter(|_| Digest::hash(bytes).as_bytes().starts_with(checksum))

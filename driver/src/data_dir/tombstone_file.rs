@@ -82,7 +82,7 @@ pub(crate) fn store(disk: &dyn Disk, tombstone: &Tombstone) -> io::Result<()> {
 fn slots(file: &dyn DiskFile) -> io::Result<Vec<Option<Tombstone>>> {
     let mut bytes = vec![0; file.length()?.min((limits::TOMBSTONES * SLOT_BYTES) as u64) as usize];
     let length = read_full(file, &mut bytes, 0)?;
-    Ok(bytes[..length].chunks_exact(SLOT_BYTES).map(decode).collect())
+    Ok(bytes[..length].as_chunks().0.iter().map(decode).collect())
 }
 
 fn encode(tombstone: &Tombstone) -> Vec<u8> {
@@ -94,7 +94,7 @@ fn encode(tombstone: &Tombstone) -> Vec<u8> {
     bytes
 }
 
-fn decode(slot: &[u8]) -> Option<Tombstone> {
+fn decode(slot: &[u8; SLOT_BYTES]) -> Option<Tombstone> {
     let (bytes, checksum) = slot.split_last_chunk::<CHECKSUM_BYTES>()?;
     let ([key, group, former], rest) = bytes.as_chunks::<32>() else { return None };
     let (lineage, at) = rest.split_first_chunk()?;

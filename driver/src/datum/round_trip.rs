@@ -10,11 +10,12 @@ use std::{any::type_name, cell::RefCell, collections::HashMap};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use postcard::Error::{SerdeSerCustom, SerializeSeqLengthUnknown, WontImplement};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Canonical, Datum,
+    Canonical,
+    CodecError::{self, NotSelfDescribing, Unencodable, UnknownLength},
+    Datum,
     schema_probe::{ReadNames, names},
     stack_buffer,
     trace::{Mark, Trace, Unproven, on_proven, trace},
@@ -26,15 +27,17 @@ thread_local! {
 }
 
 /// Why a value is not written, with the cause and the remedy in words.
-pub(super) struct Refusal(pub(super) postcard::Error, pub(super) String);
+pub(super) struct Refusal(pub(super) CodecError, pub(super) String);
+
+/// Decodes a value, and encodes it again.
+type Rewrite = fn(&[u8]) -> Result<(Bytes, Trace), CodecError>;
 
 /// The steps of a round trip that need the type, which alone are compiled again for each.
 struct Subject<'a> {
     name: &'static str,
     names: fn() -> ReadNames,
-    write: &'a dyn Fn() -> postcard::Result<Bytes>,
-    /// Decodes a value, and encodes it again.
-    rewrite: fn(&[u8]) -> postcard::Result<(Bytes, Trace)>,
+    write: &'a dyn Fn() -> Result<Bytes, CodecError>,
+    rewrite: Rewrite,
     /// Returns true if these bytes decode to a value that serializes like the original.
     is_equal: &'a dyn Fn(&[u8]) -> bool,
 }
@@ -67,11 +70,11 @@ impl Subject<'_> {
         let (again, read) =
             (self.rewrite)(&bytes).map_err(|error| self.misread(error, &written))?;
         if read.variants() != written.variants() {
-            return Err(self.misread(SerdeSerCustom, &written));
+            return Err(self.misread(Unencodable, &written));
         }
         if read.inner_nulls != written.inner_nulls {
             let why = "a `Cbor` reads `Some(None)` and `Some(Value::Null)` as `None`; use an enum";
-            return Err(Refusal(SerdeSerCustom, why.into()));
+            return Err(Refusal(Unencodable, why.into()));
         }
         // Other names prove no fault, because of aliases and renames. The value has to show it.
         let has_other_names = |it: &Unproven| !self.is_read(it, |names| *names == it.fields);
@@ -79,7 +82,7 @@ impl Subject<'_> {
             && again != bytes
             && !(self.is_equal)(&bytes)
         {
-            return Err(self.misread(SerdeSerCustom, &written));
+            return Err(self.misread(Unencodable, &written));
         }
         let may_be_other = |it: &&Unproven| it.mark.index.is_some() && it.fields.is_empty();
         for variant in written.unproven.iter().filter(may_be_other).map(|it| it.mark) {
@@ -91,7 +94,7 @@ impl Subject<'_> {
                      one; write a variant that has a meaning",
                     variant.name
                 );
-                return Err(Refusal(SerdeSerCustom, why));
+                return Err(Refusal(Unencodable, why));
             }
         }
         // A field that the reader does not know is right in this value, but may not be in the next.
@@ -118,12 +121,12 @@ impl Subject<'_> {
         result
     }
 
-    fn unwritten(error: postcard::Error, written: &Trace) -> Refusal {
+    fn unwritten(error: CodecError, written: &Trace) -> Refusal {
         let why = match (written.skipped, &error) {
             (Some(field), _) => {
                 format!("`skip_serializing_if` leaves out the field `{field}`, {USE_CBOR}")
             }
-            (None, SerializeSeqLengthUnknown) => {
+            (None, UnknownLength) => {
                 format!("the type has `flatten`, or a sequence of unknown length, {USE_CBOR}")
             }
             (None, _) => "the type's `Serialize` has failed".into(),
@@ -132,7 +135,7 @@ impl Subject<'_> {
     }
 
     /// Finds the reason why a value does not decode, or decodes to another one.
-    fn misread(&self, error: postcard::Error, written: &Trace) -> Refusal {
+    fn misread(&self, error: CodecError, written: &Trace) -> Refusal {
         let is_shifted = |Mark { name, index, .. }: &Mark| {
             let is_there = |all: &Vec<String>| {
                 index.and_then(|it| all.get(it as usize)).is_some_and(|it| it == name)
@@ -140,7 +143,7 @@ impl Subject<'_> {
             !self.with_names(|names| names.enums.iter().any(is_there))
         };
         let has_other_names = |it: &&Unproven| !self.is_read(it, |names| *names == it.fields);
-        let why = if error == WontImplement {
+        let why = if error == NotSelfDescribing {
             format!(
                 "the type is read with `deserialize_any`, as `untagged`, `tag`, `serde_json::Value` and \
                  `rust_decimal` are, {USE_CBOR}"
@@ -229,7 +232,7 @@ mod tests {
         assert!(!is_written(&Cbor(Some(None::<u8>))) && !is_written(&Cbor((1, Cbor(Some(()))))));
         assert!(!is_written(&Cbor(Some(serde_json::Value::Null))));
         assert!(is_written(&Cbor(Patch { name: Some(None) })));
-        assert!(postcard::to_stdvec(&Cbor(Some(()))).is_ok(), "other encodings are not checked");
+        assert!(postcard::to_vec(&Cbor(Some(()))).is_ok(), "other encodings are not checked");
     }
 
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -3,17 +3,22 @@
 //! Writing each field directly would reload the `BytesMut`'s length from memory after the previous
 //! field's store. The position in the stack buffer stays in a register.
 
+use std::convert::Infallible;
+
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
-use super::serializer_wrapper::{PLAIN, Part};
+use super::{
+    CodecError,
+    serializer_wrapper::{PLAIN, Part},
+};
 
 /// The size of the stack buffer: small enough to be copied inline, without calling `memcpy`.
 const STAGE: usize = 64;
 
 /// Appends the encoding of a value.
 #[inline(always)]
-pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> postcard::Result<()> {
+pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> Result<(), CodecError> {
     let mut stage = [0; STAGE];
     let at = serialize(value, &mut stage, into)?;
     let length = into.len();
@@ -27,7 +32,7 @@ pub(super) fn encode<T: Serialize>(value: &T, into: &mut BytesMut) -> postcard::
 }
 
 /// Returns the encoding of a value. A short one takes one allocation.
-pub(super) fn to_bytes<T: Serialize>(value: &T) -> postcard::Result<Bytes> {
+pub(super) fn to_bytes<T: Serialize>(value: &T) -> Result<Bytes, CodecError> {
     let mut stage = [0; STAGE];
     let mut spilled = BytesMut::new();
     let at = serialize(value, &mut stage, &mut spilled)?;
@@ -44,10 +49,10 @@ fn serialize<T: Serialize>(
     value: &T,
     stage: &mut [u8; STAGE],
     into: &mut BytesMut,
-) -> postcard::Result<usize> {
-    let mut serializer = postcard::Serializer { output: Staged { stage, at: 0, into } };
-    Part::<_, PLAIN>(value).serialize(&mut serializer)?;
-    Ok(serializer.output.at)
+) -> Result<usize, CodecError> {
+    let mut serializer = postcard::Serializer::from_flavor(Staged { stage, at: 0, into });
+    Part::<_, PLAIN>(value).serialize(&mut serializer).map_err(CodecError::of_encoding)?;
+    serializer.finalize().map_err(CodecError::of_encoding)
 }
 
 /// Returns true for the serializer of this module, whose failures lead to a round trip.
@@ -62,15 +67,17 @@ struct Staged<'a> {
 }
 
 impl postcard::ser_flavors::Flavor for Staged<'_> {
-    type Output = ();
+    type Output = usize;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline(always)]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.try_extend(&[byte])
     }
 
     #[inline(always)]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         let end = self.at + bytes.len();
         if let Some(room) = self.stage.get_mut(self.at..end) {
             room.copy_from_slice(bytes);
@@ -82,8 +89,8 @@ impl postcard::ser_flavors::Flavor for Staged<'_> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
+    fn finalize(self) -> Result<usize, Infallible> {
+        Ok(self.at)
     }
 }
 
@@ -104,7 +111,7 @@ mod tests {
     fn output_equals_postcard_at_every_buffer_boundary() {
         for length in 0..3 * STAGE {
             let value = (vec![7u8; length], 1.5f64, "x".repeat(length / 2), u64::MAX);
-            let expected = [b"before", &postcard::to_stdvec(&value).unwrap()[..]].concat();
+            let expected = [b"before", &postcard::to_vec(&value).unwrap()[..]].concat();
             assert_eq!(to_bytes(&value).unwrap(), expected[6..]);
             for capacity in [0, expected.len(), 1_000] {
                 let mut into = BytesMut::with_capacity(capacity);

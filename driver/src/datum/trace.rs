@@ -8,6 +8,8 @@ use std::{
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use super::CodecError;
+
 /// A variant or a struct.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Mark {
@@ -139,8 +141,8 @@ impl Trace {
 
 pub(super) fn trace(
     replaced: Option<Mark>,
-    write: &dyn Fn() -> postcard::Result<Bytes>,
-) -> (postcard::Result<Bytes>, Trace) {
+    write: &dyn Fn() -> Result<Bytes, CodecError>,
+) -> (Result<Bytes, CodecError>, Trace) {
     /// Ends the trace, also if `write` panics.
     struct Restore(Option<Trace>);
 

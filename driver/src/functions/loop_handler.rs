@@ -178,6 +178,7 @@ static FIRST_POLL: LazyLock<Waker> = LazyLock::new(|| Arc::new(FirstPoll).into()
 
 struct FirstPoll;
 
+#[expect(clippy::manual_noop_waker, reason = "see `FIRST_POLL`")]
 impl Wake for FirstPoll {
     fn wake(self: Arc<Self>) {}
 

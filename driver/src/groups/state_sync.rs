@@ -46,7 +46,7 @@ use super::state_machine::{Image, StateMachine, StateSync};
 ///     fn freeze(&self) -> Image {
 ///         // A persistent (structurally shared) map would make this clone cheap.
 ///         let names = self.0.clone();
-///         Image::later(move |bytes| *bytes = postcard::to_extend(&names, std::mem::take(bytes)).unwrap())
+///         Image::later(move |bytes| postcard::to_extend(&names, bytes).unwrap())
 ///     }
 ///     fn restore(&self, bytes: &[u8]) -> Result<Self, Box<dyn Error + Send + Sync>> {
 ///         Ok(Self(postcard::from_bytes(bytes)?))

@@ -258,7 +258,6 @@ impl When {
 
     /// Resolves when the member has closed, or its types have turned out to be incompatible.
     #[doc(hidden)]
-    #[must_use]
     pub fn closed_or_incompatible(&self) -> GroupFuture<()> {
         self.until(|view| (view.closed || view.has_incompatible_types()).then_some(()))
     }
@@ -274,7 +273,6 @@ impl When {
 
     /// Resolves when a snapshot, a gap in the log or a reset has changed the state after this call.
     #[doc(hidden)]
-    #[must_use]
     pub fn jumped(&self) -> GroupFuture<()> {
         Box::pin(self.published.jumps.listen())
     }

@@ -11,6 +11,7 @@ use rustls::{ClientConfig, crypto::ring};
 /// Returns a client configuration that claims the given peer id and signs with the given key, or
 /// presents no key.
 pub(crate) fn raw_config(identity: Option<(PeerId, &SecretKey)>) -> ClientConfig {
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let mut config = tls::client(ring::default_provider(), identity);
     config.alpn_protocols = vec![ALPN.to_vec()];
     config

@@ -214,7 +214,7 @@ impl Counted {
     /// One request can have all the free memory, and several about a quarter of it.
     fn add(sum: &Arc<AtomicU64>, bytes: u64, free: u64) -> Option<Self> {
         let fits = |others: u64| others * WEIGHT + bytes <= free.max(SMALL_BYTES);
-        sum.fetch_update(Relaxed, Relaxed, |others| fits(others).then_some(others + bytes)).ok()?;
+        sum.try_update(Relaxed, Relaxed, |others| fits(others).then_some(others + bytes)).ok()?;
         Some(Self { sum: Arc::clone(sum), bytes })
     }
 }

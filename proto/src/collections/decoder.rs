@@ -57,7 +57,8 @@ impl<'a> Decoder<'a> {
                     self.advance(length);
                     return Ok(value);
                 }
-                Err(postcard::Error::DeserializeUnexpectedEnd) if self.refill() => {}
+                Err(postcard::DeserializerError::Decode(postcard::DecodeError::Pop(_)))
+                    if self.refill() => {}
                 Err(_) => return Err(DecodeError),
             }
         }

@@ -1,7 +1,7 @@
 //! Serializes a collection's snapshot piece by piece.
 
 use alloc::{boxed::Box, vec::Vec};
-use core::fmt;
+use core::{convert::Infallible, fmt};
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
@@ -96,16 +96,18 @@ impl Sink {
     }
 }
 
-impl Flavor for &mut Sink {
+impl Flavor for Sink {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.try_extend(&[byte])
     }
 
     #[inline]
-    fn try_extend(&mut self, more: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, more: &[u8]) -> Result<(), Infallible> {
         self.length += more.len() as u64;
         if let Some(bytes) = &mut self.bytes {
             bytes.extend_from_slice(more);
@@ -113,7 +115,7 @@ impl Flavor for &mut Sink {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -398,8 +398,8 @@ impl<const KIND: u8, const N: usize> Prefixes<KIND, N> {
         let mut prefixes = self.0.iter();
         (0..self.note_count()).map(move |_| {
             let mut content = [0; CONTENT];
-            for (place, prefix) in content.chunks_exact_mut(N).zip(&mut prefixes) {
-                place.copy_from_slice(prefix);
+            for (place, prefix) in content.as_chunks_mut().0.iter_mut().zip(&mut prefixes) {
+                *place = *prefix;
             }
             note(KIND, content)
         })

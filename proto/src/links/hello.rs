@@ -83,7 +83,7 @@ impl Hello {
         let fits = claimed.id() == *peer
             && claimed.network_id() == network
             && claimed.check_limits().is_ok();
-        let entry = Some(entry).filter(|_| fits).and_then(UnverifiedEntry::verify);
+        let entry = fits.then_some(entry).and_then(UnverifiedEntry::verify);
         let entry = entry.ok_or(Refusal(CloseCode::PROTOCOL_VIOLATION))?;
         if !entry.abilities().has(Abilities::BASELINE) {
             return Err(Refusal(CloseCode::VERSION_MISMATCH));

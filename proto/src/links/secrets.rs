@@ -171,7 +171,8 @@ impl Secrets {
     /// Returns true if `proof` contains the MAC of `message` under one of these secrets.
     pub(super) fn verify(&self, message: &[u8], proof: &[u8]) -> bool {
         // `blake3::Hash` compares in constant time.
-        self.macs(message).any(|ours| proof.chunks_exact(MAC_BYTES).any(|theirs| ours == *theirs))
+        let (theirs, _) = proof.as_chunks::<MAC_BYTES>();
+        self.macs(message).any(|ours| theirs.iter().any(|theirs| ours == *theirs))
     }
 
     fn macs(&self, message: &[u8]) -> impl Iterator<Item = blake3::Hash> {

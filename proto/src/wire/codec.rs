@@ -1,6 +1,7 @@
 //! Message encoding with postcard, rejecting trailing bytes.
 
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
@@ -37,9 +38,11 @@ struct Appender<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Appender<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         // Most integers take one or two bytes, for which a call of `memcpy` costs more than the copy.
         match *bytes {
             [byte] => self.0.push(byte),
@@ -50,12 +53,12 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
     }
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.push(byte);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }
@@ -66,8 +69,7 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
 /// As [`encode`].
 #[must_use]
 pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> usize {
-    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
-        .expect("protocol messages can be encoded")
+    postcard::serialized_size(value).expect("protocol messages can be encoded")
 }
 
 /// Decodes a value that occupies all of `bytes`.
@@ -75,10 +77,7 @@ pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> usize {
 /// # Errors
 /// Returns [`DecodeError`] if the bytes are malformed or truncated, or have trailing data.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match decode_first(bytes)? {
-        (value, []) => Ok(value),
-        _ => Err(DecodeError),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|_| DecodeError)
 }
 
 /// Decodes a value at the start of `bytes` and returns what follows it.

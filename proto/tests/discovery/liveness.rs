@@ -69,9 +69,9 @@ fn disc_32_a_checked_suspicion_reaches_those_without_a_link() {
     let dead = LocalEntry::new(network(), key(60), world.clock().wall);
     world.command(0, 1, mosaik_proto::discovery::Command::Feed(dead.signed().clone()));
     world.run_for(Duration::from_secs(15));
-    for n in 0..2 {
-        assert_eq!(world.nodes[n].gone, [dead.id()]);
-        assert!(world.nodes[n].sent.contains_key(&frames::SUSPECT));
+    for node in &world.nodes[..2] {
+        assert_eq!(node.gone, [dead.id()]);
+        assert!(node.sent.contains_key(&frames::SUSPECT));
     }
 }
 

@@ -192,8 +192,7 @@ impl Machine {
     /// Restores the state from a snapshot.
     pub(crate) fn restore(&mut self, frozen: &Frozen) {
         let bytes = &frozen.bytes[head_length(&frozen.bytes).unwrap()..];
-        let mut numbers =
-            bytes.chunks_exact(8).map(|bytes| u64::from_be_bytes(bytes.try_into().unwrap()));
+        let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
         self.last = numbers.next().unwrap();
         assert_eq!(self.last, frozen.snapshot.commands);
         let count = numbers.next().unwrap() as usize;

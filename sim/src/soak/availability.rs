@@ -80,7 +80,7 @@ impl Availability {
             Incident::Killed => *life = Life { runs: false, returned: None, ..*life },
             Incident::Cut => (life.cut, life.returned) = (true, None),
             Incident::Healed => {
-                (life.cut, life.returned) = (false, Some(now).filter(|_| life.runs));
+                (life.cut, life.returned) = (false, life.runs.then_some(now));
             }
         }
         self.since = now;

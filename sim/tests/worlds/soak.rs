@@ -131,8 +131,7 @@ fn start(bug: Bug) -> SocketAddr {
 }
 
 fn relay() -> PathBuf {
-    let test = env::current_exe().unwrap();
-    let profile = test.ancestors().nth(2).expect("the test is in target/<profile>/deps");
+    let profile = mosaik_testkit::profile_dir();
     let path =
         profile.join("examples").join("soak_relay").with_extension(env::consts::EXE_EXTENSION);
     assert!(path.exists(), "cargo build -p mosaik-sim --example soak_relay");

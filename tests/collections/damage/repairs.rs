@@ -224,7 +224,7 @@ struct Repairs(Arc<AtomicU64>);
 impl Recorder for Repairs {
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         if key.name() == "mosaik.storage.repairs" {
-            Counter::from_arc(Arc::clone(&self.0))
+            Arc::clone(&self.0).into()
         } else {
             Counter::noop()
         }

@@ -23,7 +23,7 @@ impl Recorder for Counters {
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         let mut counters = COUNTERS.lock().expect("no panic");
-        Counter::from_arc(Arc::clone(counters.entry(name_of(key)).or_default()))
+        Arc::clone(counters.entry(name_of(key)).or_default()).into()
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {

@@ -120,6 +120,7 @@ fn code(error: &ConnectionError) -> Option<CloseCode> {
 }
 
 fn config(key: &SecretKey) -> quinn::ClientConfig {
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let mut config = tls::client(ring::default_provider(), Some((key.public(), key)));
     config.alpn_protocols = vec![ALPN.to_vec()];
     let crypto = QuicClientConfig::try_from(config).expect("a cipher");

@@ -95,7 +95,7 @@ async fn run<L: Launch>(builder: NetworkBuilder<L>, number: u8, part: &str, seed
     let work = async {
         if part == "counts" {
             let producer = network.streams().produce::<u64>();
-            for item in 0.. {
+            for item in 0..u64::MAX {
                 producer.send(item).await.expect("the node runs");
                 network.local().sleep(Duration::from_millis(20)).await;
             }

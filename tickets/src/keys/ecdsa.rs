@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, sync::Arc};
 
 use jsonwebtoken::Algorithm;
 use mosaik_proto::ids::{Digest, Hex};
-use p256::elliptic_curve::sec1::ToEncodedPoint as _;
+use p256::elliptic_curve::sec1::ToSec1Point as _;
 use ring::{rand::SystemRandom, signature as ring_signature};
 
 use super::{
@@ -68,14 +68,14 @@ macro_rules! curve {
             }
 
             fn of(key: &$math::PublicKey) -> Self {
-                let point = key.to_encoded_point(true);
+                let point = key.to_sec1_point(true);
                 Self(point.as_bytes().try_into().expect("a compressed point has one length"))
             }
 
             fn uncompressed(&self) -> Vec<u8> {
                 let key = $math::PublicKey::from_sec1_bytes(&self.0)
                     .expect(concat!("the key for ", stringify!($algorithm), " is a point of the curve"));
-                key.to_encoded_point(false).as_bytes().to_vec()
+                key.to_sec1_point(false).as_bytes().to_vec()
             }
         }
 

@@ -2,7 +2,7 @@
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use pkcs8::{
-    AlgorithmIdentifierRef, ObjectIdentifier, PrivateKeyInfo, SubjectPublicKeyInfoRef,
+    AlgorithmIdentifierRef, ObjectIdentifier, PrivateKeyInfoRef, SubjectPublicKeyInfoRef,
     der::{
         AnyRef, Decode, Encode,
         asn1::{BitStringRef, OctetStringRef, UintRef},
@@ -46,14 +46,14 @@ fn decode_pkcs8(der: &[u8]) -> Option<Result<Material, KeyError>> {
     let fields = Vec::<AnyRef<'_>>::from_der(der).ok()?;
     let [version, algorithm, key, ..] = fields[..] else { return None };
     version.decode_as::<u8>().ok()?;
-    let key = key.decode_as::<OctetStringRef<'_>>().ok()?.as_bytes();
+    let key = key.decode_as::<&OctetStringRef>().ok()?.as_bytes();
     let kind = match key_type(&algorithm.decode_as().ok()?) {
         Ok(kind) => kind,
         Err(error) => return Some(Err(error)),
     };
     let bytes = match kind {
         KeyType::Rsa => key,
-        KeyType::Ed25519 => OctetStringRef::from_der(key).ok()?.as_bytes(),
+        KeyType::Ed25519 => <&OctetStringRef>::from_der(key).ok()?.as_bytes(),
         KeyType::P256 | KeyType::P384 => EcPrivateKey::from_der(key).ok()?.private_key,
     };
     Some(Ok(Material::Private(kind, bytes.to_vec())))
@@ -95,7 +95,9 @@ pub(super) fn private_pem(kind: KeyType, secret: &[u8]) -> String {
         KeyType::Ed25519 => OctetStringRef::new(secret).and_then(|seed| seed.to_der()),
         _ => EcPrivateKey { private_key: secret, parameters: None, public_key: None }.to_der(),
     };
-    pem("PRIVATE KEY", &PrivateKeyInfo::new(identifier(kind), &inner.expect("a key is short")))
+    let inner = inner.expect("a key is short");
+    let key = OctetStringRef::new(&inner).expect("a key is short");
+    pem("PRIVATE KEY", &PrivateKeyInfoRef::new(identifier(kind), key))
 }
 
 /// Encodes the point of an elliptic-curve key as SPKI in PEM.

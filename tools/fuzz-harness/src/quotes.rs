@@ -42,10 +42,10 @@ pub fn quotes(data: &[u8]) {
 /// Applies 3-byte edits to `good`. Each is a 2-byte offset and a new value.
 fn changed(good: &[u8], changes: &[u8]) -> Vec<u8> {
     let mut bytes = good.to_vec();
-    for change in changes.chunks_exact(3) {
-        let place = usize::from(u16::from_le_bytes([change[0], change[1]]));
+    for &[low, high, byte] in changes.as_chunks().0 {
+        let place = usize::from(u16::from_le_bytes([low, high]));
         let length = bytes.len();
-        bytes[place % length] = change[2];
+        bytes[place % length] = byte;
     }
     bytes
 }

@@ -6,11 +6,16 @@ use std::{
     process::Command,
 };
 
+/// Returns `target/<profile>`. Cargo puts a test into its `build/<package>/<hash>/out`.
+pub fn profile_dir() -> PathBuf {
+    let test = env::current_exe().expect("the test binary has a path");
+    test.ancestors().nth(5).expect("the test is in cargo's build directory").into()
+}
+
 /// The path of an example. `cargo test` builds the examples unless `--test` selects a test binary;
 /// in that case this builds a missing example.
 pub fn example(name: &str) -> PathBuf {
-    let test = env::current_exe().expect("the test binary has a path");
-    let profile = test.ancestors().nth(2).expect("the test is in target/<profile>/deps");
+    let profile = profile_dir();
     let path = profile.join("examples").join(name).with_extension(env::consts::EXE_EXTENSION);
     if !path.exists() {
         let mut build = Command::new(env!("CARGO"));

@@ -49,7 +49,7 @@ use std::{
 pub use self::{
     child_guard::ChildGuard,
     command_output::CommandOutput,
-    example::example,
+    example::{example, profile_dir},
     ports::{reserved_addr, second_loopback_ip},
     process::Process,
     runtime_dir::RuntimeDir,

@@ -97,7 +97,7 @@ fn set_modes(content: &Path) -> Result<(), Finding> {
 
 /// Returns a line that `sha256sum --check` accepts.
 fn checksum_line(path: &str, bytes: &[u8]) -> String {
-    format!("{:x}  {path}\n", Sha256::digest(bytes))
+    format!("{}  {path}\n", const_hex::encode(Sha256::digest(bytes)))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Finding> {

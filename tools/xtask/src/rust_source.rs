@@ -178,7 +178,7 @@ fn raw_string(rest: &[u8]) -> Option<usize> {
     if rest.get(1 + hashes) != Some(&b'"') {
         return None; // a raw name, `r#type`
     }
-    let close: Vec<u8> = [b'"'].into_iter().chain([b'#'].repeat(hashes)).collect();
+    let close = [b"\"", &b"#".repeat(hashes)[..]].concat();
     let body = hashes + 2;
     let end = rest[body..].windows(close.len()).position(|window| window == close);
     Some(end.map_or(rest.len(), |end| body + end + close.len()))

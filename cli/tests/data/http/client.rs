@@ -265,6 +265,7 @@ fn client_config(host: &Host) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_file(host.0.join("ca.pem")).expect("a certificate");
     roots.add(root).expect("a valid certificate");
+    #[allow(deprecated, reason = "mosaik uses ring (ADR 0020)")]
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().expect("ring has them");
     Arc::new(builder.with_root_certificates(roots).with_no_client_auth())

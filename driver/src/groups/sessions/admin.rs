@@ -39,7 +39,6 @@ pub trait AdminSessions {
     fn is_stopping(&self) -> bool;
 
     /// Resolves when the member is not [stopping](Self::is_stopping).
-    #[must_use]
     fn resumed(&self) -> GroupFuture<()>;
 
     /// Returns true if running jobs have used up the time of a shutdown or a retirement.
@@ -128,7 +127,6 @@ pub trait AdminDeletedLocks {
     fn deleted_lease(&self, lock: &dyn Fn() -> UniqueId) -> Option<DeletedLease>;
 
     /// Resolves when the leases may have changed.
-    #[must_use]
     fn deleted_leases_changed(&self) -> GroupFuture<()>;
 
     /// Ends a lease on behalf of its holder.

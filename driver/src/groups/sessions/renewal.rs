@@ -171,7 +171,6 @@ impl SessionHold {
     }
 
     /// Resolves once the last confirmation is recent enough to start work.
-    #[must_use]
     pub fn confirmed(self) -> GroupFuture<()> {
         Box::pin(async move {
             let renewal = &self.0;
@@ -181,7 +180,6 @@ impl SessionHold {
     }
 
     /// Resolves at the next confirmation or tick. There are none once the member has closed.
-    #[must_use]
     pub fn tick(&self) -> GroupFuture<()> {
         let tick = self.0.lease.listen();
         // The holder may run on another thread than the node, and must stop although that is stalled.

@@ -12,7 +12,7 @@ impl Subscriptions {
     /// Adds to the missed items. The sum saturates, because a peer chooses the sizes of gaps.
     pub(super) fn count_missed(&self, items: u64) {
         let add = |missed: u64| Some(missed.saturating_add(items));
-        let _ = self.losses.missed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = self.losses.missed.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         if self.local_produces {
             self.metrics.missed(items);
         }

@@ -62,14 +62,14 @@ impl TopicRegistry {
 
     pub(super) fn counter(&self, key: &Key) -> Counter {
         match lock(&self.0).entry(key.clone()).or_insert_with(|| Metric::Counter(Arc::default())) {
-            Metric::Counter(value) => Counter::from_arc(Arc::clone(value)),
+            Metric::Counter(value) => Arc::clone(value).into(),
             Metric::Gauge(_) | Metric::Histogram(_) => Counter::noop(),
         }
     }
 
     pub(super) fn gauge(&self, key: &Key) -> Gauge {
         match lock(&self.0).entry(key.clone()).or_insert_with(|| Metric::Gauge(Arc::default())) {
-            Metric::Gauge(value) => Gauge::from_arc(Arc::clone(value)),
+            Metric::Gauge(value) => Arc::clone(value).into(),
             Metric::Counter(_) | Metric::Histogram(_) => Gauge::noop(),
         }
     }
@@ -77,7 +77,7 @@ impl TopicRegistry {
     pub(super) fn histogram(&self, key: &Key) -> Histogram {
         let empty = || Metric::Histogram(Arc::new(Samples::new(key.name())));
         match lock(&self.0).entry(key.clone()).or_insert_with(empty) {
-            Metric::Histogram(samples) => Histogram::from_arc(Arc::clone(samples)),
+            Metric::Histogram(samples) => Arc::clone(samples).into(),
             Metric::Counter(_) | Metric::Gauge(_) => Histogram::noop(),
         }
     }

@@ -28,7 +28,7 @@ impl Checkout {
         let listing = git(&format!("ls-tree -rz {commit}"));
         let sources = listing.filter(|_| changes.as_deref() == Some("")).map(|listing| {
             let files = listing.split_inclusive('\0').filter(|file| !file.contains(RECORD_PATH));
-            format!("{:.16x}", Sha256::digest(String::from_iter(files)))
+            const_hex::encode(&Sha256::digest(String::from_iter(files))[..8])
         });
         let paths = tree::paths(root).into_iter().flatten().filter(|path| path != RECORD_PATH);
         let modified = paths.flat_map(|path| root.join(path).metadata()?.modified()).max();

@@ -4,7 +4,7 @@
 //! this calls `rustc` itself, with the libraries that cargo reports.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -25,6 +25,8 @@ pub(super) struct Current {
     pub(super) root: PathBuf,
     /// The files of the libraries that a program can name, by crate name.
     libraries: BTreeMap<String, String>,
+    /// The folders of all libraries, in which the compiler finds the indirect dependencies.
+    folders: BTreeSet<PathBuf>,
 }
 
 impl Current {
@@ -36,6 +38,8 @@ impl Current {
         let names: Vec<_> = compiled.map(|artifact| text(&artifact["target"]["name"])).collect();
         println!("targets that were not up to date: {names:?}");
         built.retain(|artifact| artifact["profile"]["test"] == false);
+        let files = built.iter().flat_map(|artifact| list(&artifact["filenames"]).map(text));
+        let folders = files.filter_map(|file| Some(Path::new(&file).parent()?.into())).collect();
 
         let mut libraries = BTreeMap::new();
         for dependency in dependencies::direct(root)? {
@@ -44,7 +48,7 @@ impl Current {
         }
         built.retain(|artifact| text(&artifact["package_id"]).starts_with("path+"));
         libraries.extend(built.iter().filter_map(library));
-        Ok(Self { root: root.into(), libraries })
+        Ok(Self { root: root.into(), libraries, folders })
     }
 
     /// The path of a file or folder in `target/debug`.
@@ -88,9 +92,9 @@ impl Current {
         let mut all = vec![
             "--edition=2024".to_owned(),
             "--cap-lints=allow".to_owned(),
-            format!("-Ldependency={}", self.built("deps")),
             format!("--out-dir={}", output.display()),
         ];
+        all.extend(self.folders.iter().map(|it| format!("-Ldependency={}", it.display())));
         all.extend(args.iter().map(|arg| (*arg).to_owned()));
         for (name, file) in &self.libraries {
             let flag = format!("--extern={name}=");

@@ -91,7 +91,7 @@ impl RaftLogStorage<Types> for Log {
         let records = entries[first..].iter().map(|Entry { log_id, payload }| {
             (
                 (log_id.leader_id.term, log_id.index),
-                postcard::to_allocvec(payload).expect("the payload encodes"),
+                postcard::to_vec(payload).expect("the payload encodes"),
             )
         });
         disk.append(records).expect("disk I/O succeeds");

@@ -106,7 +106,8 @@ impl Connection {
     }
 
     async fn write(&mut self, message: &impl Serialize) -> io::Result<()> {
-        let mut bytes = postcard::to_extend(message, vec![0_u8; 4]).map_err(io::Error::other)?;
+        let mut bytes = vec![0_u8; 4];
+        postcard::to_extend(message, &mut bytes).map_err(io::Error::other)?;
         let length = bytes.len() as u32 - 4;
         bytes[..4].copy_from_slice(&length.to_be_bytes());
         self.0.write_all(&bytes).await

@@ -311,7 +311,7 @@ fn wire_09_a_change_is_refused_exactly_if_old_values_are_not_read_as_written() {
 
         let is_always_right = (0..400).all(|_| {
             let mut written = Meaning::new();
-            let bytes = postcard::to_allocvec(&source.value(&old, &mut written)).unwrap();
+            let bytes = postcard::to_vec(&source.value(&old, &mut written)).unwrap();
             Current::decode(&bytes).is_ok_and(|read| read.0 == written)
         });
         assert_eq!(is_refused, !is_always_right, "seed {seed}:\n{old:?}\n{new:?}");
