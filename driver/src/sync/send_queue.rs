@@ -444,7 +444,7 @@ mod tests {
     fn win_15_a_large_item_waits_with_its_sender_if_memory_is_short_and_the_window_shut() {
         let memory = node_memory(limits::MEMORY_BUDGET_MIN);
         let (full, queue) = (open(&memory), open(&memory));
-        fill(&full, 300_000);
+        fill(&full, memory.free());
         queue.open_window(1, 1);
         assert!(push(&queue, 300_000, true));
         assert!(matches!(queue.take(|| true), Dequeued::Batch { .. }));
