@@ -324,23 +324,21 @@ fn the_environment_names_the_report_directory() {
     }
 }
 
-/// Starts an HTTP proxy that tunnels `requests` connections to `server`, and then stops.
+/// Starts an HTTP proxy that forwards `requests` requests to `server`, and then stops.
 fn proxy(server: &str, requests: usize) -> (String, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let server = server.trim_start_matches("http://").to_owned();
-    let tunnel = move |mut client: TcpStream| {
+    let forward = move |mut client: TcpStream| {
         let lines = BufReader::new(&client).lines().map_while(Result::ok);
         let request: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-        assert!(request[0].starts_with(&format!("CONNECT {server} ")), "{request:?}");
-        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").expect("a response");
-        let upstream = TcpStream::connect(&server).expect("the server");
-        thread::scope(|scope| {
-            scope.spawn(|| io::copy(&mut &client, &mut &upstream));
-            _ = io::copy(&mut &upstream, &mut &client);
-        });
+        let head = request.join("\r\n");
+        let rest = head.strip_prefix(&format!("GET http://{server}")).expect(&head);
+        let mut upstream = TcpStream::connect(&server).expect("the server");
+        upstream.write_all(format!("GET {rest}\r\n\r\n").as_bytes()).expect("a request");
+        _ = io::copy(&mut upstream, &mut client);
     };
-    (url, thread::spawn(move || listener.incoming().flatten().take(requests).for_each(tunnel)))
+    (url, thread::spawn(move || listener.incoming().flatten().take(requests).for_each(forward)))
 }
 
 #[test]
