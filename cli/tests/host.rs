@@ -28,11 +28,15 @@ impl Host {
 
     /// Returns a builder for a node in the network `shop`, with inspection on and discovery off.
     pub(crate) fn builder<L: Launch>(&self, name: &str) -> NetworkBuilder<L> {
-        NetworkBuilder::new("shop")
+        self.builder_in("shop", name)
+    }
+
+    pub(crate) fn builder_in<L: Launch>(&self, network: &str, name: &str) -> NetworkBuilder<L> {
+        NetworkBuilder::new(network)
             .with_addresses(SocketAddr::from(([127, 0, 0, 1], 0)))
             .with_books(Books::with_host_dir(self.0.join("book")))
             .with_discovery(Config::builder().no_auto_bootstrap())
-            .with_inspection(Inspection::anybody().named(name).with_labels(["shop"]))
+            .with_inspection(Inspection::anybody().named(name).with_labels([network]))
     }
 
     /// Starts a node that bootstraps from `others`.

@@ -214,8 +214,17 @@ impl Poller {
         peer: PeerId,
         request: Request,
     ) -> Result<(), String> {
+        tokio::select! {
+            biased;
+            _ = reports.when().online() => {}
+            _ = self.network.local().sleep(TIMEOUT) => {}
+        }
         let asked = (self.clock)().wall.0;
-        match reports.call(Cbor(request)).await {
+        // A plain call would wait for another handler in place of one that is shutting down.
+        let Some((_, response)) = pin!(reports.call_all(&Cbor(request))).next().await else {
+            return Ok(());
+        };
+        match response {
             Ok(Cbor(report)) => {
                 // The node read its clock between request and response, so only an offset outside
                 // that interval is skew.

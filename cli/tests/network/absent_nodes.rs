@@ -12,9 +12,12 @@ use super::diagnosis::shop;
 use crate::host::Host;
 
 async fn member(host: &Host, name: &str, seeds: Vec<EndpointAddr>) -> (Network, Map<u8, u8>) {
-    let builder = host.builder(name).with_data_dir(host.0.join(name)).with_founders(3);
-    // Without automatic bootstrap, a node saves no members.
+    // A node dials its saved members only with automatic bootstrap. That finds the nodes of other tests
+    // in this process too, so each host has its own network.
+    let builder =
+        host.builder_in(&host.0.path().file_name().expect("a name").to_string_lossy(), name);
     let builder = builder.with_discovery(Config::builder());
+    let builder = builder.with_data_dir(host.0.join(name)).with_founders(3);
     let node: Network = builder.with_bootstrap(seeds).build().await.expect("a node");
     let map = Map::new(&node, "stock");
     (node, map)

@@ -84,7 +84,7 @@ async fn cli_13_an_empty_queue_is_suggested_and_so_is_that_of_a_worker_without_a
     soon(jobs.push(1)).await.unwrap();
     tokio::join!(
         host.expect_output("why invoices", 1, &["no worker", "`invoice` has an idle worker"]),
-        host.expect_output("top --once", 0, &["no worker", "`invoice` has an idle worker"]),
+        host.expect_output("top --once", 1, &["no provider", "`invoice` has an idle worker"]),
         host.expect_output("why invoice", 1, &["Did you mean `invoices`?"]),
     );
 }
