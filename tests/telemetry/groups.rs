@@ -132,7 +132,8 @@ async fn group_metrics_have_their_documented_names() {
     }
     assert!(seen("raft.elections").is_some());
     assert_eq!(board.get("mosaik.groups.active[\"network\"]"), Some(1));
-    drop(groups);
+    // Members that only drop their handles together may all keep the last copy.
+    soon(futures::future::join_all(groups.into_iter().map(|group| group.leave()))).await;
     eventually(|| board.get("mosaik.groups.active[\"network\"]") == Some(0)).await;
 }
 
