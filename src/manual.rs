@@ -13,6 +13,7 @@
 macro_rules! guide {
     ($module:ident, $file:literal $(, $feature:literal)*) => {
         #[cfg(any(not(doctest), all(feature = "tokio" $(, feature = $feature)*)))]
+        #[allow(rustdoc::redundant_explicit_links, reason = "the guides are read as Markdown too")]
         #[doc = concat!(include_str!("manual/links.txt"), include_str!(concat!("../docs/", $file)))]
         pub mod $module {}
     };

@@ -51,7 +51,7 @@ impl Workload for Shop {
         if self.0 == Bug::NeverBegins {
             pending::<()>().await;
         }
-        for count in 0.. {
+        for count in 0..u64::MAX {
             node.next_operation(SECOND).await;
             if self.0 == Bug::NeedsAllServers && count > 0 {
                 orders.admin().redundant().await;

@@ -172,7 +172,7 @@ fn one_stream_fills_a_long_link_and_survives_a_burst_of_loss() -> Result<(), Fai
     let a = world.spawn_node("sender", |host| async move {
         let network = host.network("long link").build().await.expect("a node");
         let producer = network.streams().produce::<String>();
-        for number in 0.. {
+        for number in 0..u64::MAX {
             producer.send(large_item(number)).await.expect("the node runs");
         }
     });

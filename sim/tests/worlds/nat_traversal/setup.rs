@@ -165,7 +165,7 @@ async fn play(host: Host, network: Network, part: Part, board: Board) {
     if part == Part::Counts {
         let producer = network.streams().produce::<u64>();
         count_ends(producer.events());
-        for number in 0.. {
+        for number in 0..u64::MAX {
             producer.send(number).await.expect("the node runs");
             host.sleep(Duration::from_millis(50)).await;
         }

@@ -337,7 +337,7 @@ async fn call_slowly(host: Host, network: Network, board: Board) {
     let _handler = network.functions().handler().with_function_id("slow").serve(serve);
     let caller = network.functions().caller::<(usize, u64), (), ()>();
     let caller = Arc::new(caller.with_function_id("slow").build());
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let call = (host.id().0, number);
         let caller = Arc::clone(&caller);
         let board = board.clone();
@@ -388,7 +388,7 @@ async fn replicate(host: Host, network: Network, board: Board) {
 
 async fn vote(host: Host, network: Network, board: Board) {
     let (map, mut leader) = (Map::<u64, u64>::new(&network, "tcp"), None);
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let is_written = map.insert(host.id().0 as u64, number).await.is_ok();
         let now = Some(map.admin().status().term);
         board.notes().writes += u64::from(is_written);
