@@ -43,8 +43,12 @@ fn manifest(root: &Path) -> Result<String, Finding> {
     manifest +=
         &format!("\n[dependencies]\nmosaik = {{ path = {path:?}, features = [\"json\"] }}\n");
     manifest += &format!("mosaik-driver-tokio.path = {:?}\n", path.join("driver-tokio"));
+    // A recorder sees only what is reported through its own version of this crate.
+    let released = read(&path.join("Cargo.toml"))?;
+    manifest.extend(released.split_inclusive('\n').filter(|line| line.starts_with("metrics = ")));
     let mut names = BTreeSet::new();
-    for (number, dependency) in dependencies::direct(root)?.iter().enumerate() {
+    let dependencies = dependencies::direct(root)?;
+    for (number, dependency) in dependencies.iter().filter(|it| it.name != "metrics").enumerate() {
         let Dependency { name, version, features } = dependency;
         // A second version of a crate needs an alias.
         let key = if names.insert(name.clone()) { name.into() } else { format!("{name}-{number}") };
