@@ -16,7 +16,7 @@ use mosaik::{
         Loaded, LogStore, SnapshotReader, StoreError, Wal,
         disk::{Disk, DiskFile},
     },
-    proto::raft::{Position, Seat, Snapshot, Write},
+    proto::raft::{Position, ReplicaId, Snapshot, Write},
 };
 
 /// Counters that the logs of all members share.
@@ -57,8 +57,8 @@ impl LogStore for CountingWal {
         self.wal.raise_boot()
     }
 
-    fn remember_boot(&mut self, seat: Seat, boot: u64) -> Result<(), StoreError> {
-        self.wal.remember_boot(seat, boot)
+    fn remember_boot(&mut self, replica: ReplicaId, boot: u64) -> Result<(), StoreError> {
+        self.wal.remember_boot(replica, boot)
     }
 
     fn write(&mut self, write: &Write) -> Result<(), StoreError> {

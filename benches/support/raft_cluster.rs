@@ -6,8 +6,8 @@ use bytes::{BufMut as _, BytesMut};
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
     raft::{
-        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Role, Seat, SeatId,
-        Stored,
+        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, ReplicaId, Role,
+        StorageId, Stored,
     },
     rng::Rng,
     streams::item,
@@ -19,7 +19,7 @@ use crate::{raft_rows::COMPACT_EVERY, steps::Case};
 /// The members and the messages between them.
 pub struct Cluster {
     members: Vec<RaftCore>,
-    seats: Vec<Seat>,
+    replicas: Vec<ReplicaId>,
     inbox: VecDeque<(usize, usize, Message)>,
     out: Outbox<Action>,
     outstanding: usize,
@@ -33,18 +33,19 @@ pub struct Cluster {
 impl Cluster {
     /// Elects a leader, which proposes `outstanding` commands of `payload` bytes in each step.
     pub fn new(outstanding: usize, payload: usize) -> Self {
-        let seats: Vec<Seat> = (0..3)
-            .map(|n| Seat { peer: PeerId::from_bytes([n + 1; 32]), id: SeatId([n; 16]) })
+        let replicas: Vec<ReplicaId> = (0..3)
+            .map(|n| ReplicaId { peer: PeerId::from_bytes([n + 1; 32]), id: StorageId([n; 16]) })
             .collect();
         let now = Instant::from_millis(1);
         let rng = Rng::new([7; 32]);
-        let found = RaftCore::found(Config::new(seats[0]), rng.clone(), now);
-        let empty =
-            |seat: &Seat| RaftCore::new(Config::new(*seat), Stored::default(), rng.fork("m"), now);
-        let members = std::iter::once(found).chain(seats[1..].iter().map(empty)).collect();
+        let found = RaftCore::found(Config::new(replicas[0]), rng.clone(), now);
+        let empty = |replica: &ReplicaId| {
+            RaftCore::new(Config::new(*replica), Stored::default(), rng.fork("m"), now)
+        };
+        let members = std::iter::once(found).chain(replicas[1..].iter().map(empty)).collect();
         let mut group = Self {
             members,
-            seats: seats.clone(),
+            replicas: replicas.clone(),
             inbox: VecDeque::new(),
             out: Outbox::new(),
             outstanding,
@@ -57,7 +58,7 @@ impl Cluster {
         group.handle(0, Input::Timeout);
         for at in 0..3 {
             for other in (0..3).filter(|other| *other != at) {
-                group.handle(at, Input::Linked { seat: seats[other], can_vote: true });
+                group.handle(at, Input::Linked { replica: replicas[other], can_vote: true });
             }
         }
         group.deliver();
@@ -70,13 +71,13 @@ impl Cluster {
 
     fn handle(&mut self, at: usize, event: Input) {
         self.members[at].handle(Instant::from_millis(1), event, &mut self.out);
-        let seats = &self.seats;
+        let replicas = &self.replicas;
         for action in self.out.drain() {
             match action {
                 Action::Send { to, message } => {
-                    let to = seats
+                    let to = replicas
                         .iter()
-                        .position(|seat| *seat == to)
+                        .position(|id| *id == to)
                         .expect("the recipient is a member");
                     self.inbox.push_back((at, to, message));
                 }
@@ -89,7 +90,7 @@ impl Cluster {
     fn deliver(&mut self) {
         while let Some((from, to, message)) = self.inbox.pop_front() {
             self.messages += u64::from(!matches!(message, Message::Commit { .. }));
-            let from = self.seats[from];
+            let from = self.replicas[from];
             self.handle(to, Input::Message { from, message });
         }
     }

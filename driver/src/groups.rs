@@ -70,7 +70,7 @@ pub use mosaik_proto::{
         StoreFault,
     },
     ids::GroupId,
-    raft::{Founders, Lag, Lineage, LogIndex, Role, Seat, SeatId, Term},
+    raft::{Founders, Lag, Lineage, LogIndex, ReplicaId, Role, StorageId, Term},
     time::Instant,
 };
 

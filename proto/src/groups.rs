@@ -20,8 +20,7 @@
 //! - A *bond* is an authenticated channel between two members of a group.
 //! - A *lineage* is the id of one Raft cluster and its log. Members that bootstrap separately
 //!   create different lineages of the same group.
-//! - A [`Seat`](crate::raft::Seat) is a replica id: a peer together with one instance of its
-//!   storage.
+//! - A [`ReplicaId`](crate::raft::ReplicaId) is a peer together with one instance of its storage.
 //!
 //! **Discovery** (GRP-03). A member lists the group in its signed peer record. Two members that
 //! pass each other's predicate and ticket checks stay connected, and the one with the smaller id
@@ -136,7 +135,7 @@ pub use self::{
     snapshots::{
         header::head_length,
         snapshot_digest::SnapshotDigest,
-        stored_state::{FrozenHead, Loaded, StoreFault},
+        stored_state::{Loaded, SnapshotHead, StoreFault},
     },
     store_marks::LOST_STORE,
     tombstone::{DeletionClaim, Tombstone},

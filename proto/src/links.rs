@@ -95,7 +95,7 @@ use bytes::Bytes;
 
 pub use self::events::{Counter, Env, Input, Output};
 pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
-pub use self::link_limits::{LimitsError, LinkLimits, Seat};
+pub use self::link_limits::{HandshakeSlot, LimitsError, LinkLimits};
 pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
 pub use self::secrets::{SecretError, SecretWarning, Secrets};

@@ -5,7 +5,7 @@
 //! A member is a follower, a candidate or the leader. The leader appends proposals, replicates
 //! them, and commits an entry once a quorum of voters has stored it durably. Every decision of a
 //! step is returned as an action; the host delivers messages, writes to storage and applies
-//! committed entries. Members are identified by a replica id (`Seat`).
+//! committed entries. Members are identified by a [`ReplicaId`].
 //! To run a [`RaftCore`] alone, see `docs/internals/cores.md` in the repository.
 //!
 //! ```text
@@ -88,7 +88,7 @@ pub use self::{
     },
     log::Log,
     stored::{InvalidWrite, Stored},
-    voters::{Lineage, Membership, Seat, SeatId, Voters},
+    voters::{Lineage, Membership, ReplicaId, StorageId, Voters},
 };
 use self::{
     election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,
@@ -135,7 +135,7 @@ pub struct RaftCore {
     memberships: MembershipLog,
     commit: LogIndex,
     state: State,
-    leader: Option<Seat>,
+    leader: Option<ReplicaId>,
     /// When this member last heard from the leader.
     heard: Option<Instant>,
     /// When this member voted in an election that has no known winner yet.
@@ -161,13 +161,13 @@ pub struct RaftCore {
     /// The initial send allowance in bytes for each follower, until its channel reports free room.
     /// Unlimited if pacing is off.
     first_channel_room: usize,
-    peers: SortedMap<Seat, Peer>,
+    peers: SortedMap<ReplicaId, Peer>,
     /// The replica ids of all connected peers, in any cluster of the group.
-    known_replicas: SortedSet<Seat>,
+    known_replicas: SortedSet<ReplicaId>,
     placement: Placement,
     store: Store,
     reads: Reads,
-    reported: (Role, Term, Option<Seat>),
+    reported: (Role, Term, Option<ReplicaId>),
 }
 
 impl RaftCore {
@@ -221,7 +221,7 @@ impl RaftCore {
         };
         raft.reset_election_timer(now);
         let voters = raft.memberships.latest();
-        if !voters.is_joint() && voters.seats() == [raft.config.seat] {
+        if !voters.is_joint() && voters.replicas() == [raft.config.replica] {
             // A sole voter has no leader to wait for.
             raft.election_at = now;
         }
@@ -232,7 +232,7 @@ impl RaftCore {
     /// timeout, which is due immediately.
     #[must_use]
     pub fn found(config: Config, rng: Rng, now: Instant) -> Self {
-        let membership = sole(config.seat);
+        let membership = sole(config.replica);
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
         let durable = config.durable;
         let stored = Stored { base: base.clone(), ..Stored::default() };
@@ -249,8 +249,8 @@ impl RaftCore {
 
     /// Returns this member's replica id.
     #[must_use]
-    pub const fn seat(&self) -> Seat {
-        self.config.seat
+    pub const fn id(&self) -> ReplicaId {
+        self.config.replica
     }
 
     /// Returns the id of the cluster that this member belongs to.
@@ -283,7 +283,7 @@ impl RaftCore {
 
     /// Returns the replica id of the current leader, which may be this member.
     #[must_use]
-    pub const fn leader(&self) -> Option<Seat> {
+    pub const fn leader(&self) -> Option<ReplicaId> {
         self.leader
     }
 
@@ -335,7 +335,7 @@ impl RaftCore {
     /// Returns `true` if the last committed membership or a later one lists this member as a voter.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.memberships.lists(&self.config.seat)
+        self.memberships.lists(&self.config.replica)
     }
 
     /// Progress of every member, as the leader sees it; empty on other members.
@@ -346,7 +346,7 @@ impl RaftCore {
         };
         let (received, durable) = (self.log.last().index, self.durable());
         leader.into_iter().flat_map(Leader::lags).map(move |lag| {
-            if lag.seat == self.config.seat {
+            if lag.replica == self.config.replica {
                 Lag { linked: true, received, durable, ..lag }
             } else {
                 lag
@@ -363,8 +363,8 @@ impl RaftCore {
 
     /// Returns `true` if the last committed membership or a later one lists this replica as a
     /// voter.
-    pub(crate) fn is_voter(&self, seat: &Seat) -> bool {
-        self.memberships.lists(seat)
+    pub(crate) fn is_voter(&self, replica: &ReplicaId) -> bool {
+        self.memberships.lists(replica)
     }
 
     /// Returns what [`Input::Placement`] has set.
@@ -386,16 +386,16 @@ impl RaftCore {
 
     /// RAFT-09: returns `true` if this replica is proven dead, or its peer is connected with a
     /// different replica id.
-    fn is_superseded(&self, seat: &Seat) -> bool {
-        let of_peer = |id| Seat { peer: seat.peer, id };
-        let all = of_peer(SeatId([0; 16]))..=of_peer(SeatId([u8::MAX; 16]));
-        self.config.seat.peer == seat.peer && self.config.seat != *seat
-            || self.placement.dead.contains(seat)
-            || self.peers.range(all.clone()).any(|(linked, _)| linked != seat)
-            || self.known_replicas.range(all).any(|known_replicas| known_replicas != seat)
+    fn is_superseded(&self, replica: &ReplicaId) -> bool {
+        let of_peer = |id| ReplicaId { peer: replica.peer, id };
+        let all = of_peer(StorageId([0; 16]))..=of_peer(StorageId([u8::MAX; 16]));
+        self.config.replica.peer == replica.peer && self.config.replica != *replica
+            || self.placement.dead.contains(replica)
+            || self.peers.range(all.clone()).any(|(linked, _)| linked != replica)
+            || self.known_replicas.range(all).any(|known_replicas| known_replicas != replica)
     }
 
-    fn send(&self, to: Seat, message: Message, out: &mut Outbox<Action>) {
+    fn send(&self, to: ReplicaId, message: Message, out: &mut Outbox<Action>) {
         if self.peers.contains_key(&to) {
             out.push(Action::Send { to, message });
         }
@@ -458,22 +458,28 @@ impl RaftCore {
         }
     }
 
-    fn on_linked(&mut self, seat: Seat, can_vote: bool, now: Instant, out: &mut Outbox<Action>) {
-        let heartbeat = self.peers.get(&seat).map_or(Duration::ZERO, |peer| peer.heartbeat);
-        if self.peers.insert(seat, Peer { can_vote, heartbeat }).is_none() {
-            self.request_late_vote(seat, out);
+    fn on_linked(
+        &mut self,
+        replica: ReplicaId,
+        can_vote: bool,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) {
+        let heartbeat = self.peers.get(&replica).map_or(Duration::ZERO, |peer| peer.heartbeat);
+        if self.peers.insert(replica, Peer { can_vote, heartbeat }).is_none() {
+            self.request_late_vote(replica, out);
         }
         self.sync_members(now);
-        if self.leader == Some(seat) {
+        if self.leader == Some(replica) {
             self.request_read_index(out);
         }
     }
 
-    fn on_unlinked(&mut self, seat: Seat, now: Instant) {
-        self.peers.remove(&seat);
-        self.reads.forget(seat);
+    fn on_unlinked(&mut self, replica: ReplicaId, now: Instant) {
+        self.peers.remove(&replica);
+        self.reads.forget(replica);
         self.sync_members(now);
-        if self.leader == Some(seat) {
+        if self.leader == Some(replica) {
             // No leader is heard any more, so this member may vote for another (RAFT-03).
             self.leader = None;
             self.heard = None;
@@ -483,12 +489,18 @@ impl RaftCore {
         }
     }
 
-    fn on_met(&mut self, seats: Vec<Seat>, now: Instant) {
-        self.known_replicas = seats.into_iter().collect();
+    fn on_met(&mut self, replicas: Vec<ReplicaId>, now: Instant) {
+        self.known_replicas = replicas.into_iter().collect();
         self.sync_members(now);
     }
 
-    fn on_message(&mut self, from: Seat, message: Message, now: Instant, out: &mut Outbox<Action>) {
+    fn on_message(
+        &mut self,
+        from: ReplicaId,
+        message: Message,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) {
         if !self.peers.contains_key(&from) {
             return;
         }
@@ -539,9 +551,9 @@ impl Core for RaftCore {
         let commit = self.commit;
         match event {
             Input::Timeout => self.on_timeout(now, out),
-            Input::Linked { seat, can_vote } => self.on_linked(seat, can_vote, now, out),
-            Input::Unlinked(seat) => self.on_unlinked(seat, now),
-            Input::Met(seats) => self.on_met(seats, now),
+            Input::Linked { replica, can_vote } => self.on_linked(replica, can_vote, now, out),
+            Input::Unlinked(replica) => self.on_unlinked(replica, now),
+            Input::Met(replicas) => self.on_met(replicas, now),
             Input::Message { from, message } => self.on_message(from, message, now, out),
             Input::Receiving(from) => self.on_receiving(from, now),
             Input::Persisted(ticket) => self.on_persisted(ticket, now, out),
@@ -580,7 +592,7 @@ impl Core for RaftCore {
             Input::Rebase(snapshot) => self.on_rebase(snapshot),
             Input::Page(runs) => self.log.add_page(runs),
             // These make nothing ready to send or store, so the step needs no `settle`.
-            Input::Heartbeat(seat, interval) => return self.on_heartbeat(&seat, interval),
+            Input::Heartbeat(replica, interval) => return self.on_heartbeat(&replica, interval),
             Input::LogLimit(bytes) => return self.log_limit = bytes,
             Input::WriteBudget(bytes) => return self.store.budget = bytes,
             Input::Unload { tail, applied } => return self.on_unload(tail, applied),

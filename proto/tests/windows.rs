@@ -308,7 +308,7 @@ fn win_06_a_lost_link_causes_no_gap() {
 #[test]
 fn win_07_a_fast_worker_prefetches_more_on_a_long_path() {
     let mut net = Net::new(2, path(1_000, 80), BUDGET);
-    net.step(1, Event::Streams(Request::Share { consumer: ConsumerId(0), crew: "all".into() }));
+    net.step(1, Event::Streams(Request::Share { consumer: ConsumerId(0), group: "all".into() }));
     let window_items = limits::WORKER_JOBS;
     net.consume(256, ConsumerConfig { window_items, ..ConsumerConfig::new(stream(0)) });
     net.produce(256, |_| {});

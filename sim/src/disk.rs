@@ -378,8 +378,8 @@ impl Disk {
                     tickets.push(ticket);
                     self.write(write);
                 }
-                Some(Task::RememberBoot(seat, boot)) if self.poisoned.is_none() => {
-                    self.tail.push_back(Change::Seen(seat, boot));
+                Some(Task::RememberBoot(replica, boot)) if self.poisoned.is_none() => {
+                    self.tail.push_back(Change::Seen(replica, boot));
                 }
                 Some(Task::RememberBoot(..)) | None => {}
                 Some(task) => {

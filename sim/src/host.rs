@@ -13,14 +13,16 @@ use mosaik_proto::{
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
     internal::{invariants::Pace, sorted::SortedMap},
     node::{Event, NodeCore},
-    raft::SeatId,
+    raft::StorageId,
     streams::{Owner, State},
     time::Instant,
 };
 
 pub(crate) use self::apps::{ConsumerApp, ProducerApp};
 pub use self::apps::{ConsumerSpec, ProducerSpec};
-pub(crate) use self::group::{ClientOp, Command, Frozen, GroupApp, Job, Machine, Waiting, fault};
+pub(crate) use self::group::{
+    ClientOp, Command, GroupApp, Job, Machine, StoredSnapshot, Waiting, fault,
+};
 pub use self::group::{GroupSpec, Op};
 use crate::{
     clock::Clock,
@@ -113,7 +115,7 @@ pub(crate) struct Host {
     /// Earlier copies of stores, which a fault may restore.
     pub(crate) copies: SortedMap<GroupId, Option<Contents>>,
     /// The replica ids of stores that were restored from an earlier copy.
-    pub(crate) rolled_back: SortedMap<GroupId, SeatId>,
+    pub(crate) rolled_back: SortedMap<GroupId, StorageId>,
     /// The number of writes of its groups after which the process dies; if true, before the last
     /// reaches the disk.
     pub(crate) dies_at_write: Option<(u32, bool)>,

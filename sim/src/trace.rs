@@ -139,8 +139,8 @@ impl fmt::Display for EventLine<'_> {
                     write!(f, "Group Chunk {read} {:?} B", data.as_ref().map(Bytes::len))
                 }
                 Input::Loaded(loaded) => {
-                    let groups::Loaded { seat, boot, stored, .. } = &**loaded;
-                    write!(f, "Group Loaded {seat:?} boot {boot} {stored:?}")
+                    let groups::Loaded { storage_id, boot, stored, .. } = &**loaded;
+                    write!(f, "Group Loaded {storage_id:?} boot {boot} {stored:?}")
                 }
                 input => write!(f, "Group {input:?}"),
             },
@@ -177,17 +177,17 @@ impl fmt::Display for ActionLine<'_> {
                         data.len()
                     )
                 }
-                Output::Freeze { snapshot, head } => {
-                    write!(f, "Group Freeze {:?}, {} B", snapshot.last, head.len())
+                Output::TakeSnapshot { snapshot, head } => {
+                    write!(f, "Group TakeSnapshot {:?}, {} B", snapshot.last, head.len())
                 }
                 Output::FetchChunk(bytes) => write!(f, "Group FetchChunk {} B", bytes.len()),
                 Output::Status(status) => {
-                    let Status { role, term, leader, seat, lineage, .. } = &**status;
+                    let Status { role, term, leader, replica, lineage, .. } = &**status;
                     let Status { voters, learners, committed, blocked, .. } = &**status;
-                    let voters: Vec<_> = voters.iter().map(|member| member.seat).collect();
+                    let voters: Vec<_> = voters.iter().map(|member| member.replica).collect();
                     write!(
                         f,
-                        "Group Status {role:?} {term:?} {lineage:?} {seat:?} leader {leader:?} voters {voters:?} learners {} committed {committed} {blocked:?}",
+                        "Group Status {role:?} {term:?} {lineage:?} {replica:?} leader {leader:?} voters {voters:?} learners {} committed {committed} {blocked:?}",
                         learners.len()
                     )
                 }

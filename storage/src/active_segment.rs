@@ -102,8 +102,9 @@ impl Open {
     pub(super) fn roll(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         debug_assert!(!self.active.dirty, "a segment is sealed with records that are not durable");
         self.active.finish()?;
-        let Header { number, seat, .. } = self.active.header;
-        let header = Header { founding: false, number: number + 1, seat, chain: self.active.chain };
+        let Header { number, storage_id, .. } = self.active.header;
+        let header =
+            Header { founding: false, number: number + 1, storage_id, chain: self.active.chain };
         let next = create(disk, header, &self.state)?;
         self.sealed.push_back((number, self.active.highest));
         self.active = next;
@@ -232,7 +233,7 @@ pub(super) fn initialize(
     number: u64,
     state: &State,
 ) -> Result<Active, StoreError> {
-    create(disk, Header::first(number, state.seat), state)
+    create(disk, Header::first(number, state.storage_id), state)
 }
 
 /// STORE-10: creates a segment under a temporary name, and renames it once it is durable.

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use mosaik_proto::{groups::CommitPoint, limits, raft::SeatId};
+use mosaik_proto::{groups::CommitPoint, limits, raft::StorageId};
 
 use super::{disk::Disk, hint_file};
 
@@ -25,14 +25,14 @@ pub(super) struct CommitFile {
 
 impl CommitFile {
     /// Reads the latest commit point that has a valid checksum.
-    pub(super) fn read(disk: &dyn Disk, seat: SeatId) -> Option<CommitPoint> {
-        latest(disk, seat).map(|(_, point)| point)
+    pub(super) fn read(disk: &dyn Disk, storage_id: StorageId) -> Option<CommitPoint> {
+        latest(disk, storage_id).map(|(_, point)| point)
     }
 
     pub(super) fn write(
         &mut self,
         disk: &dyn Disk,
-        seat: SeatId,
+        storage_id: StorageId,
         point: CommitPoint,
     ) -> io::Result<()> {
         let file = match disk.open(NAME) {
@@ -42,10 +42,10 @@ impl CommitFile {
             }
             opened => opened?,
         };
-        let slot = *self
-            .slot
-            .get_or_insert_with(|| latest(disk, seat).map_or(0, |(slot, _)| SECOND_SLOT - slot));
-        hint_file::write(&*file, slot, seat, &(point.lineage, point.position))?;
+        let slot = *self.slot.get_or_insert_with(|| {
+            latest(disk, storage_id).map_or(0, |(slot, _)| SECOND_SLOT - slot)
+        });
+        hint_file::write(&*file, slot, storage_id, &(point.lineage, point.position))?;
         self.unsynced += 1;
         if self.unsynced < limits::UNSYNCED_COMMIT_POINTS { Ok(()) } else { self.sync(disk) }
     }
@@ -64,10 +64,10 @@ impl CommitFile {
     }
 }
 
-fn latest(disk: &dyn Disk, seat: SeatId) -> Option<(u64, CommitPoint)> {
+fn latest(disk: &dyn Disk, storage_id: StorageId) -> Option<(u64, CommitPoint)> {
     let file = disk.open(NAME).ok()?;
     let read = |slot| {
-        let (lineage, position) = hint_file::read(&*file, slot, seat)?;
+        let (lineage, position) = hint_file::read(&*file, slot, storage_id)?;
         Some((slot, CommitPoint { lineage, position }))
     };
     [0, SECOND_SLOT].into_iter().filter_map(read).max_by_key(|(_, point)| point.position.index)

@@ -10,7 +10,7 @@ use std::{
 };
 
 use mosaik_host::internal::fs::{self, File};
-use mosaik_proto::{groups::Index, limits, raft::SeatId};
+use mosaik_proto::{groups::Index, limits, raft::StorageId};
 use serde::{Deserialize, Serialize};
 
 use super::hint_file;
@@ -38,14 +38,14 @@ struct Record {
 pub type FileId = (Option<u64>, Option<Duration>);
 
 /// Checks the identity of a store whose log ends with command `last`, and records a new one.
-pub(super) fn detect(dir: &Path, seat: SeatId, last: Index, now: SystemTime) -> Option<Copied> {
+pub(super) fn detect(dir: &Path, id: StorageId, last: Index, now: SystemTime) -> Option<Copied> {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (first_start, earlier) = read(dir, seat).unwrap_or_default();
+    let (first_start, earlier) = read(dir, id).unwrap_or_default();
     let mut copied = earlier.filter(|(_, at)| now.saturating_sub(*at) < limits::COPY_AMBIGUITY);
     if first_start {
         copied = Some((copied.map_or(last, |(through, _)| through.min(last)), now));
     }
-    if let Err(error) = write(dir, seat, copied) {
+    if let Err(error) = write(dir, id, copied) {
         tracing::debug!(?dir, %error, "cannot write the file that detects a copied store");
     }
     copied.map(|(through, _)| Copied { through, first_start })
@@ -53,15 +53,15 @@ pub(super) fn detect(dir: &Path, seat: SeatId, last: Index, now: SystemTime) -> 
 
 /// Reads the identity file. Returns whether it is a copy, and what it records about an earlier
 /// copy.
-fn read(dir: &Path, seat: SeatId) -> Option<(bool, Option<(Index, Duration)>)> {
+fn read(dir: &Path, id: StorageId) -> Option<(bool, Option<(Index, Duration)>)> {
     let file = File::open(dir.join(IDENTITY)).ok()?;
-    let record: Record = hint_file::read(&file, 0, seat)?;
+    let record: Record = hint_file::read(&file, 0, id)?;
     Some((is_copy(record.file, file_id(&file).ok()?), record.copied))
 }
 
-fn write(dir: &Path, seat: SeatId, copied: Option<(Index, Duration)>) -> io::Result<()> {
+fn write(dir: &Path, id: StorageId, copied: Option<(Index, Duration)>) -> io::Result<()> {
     fs::replace(&dir.join(IDENTITY), &|file| {
-        hint_file::write(file, 0, seat, &Record { file: file_id(file)?, copied })?;
+        hint_file::write(file, 0, id, &Record { file: file_id(file)?, copied })?;
         if copied.is_some() { file.sync_data() } else { Ok(()) }
     })
 }
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn store_22_a_copy_is_remembered_until_it_expires() {
         let dir = TempDir::new();
-        let start = |last, time| detect(&dir, SeatId([1; 16]), Index(last), UNIX_EPOCH + time);
+        let start = |last, time| detect(&dir, StorageId([1; 16]), Index(last), UNIX_EPOCH + time);
         let copied = |first_start| Some(Copied { through: Index(2), first_start });
         assert_eq!(start(0, Duration::ZERO), None);
         let old = fs::read(dir.join(IDENTITY)).unwrap();

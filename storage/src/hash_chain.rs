@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mosaik_proto::raft::SeatId;
+use mosaik_proto::raft::StorageId;
 
 /// The size of a stored checksum in bytes.
 pub(super) const CHECK: usize = 16;
@@ -13,8 +13,8 @@ pub(super) struct Chain(pub(super) [u8; 32]);
 
 impl Chain {
     /// Returns the initial hash of a new store, before its first record.
-    pub(super) fn founding(seat: SeatId) -> Self {
-        Self(blake3::derive_key("mosaik store 1: chain", &seat.0))
+    pub(super) fn founding(storage_id: StorageId) -> Self {
+        Self(blake3::derive_key("mosaik store 1: chain", &storage_id.0))
     }
 
     /// Starts a chain for data that is verified on its own. `place` binds the checksum to the

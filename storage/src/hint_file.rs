@@ -3,7 +3,7 @@
 
 use std::io;
 
-use mosaik_proto::{raft::SeatId, wire};
+use mosaik_proto::{raft::StorageId, wire};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -18,29 +18,29 @@ const SIZE: usize = 128;
 pub(super) fn write(
     file: &dyn DiskFile,
     offset: u64,
-    seat: SeatId,
+    storage_id: StorageId,
     value: &impl Serialize,
 ) -> io::Result<()> {
     let mut bytes = wire::encode(value).to_vec();
     bytes.resize(SIZE - CHECK, 0);
-    bytes.extend(checksum(seat, &bytes));
+    bytes.extend(checksum(storage_id, &bytes));
     write_full(file, &bytes, offset)
 }
 
 pub(super) fn read<T: DeserializeOwned>(
     file: &dyn DiskFile,
     offset: u64,
-    seat: SeatId,
+    storage_id: StorageId,
 ) -> Option<T> {
     let mut bytes = [0; SIZE];
     read_full(file, &mut bytes, offset).ok()?;
     let (value, check) = bytes.split_at(SIZE - CHECK);
-    let value = (*check == checksum(seat, value)).then_some(value)?;
+    let value = (*check == checksum(storage_id, value)).then_some(value)?;
     wire::decode_first(value).ok().map(|(value, _)| value)
 }
 
 /// The checksum is keyed with the replica id, so that a wiped store's hints do not apply to its
 /// successor.
-fn checksum(seat: SeatId, bytes: &[u8]) -> [u8; CHECK] {
-    Chain::keyed("mosaik store 1: hint", &seat.0).next([bytes]).check()
+fn checksum(storage_id: StorageId, bytes: &[u8]) -> [u8; CHECK] {
+    Chain::keyed("mosaik store 1: hint", &storage_id.0).next([bytes]).check()
 }

@@ -106,7 +106,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     groups::CommitPoint,
     internal::invariants::Check,
-    raft::{Lineage, Position, Run, Seat, Snapshot, Write},
+    raft::{Lineage, Position, ReplicaId, Run, Snapshot, Write},
 };
 
 pub use self::{
@@ -165,7 +165,7 @@ pub trait LogStore: Send + 'static {
     ///
     /// # Errors
     /// Any error poisons the store.
-    fn remember_boot(&mut self, seat: Seat, boot: u64) -> Result<(), StoreError>;
+    fn remember_boot(&mut self, replica: ReplicaId, boot: u64) -> Result<(), StoreError>;
 
     /// Appends a write, which is durable after the next [`sync`](Self::sync). After a crash, a
     /// write is either complete or absent, and is present only if all earlier writes are.

@@ -2,19 +2,19 @@
 
 use mosaik_proto::{
     groups::Index,
-    raft::{Kind, Run, Seat, SeatId, Stored},
+    raft::{Kind, ReplicaId, Run, StorageId, Stored},
 };
 
 /// The contents of a store at the time it was opened.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The replica id, chosen at random when the store was created.
-    pub seat: SeatId,
+    pub storage_id: StorageId,
     /// The number of times the store has been started; 0 if never. Increment it before the first
     /// vote.
     pub boot: u64,
     /// The highest boot number seen from each other replica, most recently updated last.
-    pub boots: Vec<(Seat, u64)>,
+    pub boots: Vec<(ReplicaId, u64)>,
     /// The state that the Raft core starts with.
     pub stored: Stored,
     /// The size of the snapshot in bytes; `None` if the log does not start at a snapshot.

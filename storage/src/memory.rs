@@ -5,7 +5,7 @@ use std::mem::take;
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
     Digest, limits,
-    raft::{Position, Seat, SeatId, Snapshot, Write},
+    raft::{Position, ReplicaId, Snapshot, StorageId, Write},
 };
 
 use super::{
@@ -58,13 +58,13 @@ impl LogStore for InMemoryLogStore {
         if self.failed {
             return Err(StoreError::Poisoned);
         }
-        let contents = self
-            .contents
-            .get_or_insert_with(|| Contents::at(State::new(seat_of(*Digest::random().as_bytes()))));
+        let contents = self.contents.get_or_insert_with(|| {
+            Contents::at(State::new(storage_id_of(*Digest::random().as_bytes())))
+        });
         let stored = contents.stored().ok_or(StoreError::Poisoned)?;
-        let State { seat, boot, boots, .. } = contents.state.clone();
+        let State { storage_id, boot, boots, .. } = contents.state.clone();
         let snapshot = self.snapshot.as_ref().map(|kept| kept.bytes.len() as u64);
-        Ok(Loaded { seat, boot, boots, stored, snapshot, fresh: boot == 0, cut: 0 })
+        Ok(Loaded { storage_id, boot, boots, stored, snapshot, fresh: boot == 0, cut: 0 })
     }
 
     fn raise_boot(&mut self) -> Result<u64, StoreError> {
@@ -73,8 +73,8 @@ impl LogStore for InMemoryLogStore {
         Ok(boot)
     }
 
-    fn remember_boot(&mut self, seat: Seat, boot: u64) -> Result<(), StoreError> {
-        self.apply(Record::Seen(seat, boot))
+    fn remember_boot(&mut self, replica: ReplicaId, boot: u64) -> Result<(), StoreError> {
+        self.apply(Record::Seen(replica, boot))
     }
 
     fn write(&mut self, write: &Write) -> Result<(), StoreError> {
@@ -148,8 +148,8 @@ impl SnapshotReader for MemorySnapshot {
 }
 
 /// Derives the replica id of a new store from random bytes.
-pub(super) fn seat_of(entropy: [u8; 32]) -> SeatId {
+pub(super) fn storage_id_of(entropy: [u8; 32]) -> StorageId {
     let mut id = [0; 16];
     id.copy_from_slice(&entropy[..16]);
-    SeatId(id)
+    StorageId(id)
 }

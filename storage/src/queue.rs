@@ -14,7 +14,7 @@ use mosaik_host::internal::watch::{Watched, lock};
 use mosaik_proto::{
     groups::CommitPoint,
     limits,
-    raft::{Position, Seat, Snapshot, Ticket, Write},
+    raft::{Position, ReplicaId, Snapshot, Ticket, Write},
     time::Instant,
 };
 
@@ -26,7 +26,7 @@ pub enum Task {
     /// Make this write durable.
     Write(Ticket, Write),
     /// See [`LogStore::remember_boot`](super::LogStore::remember_boot); durable with the next write.
-    RememberBoot(Seat, u64),
+    RememberBoot(ReplicaId, u64),
     /// See [`LogStore::begin_snapshot`](super::LogStore::begin_snapshot).
     BeginSnapshot(Snapshot),
     /// See [`LogStore::snapshot_chunk`](super::LogStore::snapshot_chunk).

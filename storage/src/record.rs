@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mosaik_proto::{
-    raft::{HardState, Kind, LogIndex, Origin, Run, Seat, Snapshot, Term, Write},
+    raft::{HardState, Kind, LogIndex, Origin, ReplicaId, Run, Snapshot, Term, Write},
     wire,
 };
 
@@ -31,7 +31,7 @@ pub(super) enum Record {
     /// Sets this store's boot number, which counts its starts.
     Boot(u64),
     /// Records the highest boot number seen from another replica.
-    Seen(Seat, u64),
+    Seen(ReplicaId, u64),
 }
 
 /// The size of a record's frame: payload length (u32), kind (u8) and checksum.
@@ -64,7 +64,7 @@ impl Record {
             Self::Hard(hard) => state.hard = *hard,
             Self::Boot(boot) if *boot > state.boot => state.boot = *boot,
             Self::Boot(_) => return Err("the boot number must increase"),
-            Self::Seen(seat, boot) => state.remember(*seat, *boot),
+            Self::Seen(replica, boot) => state.remember(*replica, *boot),
             Self::Reset(base, file) => {
                 state.rebase(base, file.as_ref());
                 state.empty();
@@ -132,7 +132,7 @@ impl Record {
             }
             Self::Hard(hard) => wire::encode_into(hard, into),
             Self::Boot(boot) => wire::encode_into(boot, into),
-            Self::Seen(seat, boot) => wire::encode_into(&(seat, boot), into),
+            Self::Seen(replica, boot) => wire::encode_into(&(replica, boot), into),
         }
     }
 
@@ -150,8 +150,8 @@ impl Record {
             6 => Self::Hard(wire::decode(&payload).ok()?),
             7 => Self::Boot(wire::decode(&payload).ok()?),
             8 => {
-                let (seat, boot) = wire::decode(&payload).ok()?;
-                Self::Seen(seat, boot)
+                let (replica, boot) = wire::decode(&payload).ok()?;
+                Self::Seen(replica, boot)
             }
             _ => return None,
         };

@@ -13,7 +13,7 @@ use super::{
     full_io::{read_full, write_full},
     hash_chain::Chain,
     log_index::{Place, RecordIndex},
-    memory::seat_of,
+    memory::storage_id_of,
     quarantine,
     record::Record,
     removed_files::RemovedFiles,
@@ -42,7 +42,7 @@ pub(super) fn recover(
         if disk.was_begun() {
             return Err(StoreError::damaged(&segment::name(1), 0, Damage::Gone));
         }
-        let state = State::new(seat_of(disk.entropy()));
+        let state = State::new(storage_id_of(disk.entropy()));
         let active = initialize(disk, 1, &state)?;
         if let Some(reader) = reader {
             reader.on_recovered(RecordIndex::default(), LogIndex(0), Vec::new());
@@ -56,7 +56,7 @@ pub(super) fn recover(
     let stored = contents.stored().ok_or_else(missing)?;
     let state = contents.state;
     if let Some(file) = &state.file {
-        let (reader, root) = Reader::open(disk, state.seat, &state.base, file)?;
+        let (reader, root) = Reader::open(disk, state.storage_id, &state.base, file)?;
         reader.verify(root, file)?;
     }
     let left = unused_files(&names, first..=active.header.number, &state, staged).into_iter();
@@ -68,7 +68,7 @@ pub(super) fn recover(
     }
     let next_snapshot = next_snapshot(&names);
     let loaded = Loaded {
-        seat: state.seat,
+        storage_id: state.storage_id,
         boot: state.boot,
         boots: state.boots.clone(),
         stored,
@@ -165,9 +165,9 @@ pub(super) fn open_segments(disk: &dyn Disk, numbers: &[u64]) -> Result<Vec<Segm
         let name = segment::name(*number);
         let file = disk.open(&name).map_err(StoreError::io("opening a segment"))?;
         let segment = Segment::open(name, file)?;
-        let Header { founding, number: own, seat, chain } = segment.header;
-        let follows = newer.is_none_or(|newer| newer.seat == seat);
-        if own != *number || !follows || founding && chain != Chain::founding(seat) {
+        let Header { founding, number: own, storage_id, chain } = segment.header;
+        let follows = newer.is_none_or(|newer| newer.storage_id == storage_id);
+        if own != *number || !follows || founding && chain != Chain::founding(storage_id) {
             return Err(segment.damaged(Damage::Header));
         }
         segments.push(segment);
@@ -193,7 +193,7 @@ impl<F: Fold> Replay<F> {
             return Err(segment.damaged(Damage::Record));
         };
         let contents = match before {
-            None if state.seat == segment.header.seat => F::at(*state),
+            None if state.storage_id == segment.header.storage_id => F::at(*state),
             Some(Self { contents, chain, .. })
                 if chain == segment.header.chain && *contents.state() == *state =>
             {

@@ -88,7 +88,7 @@ impl Salvage {
         });
         let last = runs.last().map_or(base.last, Run::end).index;
         let newest = stretches.last().map(|stretch| &stretch.state);
-        let committed = newest.and_then(|state| CommitFile::read(disk, state.seat));
+        let committed = newest.and_then(|state| CommitFile::read(disk, state.storage_id));
         let known =
             newest.map(State::last).into_iter().chain(committed.map(|point| point.position));
         let lost_entries = known.map(|end| end.index.0.saturating_sub(last.0)).max().unwrap_or(0);

@@ -71,7 +71,7 @@ impl Scan {
         let snapshots: Vec<_> =
             snapshots.filter_map(|name| Some((name, disk.open(name).ok()?))).collect();
         // Read the commit point before the log, so that the log contains that entry.
-        let point = segments.first().and_then(|it| CommitFile::read(disk, it.header.seat));
+        let point = segments.first().and_then(|it| CommitFile::read(disk, it.header.storage_id));
         let mut replay: Option<Replay<Outline>> = None;
         for (newer, segment) in segments.iter_mut().enumerate().rev() {
             let mut next = Replay::begin(replay.take(), segment)?;
@@ -80,12 +80,12 @@ impl Scan {
             replay = Some(next);
         }
         let Some(Replay { contents: outline, .. }) = replay else { return Ok(None) };
-        let State { seat, base, file, hard, .. } = outline.state.clone();
+        let State { storage_id, base, file, hard, .. } = outline.state.clone();
         outline.check_complete()?;
         let snapshot = file.map(|file| {
             let (reader, _) = match snapshots.into_iter().find(|(name, _)| **name == file.name()) {
-                Some((_, opened)) => Reader::of(opened.into(), seat, &base, &file)?,
-                None => Reader::open(disk, seat, &base, &file)?,
+                Some((_, opened)) => Reader::of(opened.into(), storage_id, &base, &file)?,
+                None => Reader::open(disk, storage_id, &base, &file)?,
             };
             Ok(Box::new(reader) as Box<dyn SnapshotReader>)
         });
@@ -96,7 +96,7 @@ impl Scan {
     }
 
     /// Returns the boot numbers that the store has recorded.
-    pub fn boots(&self) -> &[(mosaik_proto::raft::Seat, u64)] {
+    pub fn boots(&self) -> &[(mosaik_proto::raft::ReplicaId, u64)] {
         &self.outline.state.boots
     }
 
@@ -117,10 +117,10 @@ impl Scan {
     /// Reads all entries.
     pub(super) fn load(mut self, disk: &dyn Disk) -> Result<ReadOnly, StoreError> {
         let runs = std::iter::from_fn(|| self.next_run().transpose()).collect::<Result<_, _>>()?;
-        let State { seat, boot, boots, hard, base, file, .. } = self.outline.state;
+        let State { storage_id, boot, boots, hard, base, file, .. } = self.outline.state;
         let (stored, snapshot) = (Stored { hard, base, runs }, file.map(|file| file.bytes));
-        let loaded = Loaded { seat, boot, boots, stored, snapshot, fresh: boot == 0, cut: 0 };
-        let commit = CommitFile::read(disk, seat);
+        let loaded = Loaded { storage_id, boot, boots, stored, snapshot, fresh: boot == 0, cut: 0 };
+        let commit = CommitFile::read(disk, storage_id);
         Ok(ReadOnly { loaded, snapshot: self.snapshot, commit, copied: None })
     }
 

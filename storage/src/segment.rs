@@ -10,7 +10,7 @@
 //! leaves the previous mark intact.
 
 use bytes::Bytes;
-use mosaik_proto::raft::SeatId;
+use mosaik_proto::raft::StorageId;
 
 use super::{
     disk::{Disk, DiskFile},
@@ -50,7 +50,7 @@ pub(super) struct Header {
     /// True for the first segment of a store. Segments with lower numbers are ignored.
     pub(super) founding: bool,
     pub(super) number: u64,
-    pub(super) seat: SeatId,
+    pub(super) storage_id: StorageId,
     /// The hash chain before the segment's first record.
     pub(super) chain: Chain,
 }
@@ -66,8 +66,8 @@ pub(super) struct SyncMark {
 
 impl Header {
     /// Creates the header of a segment that replaces all earlier ones.
-    pub(super) fn first(number: u64, seat: SeatId) -> Self {
-        Self { founding: true, number, seat, chain: Chain::founding(seat) }
+    pub(super) fn first(number: u64, storage_id: StorageId) -> Self {
+        Self { founding: true, number, storage_id, chain: Chain::founding(storage_id) }
     }
 
     /// Encodes the header and both sync marks of a new segment, which point to `mark.at`.
@@ -77,7 +77,7 @@ impl Header {
         pages.extend_from_slice(&VERSION.to_le_bytes());
         pages.extend_from_slice(&u32::from(self.founding).to_le_bytes());
         pages.extend_from_slice(&self.number.to_le_bytes());
-        pages.extend_from_slice(&self.seat.0);
+        pages.extend_from_slice(&self.storage_id.0);
         pages.extend_from_slice(&self.chain.0);
         let check = header_check(&pages);
         pages.extend_from_slice(&check);
@@ -184,13 +184,13 @@ impl Segment {
         let file = disk.open(&name(number)).ok()?;
         let length = file.length().ok()?;
         // A checkpoint begins with the replica id, from which a store's first chain derives.
-        let (mut seat, mut chain) = (SeatId([0; 16]), Chain([0; 32]));
-        read_full(&*file, &mut seat.0, RECORDS_AT + FRAME as u64).ok()?;
+        let (mut storage_id, mut chain) = (StorageId([0; 16]), Chain([0; 32]));
+        read_full(&*file, &mut storage_id.0, RECORDS_AT + FRAME as u64).ok()?;
         let stated = read_full(&*file, &mut chain.0, (HEADER - 32) as u64).ok().map(|_| chain);
         let mut segment = Self {
             name: name(number),
             file,
-            header: Header::first(number, seat),
+            header: Header::first(number, storage_id),
             marks: [None; 2],
             length,
             at: RECORDS_AT,
@@ -198,7 +198,7 @@ impl Segment {
             buffer: Vec::new(),
             buffer_at: RECORDS_AT,
         };
-        for chain in [stated, before, Some(Chain::founding(seat))].into_iter().flatten() {
+        for chain in [stated, before, Some(Chain::founding(storage_id))].into_iter().flatten() {
             segment.header.chain = chain;
             segment.rewind();
             if let Ok(Some((Record::Checkpoint(state), _))) = segment.next() {
@@ -301,10 +301,10 @@ fn read_header(name: &str, pages: &[u8]) -> Result<Header, StoreError> {
     if rest[CHECK..PAGE - HEADER].iter().any(|byte| *byte != 0) {
         return Err(damaged(Damage::Padding));
     }
-    let (mut seat, mut chain) = (SeatId([0; 16]), Chain([0; 32]));
-    seat.0.copy_from_slice(&fields[16..32]);
+    let (mut storage_id, mut chain) = (StorageId([0; 16]), Chain([0; 32]));
+    storage_id.0.copy_from_slice(&fields[16..32]);
     chain.0.copy_from_slice(&fields[32..64]);
-    Ok(Header { founding, number: word(8), seat, chain })
+    Ok(Header { founding, number: word(8), storage_id, chain })
 }
 
 /// Returns true for the names of segments, snapshots and their temporary files.

@@ -10,7 +10,7 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use mosaik_proto::{
     limits,
-    raft::{SeatId, Snapshot},
+    raft::{Snapshot, StorageId},
     wire,
 };
 use serde::{Deserialize, Serialize};
@@ -46,9 +46,9 @@ pub(super) fn name(number: u64) -> String {
     format!("{number:016x}.snap")
 }
 
-fn key(seat: SeatId, number: u64) -> Chain {
+fn key(storage_id: StorageId, number: u64) -> Chain {
     let mut place = [0; 24];
-    place[..16].copy_from_slice(&seat.0);
+    place[..16].copy_from_slice(&storage_id.0);
     place[16..].copy_from_slice(&number.to_le_bytes());
     Chain::keyed("mosaik store 1: snapshot", &place)
 }
@@ -85,20 +85,20 @@ const SYNCING: &str = "syncing a snapshot";
 impl Writer {
     pub(super) fn begin(
         disk: &dyn Disk,
-        seat: SeatId,
+        storage_id: StorageId,
         number: u64,
         snapshot: &Snapshot,
         origin: Origin,
     ) -> Result<Self, StoreError> {
         let file = disk.create(&Self::temporary(number)).map_err(StoreError::io(WRITING))?;
-        let key = key(seat, number);
+        let key = key(storage_id, number);
         let snapshot = snapshot.clone();
         let meta = wire::encode(&snapshot);
         let mut header = Vec::with_capacity(HEADER);
         header.extend_from_slice(&MAGIC);
         header.extend_from_slice(&VERSION.to_le_bytes());
         header.extend_from_slice(&number.to_le_bytes());
-        header.extend_from_slice(&seat.0);
+        header.extend_from_slice(&storage_id.0);
         header.extend_from_slice(&(meta.len() as u32).to_le_bytes());
         let mut writer = Self {
             snapshot,
@@ -230,12 +230,12 @@ impl Reader {
     /// Opens the snapshot of a store, and checks its header.
     pub(super) fn open(
         disk: &dyn Disk,
-        seat: SeatId,
+        storage_id: StorageId,
         expected: &Snapshot,
         at: &SnapshotFile,
     ) -> Result<(Self, Chain), StoreError> {
         match disk.open(&at.name()) {
-            Ok(file) => Self::of(file.into(), seat, expected, at),
+            Ok(file) => Self::of(file.into(), storage_id, expected, at),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 Err(StoreError::damaged(&at.name(), 0, Damage::Snapshot))
             }
@@ -246,13 +246,13 @@ impl Reader {
     /// As [`open`](Self::open), for a file that is already open.
     pub(super) fn of(
         file: Arc<dyn DiskFile>,
-        seat: SeatId,
+        storage_id: StorageId,
         expected: &Snapshot,
         at: &SnapshotFile,
     ) -> Result<(Self, Chain), StoreError> {
         let name = at.name();
         let damaged = |place: u64| StoreError::damaged(&name, place, Damage::Snapshot);
-        let key = key(seat, at.number);
+        let key = key(storage_id, at.number);
         let mut header = [0; HEADER + CHECK];
         let read = read_full(&*file, &mut header, 0).map_err(StoreError::io(READING))?;
         let (head, check) = header.split_at(HEADER);
@@ -286,7 +286,7 @@ impl Reader {
         let mut header = [0; HEADER];
         read_full(&*file, &mut header, 0).ok()?;
         let (rest, meta_bytes) = header.split_last_chunk()?;
-        let seat = SeatId(*rest.last_chunk()?);
+        let storage_id = StorageId(*rest.last_chunk()?);
         let meta_bytes = u32::from_le_bytes(*meta_bytes) as usize;
         let meta_at = (HEADER + CHECK) as u64;
         let stored = file.length().ok()?.checked_sub(meta_at + meta_bytes as u64 + CHECK as u64)?;
@@ -296,7 +296,7 @@ impl Reader {
         let chunks = stored.div_ceil((limits::SNAPSHOT_CHUNK + CHECK) as u64);
         let bytes = stored.checked_sub(chunks * CHECK as u64).filter(|bytes| *bytes > 0)?;
         let found = SnapshotFile { number, bytes, root: [0; 32] };
-        let (reader, _) = Self::of(file.into(), seat, &snapshot, &found).ok()?;
+        let (reader, _) = Self::of(file.into(), storage_id, &snapshot, &found).ok()?;
         (0..chunks).all(|chunk| reader.read(chunk).is_ok()).then_some(reader)
     }
 

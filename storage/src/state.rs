@@ -4,7 +4,7 @@ use mosaik_proto::{
     groups::LOST_STORE,
     internal::invariants::{Check, Invariants},
     limits,
-    raft::{HardState, LogIndex, Position, Seat, SeatId, Snapshot, Term},
+    raft::{HardState, LogIndex, Position, ReplicaId, Snapshot, StorageId, Term},
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,9 +13,9 @@ use super::snapshot_file::SnapshotFile;
 /// The metadata of a store. Each segment begins with a checkpoint of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
-    pub(super) seat: SeatId,
+    pub(super) storage_id: StorageId,
     pub(super) boot: u64,
-    pub(super) boots: Vec<(Seat, u64)>,
+    pub(super) boots: Vec<(ReplicaId, u64)>,
     pub(super) hard: HardState,
     pub(super) base: Snapshot,
     /// The file of the snapshot at the base of the log; `None` if the base is index 0.
@@ -29,9 +29,9 @@ pub(super) struct State {
 pub(super) type Misfit = &'static str;
 
 impl State {
-    pub(super) fn new(seat: SeatId) -> Self {
+    pub(super) fn new(storage_id: StorageId) -> Self {
         Self {
-            seat,
+            storage_id,
             boot: 0,
             boots: Vec::new(),
             hard: HardState::default(),
@@ -44,14 +44,14 @@ impl State {
 
     /// Creates the state of a new store. `lost` is true if it replaces a corrupt or rolled-back
     /// one.
-    pub(super) fn begun(seat: SeatId, lost: bool) -> Self {
+    pub(super) fn begun(storage_id: StorageId, lost: bool) -> Self {
         let boots = if lost { vec![(LOST_STORE, 1)] } else { Vec::new() };
-        Self { boots, ..Self::new(seat) }
+        Self { boots, ..Self::new(storage_id) }
     }
 
     /// Returns true if the store replaced a corrupt or rolled-back one.
     pub(super) fn is_replacement(&self) -> bool {
-        self.boots.iter().any(|(seat, _)| *seat == LOST_STORE)
+        self.boots.iter().any(|(id, _)| *id == LOST_STORE)
     }
 
     /// The last entry of the log.
@@ -138,13 +138,13 @@ impl State {
         Some(self.terms[at].1)
     }
 
-    pub(super) fn remember(&mut self, seat: Seat, boot: u64) {
-        let at = self.boots.iter().position(|(known, _)| *known == seat);
+    pub(super) fn remember(&mut self, replica: ReplicaId, boot: u64) {
+        let at = self.boots.iter().position(|(known, _)| *known == replica);
         let before = at.map(|at| self.boots.remove(at).1);
         if self.boots.len() == limits::REMEMBERED_BOOTS {
             self.boots.remove(0);
         }
-        self.boots.push((seat, before.map_or(boot, |before| before.max(boot))));
+        self.boots.push((replica, before.map_or(boot, |before| before.max(boot))));
     }
 }
 

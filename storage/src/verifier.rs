@@ -149,7 +149,7 @@ impl Verifier {
         outline.check_complete()?;
         let state = outline.state();
         let Some(file) = &state.file else { return Ok(None) };
-        let (reader, _) = Reader::open(disk, state.seat, &state.base, file)?;
+        let (reader, _) = Reader::open(disk, state.storage_id, &state.base, file)?;
         let first = self.chunk;
         let mut bytes = 0;
         while bytes < STEP_BYTES

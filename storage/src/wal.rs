@@ -20,7 +20,7 @@ use mosaik_proto::{
         invariants::{Check, Invariants},
     },
     limits,
-    raft::{Lineage, Position, Run, Seat, Snapshot, Write},
+    raft::{Lineage, Position, ReplicaId, Run, Snapshot, Write},
 };
 
 pub use self::resume::Reopened;
@@ -34,7 +34,7 @@ use super::{
     disk::{Disk, DiskFile, remove},
     kept_files::KeptFiles,
     loaded::last_command,
-    memory::seat_of,
+    memory::storage_id_of,
     pinned_file::PinnedFile,
     quarantine,
     record::Record,
@@ -161,7 +161,7 @@ impl Wal {
 
     fn detect_copy(&self, loaded: &Loaded) -> Option<Copied> {
         let dir = self.path.as_ref().filter(|_| self.owned)?;
-        copy_detection::detect(dir, loaded.seat, last_command(loaded), fs::now())
+        copy_detection::detect(dir, loaded.storage_id, last_command(loaded), fs::now())
     }
 
     /// STORE-35: pins the active segment, which has just been opened or created.
@@ -290,7 +290,7 @@ impl Wal {
         // If the log is missing, a number must not repeat that of a store which was set aside.
         let numbers = numbers.chain(quarantine::numbers(&names));
         let number = numbers.max().map_or(1, |highest| highest.saturating_add(1));
-        initialize(&*self.disk, number, &State::begun(seat_of(self.disk.entropy()), lost))?;
+        initialize(&*self.disk, number, &State::begun(storage_id_of(self.disk.entropy()), lost))?;
         let kept = segment::name(number);
         let old = names.iter().filter(|name| is_ours(name) && **name != kept);
         if lost {
@@ -380,8 +380,8 @@ impl LogStore for Wal {
         Ok(boot)
     }
 
-    fn remember_boot(&mut self, seat: Seat, boot: u64) -> Result<(), StoreError> {
-        self.put([Record::Seen(seat, boot)].into_iter())
+    fn remember_boot(&mut self, replica: ReplicaId, boot: u64) -> Result<(), StoreError> {
+        self.put([Record::Seen(replica, boot)].into_iter())
     }
 
     fn write(&mut self, write: &Write) -> Result<(), StoreError> {
@@ -430,7 +430,7 @@ impl LogStore for Wal {
         let open = self.open.as_mut().ok_or(StoreError::Poisoned)?;
         let number = open.next_snapshot;
         open.next_snapshot += 1;
-        let begun = Writer::begin(&*self.disk, open.state.seat, number, snapshot, origin);
+        let begun = Writer::begin(&*self.disk, open.state.storage_id, number, snapshot, origin);
         open.writing = Some(begun.inspect_err(|_| Writer::discard(&*self.disk, number))?);
         Ok(())
     }
@@ -469,9 +469,9 @@ impl LogStore for Wal {
 
     fn open_staged_snapshot(&mut self) -> Result<Option<Box<dyn SnapshotReader>>, StoreError> {
         self.check_pinned()?;
-        let seat = self.open.as_ref().ok_or(StoreError::Poisoned)?.state.seat;
+        let storage_id = self.open.as_ref().ok_or(StoreError::Poisoned)?.state.storage_id;
         let Some(Staged { snapshot, file }) = &self.staged else { return Ok(None) };
-        let (reader, _) = Reader::open(&*self.disk, seat, snapshot, file)?;
+        let (reader, _) = Reader::open(&*self.disk, storage_id, snapshot, file)?;
         Ok(Some(Box::new(reader)))
     }
 
@@ -493,22 +493,23 @@ impl LogStore for Wal {
 
     fn open_snapshot(&mut self) -> Result<Option<Box<dyn SnapshotReader>>, StoreError> {
         self.check_pinned()?;
-        let State { seat, base, file, .. } = &self.open.as_ref().ok_or(StoreError::Poisoned)?.state;
+        let State { storage_id, base, file, .. } =
+            &self.open.as_ref().ok_or(StoreError::Poisoned)?.state;
         let Some(file) = file else { return Ok(None) };
-        let (reader, _) = Reader::open(&*self.disk, *seat, base, file)?;
+        let (reader, _) = Reader::open(&*self.disk, *storage_id, base, file)?;
         Ok(Some(Box::new(reader)))
     }
 
     fn save_commit(&mut self, point: CommitPoint) {
         let in_place = self.is_in_place();
         let Some(open) = self.open.as_ref().filter(|_| in_place) else { return };
-        if let Err(error) = self.commit.write(&*self.disk, open.state.seat, point) {
+        if let Err(error) = self.commit.write(&*self.disk, open.state.storage_id, point) {
             tracing::debug!(%error, "cannot store the commit index");
         }
     }
 
     fn saved_commit(&self) -> Option<CommitPoint> {
-        CommitFile::read(&*self.disk, self.open.as_ref()?.state.seat)
+        CommitFile::read(&*self.disk, self.open.as_ref()?.state.storage_id)
     }
 
     fn copied(&self) -> Option<Copied> {

@@ -24,7 +24,7 @@ use mosaik_host::internal::watch::lock;
 use mosaik_proto::{
     internal::{admission::Account, invariants::Pace},
     limits,
-    raft::{LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
+    raft::{LogIndex, Position, ReplicaId, StorageId, Stored, Ticket, Write},
     time::{Backoff, Instant},
 };
 
@@ -42,7 +42,7 @@ const SPACE_POLL: Duration = Duration::from_secs(1);
 /// An operation that is not durable yet, and must be repeated if the store is reopened.
 enum Unsynced {
     Write(Ticket, Write),
-    Seen(Seat, u64),
+    Seen(ReplicaId, u64),
     Compact(Position),
     OpenSnapshot,
 }
@@ -105,7 +105,7 @@ pub(super) struct Worker {
     unsynced: Vec<Unsynced>,
     staging: Staging,
     /// The replica id, once the store has been reported as open.
-    seat: Option<SeatId>,
+    storage_id: Option<StorageId>,
     /// Set if the store must be wiped before it is opened; the flag is true if its files must be
     /// kept.
     wipe: Option<bool>,
@@ -139,7 +139,7 @@ impl Worker {
             before: PendingWork::Opening,
             unsynced: Vec::new(),
             staging: Staging::None,
-            seat: None,
+            storage_id: None,
             wipe: None,
             failure: None,
             reported: None,
@@ -185,7 +185,8 @@ impl Worker {
             self.check_invariants();
             if !goes_on {
                 // Make one last attempt at writes that have failed so far.
-                if self.failure.is_some() && self.seat.is_some() && !self.unsynced.is_empty() {
+                if self.failure.is_some() && self.storage_id.is_some() && !self.unsynced.is_empty()
+                {
                     self.open();
                 }
                 return Next::Over;
@@ -286,7 +287,7 @@ impl Worker {
         match self.try_open() {
             Ok(()) => (self.failure, self.reported) = (None, None),
             Err(error) => {
-                if matches!(error, StoreError::Full { .. }) && self.seat.is_none() {
+                if matches!(error, StoreError::Full { .. }) && self.storage_id.is_none() {
                     self.open_read_only();
                 }
                 self.fail(error);
@@ -306,7 +307,7 @@ impl Worker {
         let (boot, last) = (loaded.boot, last_index(&loaded.stored));
         self.unwritable = Some(Unwritable { boot, last, snapshot, opened: false });
         *lock(&self.queue.hints) = Hints { commit, copied, boot_pending: true };
-        (self.seat, self.reported) = (Some(loaded.seat), None);
+        (self.storage_id, self.reported) = (Some(loaded.storage_id), None);
         (self.report)(Report::Loaded(Ok(Box::new(loaded))));
     }
 
@@ -328,8 +329,8 @@ impl Worker {
             self.call(|store| if aside { store.set_aside() } else { store.wipe() })?;
             self.wipe = None;
         }
-        if let Some(seat) = self.seat {
-            let log = self.reopen(seat)?;
+        if let Some(storage_id) = self.storage_id {
+            let log = self.reopen(storage_id)?;
             self.record_boot(&log)?;
             return self.write_again(&log);
         }
@@ -343,16 +344,16 @@ impl Worker {
             Ok(Hints { commit, copied, boot_pending: false })
         })?;
         *lock(&self.queue.hints) = hints;
-        self.seat = Some(loaded.seat);
+        self.storage_id = Some(loaded.storage_id);
         let early = (!self.unsynced.is_empty()).then(|| extent(&loaded));
         (self.report)(Report::Loaded(Ok(loaded)));
         early.map_or(Ok(()), |log| self.write_again(&log))
     }
 
     /// Opens a store again whose contents have been reported, and are therefore in memory.
-    fn reopen(&mut self, seat: SeatId) -> Result<Reopened, StoreError> {
+    fn reopen(&mut self, storage_id: StorageId) -> Result<Reopened, StoreError> {
         match self.call(LogStore::load) {
-            Ok(loaded) if loaded.seat == seat => Ok(extent(&loaded)),
+            Ok(loaded) if loaded.storage_id == storage_id => Ok(extent(&loaded)),
             // The replica id has changed, so the directory was deleted or replaced.
             Ok(_) => Err(StoreError::damaged("the directory", 0, Damage::Entries)),
             Err(damage @ StoreError::Damaged { .. }) => {
@@ -390,8 +391,8 @@ impl Worker {
                     let write = for_replay(write, from == Some(at), base, &mut last);
                     self.call(|store| store.write(&write))?;
                 }
-                Unsynced::Seen(seat, boot) => {
-                    self.call(|store| store.remember_boot(*seat, *boot))?
+                Unsynced::Seen(replica, boot) => {
+                    self.call(|store| store.remember_boot(*replica, *boot))?
                 }
                 Unsynced::Compact(position) if position.index <= base => {
                     (self.report)(Report::Compacted(Ok(*position)));
@@ -416,7 +417,7 @@ impl Worker {
     /// Reports a failure and schedules reopening with backoff, unless the store is corrupt.
     fn fail(&mut self, error: StoreError) {
         let damaged = matches!(error, StoreError::Damaged { .. });
-        let waits = matches!(error, StoreError::Locked) && self.seat.is_none();
+        let waits = matches!(error, StoreError::Locked) && self.storage_id.is_none();
         let quiet = waits && self.background.now() < self.quiet_until;
         let pause = match self.failure.take() {
             _ if quiet => limits::STORE_LOCK_RETRY,
@@ -436,7 +437,7 @@ impl Worker {
         let message = error.to_string();
         if !quiet && self.reported.as_ref() != Some(&message) {
             self.reported = Some(message);
-            (self.report)(if self.seat.is_none() || damaged {
+            (self.report)(if self.storage_id.is_none() || damaged {
                 Report::Loaded(Err(error.clone()))
             } else {
                 Report::Failed(error.clone())
@@ -497,12 +498,12 @@ impl Worker {
                 self.unsynced.push(Unsynced::Write(ticket, write));
                 self.record_result(written);
             }
-            Task::RememberBoot(seat, boot) => {
+            Task::RememberBoot(replica, boot) => {
                 let written = match self.failure {
-                    None => self.call(|store| store.remember_boot(seat, boot)),
+                    None => self.call(|store| store.remember_boot(replica, boot)),
                     Some(_) => Ok(()),
                 };
-                self.unsynced.push(Unsynced::Seen(seat, boot));
+                self.unsynced.push(Unsynced::Seen(replica, boot));
                 self.record_result(written);
             }
             Task::BeginSnapshot(snapshot) => {
@@ -545,7 +546,7 @@ impl Worker {
     /// Forgets the old log, and opens the store as if for the first time.
     fn start_over(&mut self) {
         self.unsynced.clear();
-        (self.seat, self.failure, self.reported) = (None, None, None);
+        (self.storage_id, self.failure, self.reported) = (None, None, None);
         (self.staging, self.unwritable) = (Staging::None, None);
         self.open();
     }

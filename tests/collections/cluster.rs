@@ -140,7 +140,7 @@ impl Drop for Runtime {
 /// Waits until exactly these hosts are the committed voters.
 pub(crate) async fn voters_are(hosts: &[&Host]) {
     let listed = |status: &Status| {
-        let votes = |id| status.voters.iter().any(|it| it.linked && it.seat.peer == id);
+        let votes = |id| status.voters.iter().any(|it| it.linked && it.replica.peer == id);
         status.voters.len() == hosts.len() && hosts.iter().all(|host| votes(host.id()))
     };
     for host in hosts {

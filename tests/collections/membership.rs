@@ -138,7 +138,7 @@ async fn all_hosts_are_replaced_one_by_one() {
 
 /// The change that promotes `new` also removes the missing voter, without `dead_voter_timeout`.
 async fn takes_the_place_of_the_missing_voter(new: &Host) {
-    new.until(|status| status.voters.iter().any(|voter| voter.seat.peer == new.id())).await;
+    new.until(|status| status.voters.iter().any(|voter| voter.replica.peer == new.id())).await;
     for _ in 0..2 {
         new.put(0).await;
     }

@@ -379,7 +379,7 @@ fn every_member_gives_its_space_back() {
 fn a_member_that_cannot_record_its_start_stays_apart() {
     let mut nodes = modelled(3);
     let [(other, _first, _), _third, (mut map, node, volume)] = three(&mut nodes);
-    let seat = map.admin().status().seat;
+    let replica = map.admin().status().replica;
     for _ in 0..2 {
         drop(map);
         pass(&mut nodes, 8);
@@ -393,7 +393,7 @@ fn a_member_that_cannot_record_its_start_stays_apart() {
     nodes.wait(other.insert(1, value(1))).expect("the others have a quorum");
     volume.set_free(MB);
     nodes.wait(map.when().online());
-    assert_eq!((map.len(), map.admin().status().seat), (2, seat));
+    assert_eq!((map.len(), map.admin().status().replica), (2, replica));
 }
 
 /// Fills a follower's disk, writes more than it will have room for, and frees space. The follower is

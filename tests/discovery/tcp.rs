@@ -100,7 +100,7 @@ async fn tcp_06_strangers_are_limited_in_number_and_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tcp_38_a_part_of_a_token_holds_the_seat_of_a_stranger_until_it_expires() {
+async fn tcp_38_a_part_of_a_token_holds_the_slot_of_a_stranger_until_it_expires() {
     let limits = LinkLimits { handshakes_per_ip: 1, ..LinkLimits::default() };
     let builder = Network::builder(NetworkId::random()).with_discovery(no_auto_bootstrap());
     let seed = builder.with_link_limits(limits).with_tcp_address(ANY_PORT).build().await;

@@ -31,9 +31,9 @@ fn three_members_form_and_agree_on_a_leader() {
 }
 
 fn group_node(group: &Group<Counter>, nodes: &[driver::Network]) -> PeerId {
-    let seat = group.status().seat.expect("the member has a replica id");
-    assert!(nodes.iter().any(|node| node.local().id() == seat.peer));
-    seat.peer
+    let replica = group.status().replica.expect("the member has a replica id");
+    assert!(nodes.iter().any(|node| node.local().id() == replica.peer));
+    replica.peer
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -59,7 +59,7 @@ async fn a_member_whose_directory_was_deleted_catches_up() {
     // Wait until one crash is harmless: before that, the change of voters may still be under way.
     join_all(groups.iter().map(|group| status_where(group, |status| status.tolerates == 1))).await;
     let (gone, group) = (nodes.remove(2), groups.remove(2));
-    let before = group.status().seat.expect("the member has a replica id");
+    let before = group.status().replica.expect("the member has a replica id");
     soon(gone.shutdown()).await;
     drop((gone, group));
     std::fs::remove_dir_all(dirs.path().join("2")).expect("deleted");
@@ -69,12 +69,12 @@ async fn a_member_whose_directory_was_deleted_catches_up() {
     discover_all(&nodes).await;
     let group = when_online!(join_durable(&nodes[2], key, &dirs.path().join("2")));
     assert_eq!(strong_read(&group).await, 11);
-    let seat = group.status().seat.expect("the member has a replica id");
-    assert_eq!(seat.peer, before.peer);
-    assert_ne!(seat.id, before.id, "an empty store gets a new replica id");
+    let replica = group.status().replica.expect("the member has a replica id");
+    assert_eq!(replica.peer, before.peer);
+    assert_ne!(replica.id, before.id, "an empty store gets a new replica id");
     // The member becomes a voter again, by a committed change.
     soon(groups[0].execute(1)).await.expect("the command commits");
-    status_where(&group, move |status| status.voters.iter().any(|it| it.seat == seat)).await;
+    status_where(&group, move |status| status.voters.iter().any(|it| it.replica == replica)).await;
 }
 
 /// STORE-20: a member whose log was deleted knows that it belonged to a cluster, and does not

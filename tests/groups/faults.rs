@@ -255,7 +255,7 @@ async fn a_disk_that_was_full_for_a_moment<const N: usize>() {
     for group in &groups {
         soon(group.execute_many([1; 5])).await.expect("the command commits");
     }
-    let seat = groups[0].status().seat;
+    let replica = groups[0].status().replica;
     full.fill_up();
     let waits = groups[0].execute(1);
     store_fault(&groups[0]).await;
@@ -267,7 +267,7 @@ async fn a_disk_that_was_full_for_a_moment<const N: usize>() {
         let value: i64 = *strong_read(group).await;
         assert_eq!(value, 5 * N as i64 + 2 + i as i64);
     }
-    assert_eq!(groups[0].status().seat, seat, "nothing was wiped");
+    assert_eq!(groups[0].status().replica, replica, "nothing was wiped");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -100,7 +100,7 @@ async fn observers_replicate_and_read_but_neither_vote_nor_write() {
     let me = nodes[2].local().id();
     let leader = leader_of(&groups).await;
     let status = groups[leader].status();
-    assert!(status.voters.iter().all(|member| member.seat.peer != me));
+    assert!(status.voters.iter().all(|member| member.replica.peer != me));
     assert!(!observer.status().can_vote);
     // A writer's handle upgrades the member.
     let writer = join(&nodes[2], key);

@@ -67,8 +67,8 @@ impl ThreeMembers {
         join_all(self.groups.iter().map(|group| status_where(group, safe))).await;
     }
 
-    fn seat_id(&self, at: usize) -> groups::SeatId {
-        self.groups[at].status().seat.expect("the member has a replica id").id
+    fn storage_id(&self, at: usize) -> groups::StorageId {
+        self.groups[at].status().replica.expect("the member has a replica id").id
     }
 }
 
@@ -140,7 +140,7 @@ async fn a_flipped_byte_in_any_file_is_detected_and_the_member_catches_up() {
     let (at, mut sum) = (2, 10);
     // The position of the flipped byte, in eighths of the file.
     for place in [0, 1, 3, 4, 6, 8] {
-        let before = trio.seat_id(at);
+        let before = trio.storage_id(at);
         trio.stop().await;
         let mut all = files_below(&trio.dir(at));
         all.retain(|file| fs::metadata(file).expect("its size").len() > 0);
@@ -157,7 +157,7 @@ async fn a_flipped_byte_in_any_file_is_detected_and_the_member_catches_up() {
         assert_eq!(value(&trio.groups[at]).await, sum, "{place}");
         soon(trio.groups[at].execute(1)).await.expect("the command commits");
         sum += 1;
-        assert_ne!(trio.seat_id(at), before, "the corrupt store is not reused: {place}");
+        assert_ne!(trio.storage_id(at), before, "the corrupt store is not reused: {place}");
         let lost = soon(notices.recv()).await;
         assert!(matches!(lost, Ok(Notice::StoreLost(_))), "{place}: {lost:?}");
         trio.wait_until_redundant().await;

@@ -189,7 +189,7 @@ async fn three_hundred_of_one_address_get_in_at_once() {
 async fn subscribe_and_drop(count: usize) {
     let victim = Victim::new().await;
     let network = *victim.node.network_id();
-    let stream = StreamId::from("two seats");
+    let stream = StreamId::from("two slots");
     let builder = victim.node.streams().producer::<Data2>().with_stream_id(stream);
     let producer = builder.with_max_consumers(2).build().expect("the only one");
     let consumer = victim.honest.streams().consumer::<Data2>().with_stream_id(stream).build();
@@ -215,7 +215,7 @@ async fn subscribe_and_drop(count: usize) {
     eventually(|| producer.consumers().count() == 1).await;
     // Exactly one consumer slot is free.
     let mut first = raw.stream(&subscription).await;
-    assert_eq!(first.next().await.expect("a seat").kind, 3);
+    assert_eq!(first.next().await.expect("a slot").kind, 3);
     let mut second = raw.stream(&subscription).await;
     assert_eq!(second.ended().await, CloseCode::STREAM_NO_CAPACITY);
     drop((first, consumer));

@@ -211,7 +211,7 @@ fn handle_request(
         }
         Ask::Status(id) => {
             let status = group.status();
-            let is_mine = |voter: &Member| Some(voter.seat) == status.seat;
+            let is_mine = |voter: &Member| Some(voter.replica) == status.replica;
             let votes = if status.voters.iter().any(is_mine) { VOTES } else { "copies" };
             say(&Answer::Status(id, format!("{votes}: {status:?}")));
         }

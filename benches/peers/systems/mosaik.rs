@@ -98,7 +98,7 @@ pub(crate) fn follow(nodes: &[Network], maps: &[Map<String, Bytes>]) {
             loop {
                 let status = admin.status();
                 let remote =
-                    status.voters.iter().map(|it| it.seat.peer).find(|it| !local.contains(it));
+                    status.voters.iter().map(|it| it.replica.peer).find(|it| !local.contains(it));
                 if status.voters.len() == 3 && status.leader == remote {
                     return;
                 } else if status.voters.len() == 3 && status.leader == Some(id) {

@@ -180,9 +180,9 @@ impl Cluster {
                 self.committed += u64::from(count);
             }
             Output::ReadReady(_) => self.read += 1,
-            Output::Freeze { snapshot, head } => {
+            Output::TakeSnapshot { snapshot, head } => {
                 let (bytes, digest) = (head.len() as u64, Digest::from("frozen"));
-                reports.push_back(Input::Frozen { snapshot, bytes, digest });
+                reports.push_back(Input::SnapshotTaken { snapshot, bytes, digest });
             }
             Output::Status(status) => self.hosts[at].leads = status.role == Role::Leader,
             _ => {}

@@ -93,7 +93,7 @@ impl GroupInfo {
 }
 
 fn peers(membership: &Membership) -> Vec<PeerId> {
-    let mut peers: Vec<_> = membership.seats().iter().map(|seat| seat.peer).collect();
+    let mut peers: Vec<_> = membership.replicas().iter().map(|id| id.peer).collect();
     peers.dedup();
     peers
 }

@@ -6,7 +6,7 @@ use mosaik_proto::{
     PeerId,
     groups::{CommitPoint, Restore, head_length},
     limits,
-    raft::{Lineage, Run, Seat, Snapshot, Term, Write},
+    raft::{Lineage, ReplicaId, Run, Snapshot, Term, Write},
     time::UnixMillis,
 };
 
@@ -47,10 +47,10 @@ impl Rebuild {
         peer: PeerId,
         now: UnixMillis,
     ) -> Result<Self, StoreError> {
-        let id = to.load()?.seat;
+        let id = to.load()?.storage_id;
         // The id of a new store is random.
         let restore = (base.lineage != eventual_log::LINEAGE)
-            .then(|| Restore::new(base, Seat { peer, id }, Lineage::new(id.0, now)));
+            .then(|| Restore::new(base, ReplicaId { peer, id }, Lineage::new(id.0, now)));
         let base = restore.as_ref().map_or(base, Restore::base).clone();
         Ok(Self {
             restore,

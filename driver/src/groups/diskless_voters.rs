@@ -23,7 +23,7 @@ impl DisklessVoters {
         match output {
             Output::Status(status) if !status.bonds.is_empty() => {
                 // Peers may learn of a promotion before this member, and of a demotion after it.
-                let votes = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+                let votes = status.voters.iter().any(|voter| Some(voter.replica) == status.replica);
                 if votes || status.can_vote {
                     self.groups.insert(group);
                     self.flag.store(true, Ordering::SeqCst);

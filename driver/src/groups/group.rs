@@ -416,7 +416,7 @@ impl<M: StateMachine> Group<M> {
     /// # async fn example<M: StateMachine>(group: Group<M>) -> Result<(), OperatorError> {
     /// let admin = group.admin();
     /// for voter in admin.status().voters.iter().filter(|voter| !voter.linked) {
-    ///     admin.remove_member(voter.seat.peer).await?;
+    ///     admin.remove_member(voter.replica.peer).await?;
     /// }
     /// # Ok(())
     /// # }

@@ -77,7 +77,7 @@ impl Here<'_> {
     /// Returns this node's id, or `None` while the member is still starting.
     #[must_use]
     pub fn peer(&self) -> Option<PeerId> {
-        self.0.published.view.read(|view| view.status.seat.map(|seat| seat.peer))
+        self.0.published.view.read(|view| view.status.replica.map(|id| id.peer))
     }
 
     /// Returns true if `peer` is this node or a connected member of the group.
@@ -85,7 +85,7 @@ impl Here<'_> {
     pub fn has_member(&self, peer: &PeerId) -> bool {
         self.0.published.view.read(|view| {
             let status = &view.status;
-            status.bonds.contains(peer) || status.seat.is_some_and(|seat| seat.peer == *peer)
+            status.bonds.contains(peer) || status.replica.is_some_and(|id| id.peer == *peer)
         })
     }
 }

@@ -307,7 +307,7 @@ impl LocalMember {
         let (is_behind, is_voter) = self.published.view.read(|view| {
             (
                 view.behind_for_memory.contains(&self.me),
-                view.status.voters.iter().any(|it| it.seat.peer == self.me),
+                view.status.voters.iter().any(|it| it.replica.peer == self.me),
             )
         });
         self.space().on_refused_by_group(is_behind, is_voter);
@@ -334,7 +334,7 @@ impl LocalMember {
     pub(crate) fn output(&self, output: Output) -> bool {
         match output {
             Output::Persist { ticket, write } => self.persist(ticket, *write),
-            Output::RememberBoot { seat, boot } => self.store.remember_boot(seat, boot),
+            Output::RememberBoot { replica, boot } => self.store.remember_boot(replica, boot),
             // The whole directory of a deleted group is removed, which needs no space on the disk.
             Output::Wipe if self.is_deleted() && self.settings.store_dir.is_some() => {}
             Output::Wipe => {
@@ -352,7 +352,7 @@ impl LocalMember {
             }
             Output::ReadReady(read) => self.jobs.push(Job::ReadReady(read)),
             Output::ReadFailed(read) => self.jobs.push(Job::ReadFailed(read)),
-            Output::Freeze { snapshot, head } => {
+            Output::TakeSnapshot { snapshot, head } => {
                 let epoch = self.snapshots.epoch();
                 self.work(Work::TakeSnapshot { epoch, snapshot, head });
             }
@@ -420,8 +420,8 @@ impl LocalMember {
             Notice::StoreLost(fault) => matches!(fault, StoreFault::Damaged(_)),
             Notice::WritesDiscarded { .. } => true,
             Notice::RolledBack(peer) => {
-                let seat = self.published.view.read(|view| view.status.seat);
-                seat.is_some_and(|seat| seat.peer == *peer)
+                let replica = self.published.view.read(|view| view.status.replica);
+                replica.is_some_and(|replica| replica.peer == *peer)
             }
             _ => false,
         }

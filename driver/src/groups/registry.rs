@@ -358,15 +358,15 @@ fn advertise_stored(stored: &StoredGroups, shared: &Shared) {
 fn remains(member: &LocalMember) -> Remains {
     let (status, deleted) =
         member.published.view.read(|view| (Arc::clone(&view.status), view.deleted));
-    let votes = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+    let votes = status.voters.iter().any(|voter| Some(voter.replica) == status.replica);
     if deleted {
         Remains::Released
-    } else if status.seat.is_none() {
+    } else if status.replica.is_none() {
         Remains::Unchanged
     } else if member.published.log.read(|log| log.index().is_zero()) {
         Remains::Blank
     } else if votes && !member.settings.retires_on_leave {
-        let mut voters: Vec<_> = status.voters.iter().map(|voter| voter.seat.peer).collect();
+        let mut voters: Vec<_> = status.voters.iter().map(|voter| voter.replica.peer).collect();
         voters.dedup();
         let is_changing = member.published.view.read(|view| view.is_changing_voters);
         Remains::Data { voters, is_changing }

@@ -189,12 +189,14 @@ fn is_dispensable(status: &Status, is_singleton: bool) -> bool {
     if is_only_voter(status) {
         status.log.index().is_zero() || is_singleton && status.bonds.is_empty()
     } else {
-        status.seat.is_some() && !is_voter(status) && (!status.can_vote || status.lineage.is_none())
+        status.replica.is_some()
+            && !is_voter(status)
+            && (!status.can_vote || status.lineage.is_none())
     }
 }
 
 fn is_voter(status: &Status) -> bool {
-    status.voters.iter().any(|voter| Some(voter.seat) == status.seat)
+    status.voters.iter().any(|voter| Some(voter.replica) == status.replica)
 }
 
 fn is_only_voter(status: &Status) -> bool {

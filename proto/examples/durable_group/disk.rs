@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use mosaik_proto::{
     Digest,
-    groups::{FrozenHead, Loaded, SnapshotDigest, head_length},
-    raft::{LogIndex, Position, Seat, SeatId, Snapshot, Stored, Write},
+    groups::{Loaded, SnapshotDigest, SnapshotHead, head_length},
+    raft::{LogIndex, Position, ReplicaId, Snapshot, StorageId, Stored, Write},
     rng::Rng,
 };
 
 pub(super) struct Disk {
     /// The replica id, which identifies this storage until it is wiped.
-    seat: SeatId,
+    storage_id: StorageId,
     /// The number of times that this storage was opened.
     boot: u64,
-    boots: BTreeMap<Seat, u64>,
+    boots: BTreeMap<ReplicaId, u64>,
     log: Stored,
     /// The snapshot that `log` starts after, and that a restart begins with.
     base: Option<SnapshotFile>,
@@ -34,9 +34,9 @@ pub(super) struct SnapshotFile {
 impl Disk {
     /// Creates empty storage with a new replica id.
     pub(super) fn new(rng: &mut Rng) -> Self {
-        let seat = SeatId(std::array::from_fn(|_| rng.next_u64() as u8));
+        let storage_id = StorageId(std::array::from_fn(|_| rng.next_u64() as u8));
         let (boots, log) = Default::default();
-        Self { seat, boot: 0, boots, log, base: None, staged: None }
+        Self { storage_id, boot: 0, boots, log, base: None, staged: None }
     }
 
     /// Counts a start, and returns what the group has stored.
@@ -44,11 +44,11 @@ impl Disk {
         self.boot += 1;
         self.staged = None;
         Loaded {
-            seat: self.seat,
+            storage_id: self.storage_id,
             boot: self.boot,
             boots: self.boots.clone().into_iter().collect(),
             stored: self.log.clone(),
-            snapshot: self.base.as_ref().map(|file| FrozenHead {
+            snapshot: self.base.as_ref().map(|file| SnapshotHead {
                 head: file.bytes.slice(..file.head_length()),
                 bytes: file.bytes.len() as u64,
                 digest: file.digest(),
@@ -73,8 +73,8 @@ impl Disk {
         self.log.apply(write).expect("each write continues the log");
     }
 
-    pub(super) fn remember_boot(&mut self, seat: Seat, boot: u64) {
-        let highest = self.boots.entry(seat).or_default();
+    pub(super) fn remember_boot(&mut self, replica: ReplicaId, boot: u64) {
+        let highest = self.boots.entry(replica).or_default();
         *highest = boot.max(*highest);
     }
 

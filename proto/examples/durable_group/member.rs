@@ -124,7 +124,7 @@ impl Member {
                 self.disk.write(*write);
                 self.feed(Input::Persisted(ticket));
             }
-            Output::RememberBoot { seat, boot } => self.disk.remember_boot(seat, boot),
+            Output::RememberBoot { replica, boot } => self.disk.remember_boot(replica, boot),
             Output::Compact(last) => self.disk.compact(last),
             Output::Wipe => {
                 // With real files, move corrupt ones aside, so that an operator can salvage them.
@@ -142,7 +142,7 @@ impl Member {
             Output::Reset => self.counter = 0,
 
             // Snapshots.
-            Output::Freeze { snapshot, head } => self.freeze(snapshot, &head),
+            Output::TakeSnapshot { snapshot, head } => self.take_snapshot(snapshot, &head),
             Output::ReadChunk { read, last, chunk } => {
                 self.feed(Input::Chunk { read, data: self.read_chunk(last, chunk) });
             }
@@ -169,12 +169,12 @@ impl Member {
         }
     }
 
-    fn freeze(&mut self, snapshot: Box<Snapshot>, head: &[u8]) {
+    fn take_snapshot(&mut self, snapshot: Box<Snapshot>, head: &[u8]) {
         let bytes = [head, &self.counter.to_be_bytes()].concat().into();
         let file = SnapshotFile { covers: (*snapshot).clone(), bytes };
         let (bytes, digest) = (file.bytes.len() as u64, file.digest());
         self.disk.stage(file);
-        self.feed(Input::Frozen { snapshot, bytes, digest });
+        self.feed(Input::SnapshotTaken { snapshot, bytes, digest });
     }
 
     fn read_chunk(&self, last: LogIndex, chunk: u64) -> Option<Bytes> {

@@ -271,7 +271,7 @@ impl Bonds {
         let before = self.mine.replace(announcement);
         let Some(before) = before else { return self.check_all_peers(cx) };
         let Some(mine) = &self.mine else { return };
-        let moved = (before.lineage, before.seat) != (mine.lineage, mine.seat);
+        let moved = (before.lineage, before.storage_id) != (mine.lineage, mine.storage_id);
         for kept in self.peers.values_mut() {
             let Some(bond) = &mut kept.bond else { continue };
             let sealed = seal_for(bond, mine, cx.me);
@@ -312,8 +312,10 @@ impl Bonds {
         let Some(theirs) = bond.theirs.as_ref().filter(|_| bond.phase == Phase::Up) else {
             return false;
         };
-        if let Frame::Raft { lineage, seat, .. } = frame
-            && (mine != Some(*lineage) || theirs.lineage != Some(*lineage) || theirs.seat != *seat)
+        if let Frame::Raft { lineage, storage_id, .. } = frame
+            && (mine != Some(*lineage)
+                || theirs.lineage != Some(*lineage)
+                || theirs.storage_id != *storage_id)
         {
             return false;
         }
@@ -569,7 +571,7 @@ impl Bonds {
                     return Ok(());
                 }
                 let lineage = theirs.lineage.filter(|_| mine == theirs.lineage).ok_or(VIOLATION)?;
-                Frame::Raft { lineage, seat: theirs.seat, message }
+                Frame::Raft { lineage, storage_id: theirs.storage_id, message }
             }
         };
         debug_assert!(bond.is_up(), "INV-GRP-3");

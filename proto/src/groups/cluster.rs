@@ -34,7 +34,7 @@ pub(super) use self::{
     operator::Operator,
     replica::{Phase, Replica, StaleCopy},
     replica_ids::ReplicaIds,
-    replica_setup::new_seat,
+    replica_setup::new_replica_id,
 };
 use self::{
     boot_numbers::BootNumbers, bootstrap::DelayTimer, bootstrap_guard::BootstrapGuard,
@@ -58,16 +58,16 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    raft::{Lineage, RaftCore, Role, Seat},
+    raft::{Lineage, RaftCore, ReplicaId, Role},
     rng::Rng,
     time::{Instant, earliest},
 };
 
 /// The identity of this member's storage, as announced to the others.
 #[derive(Debug)]
-struct StorageId {
+struct LocalStorage {
     /// The replica id, or `None` until storage is loaded.
-    seat: Option<Seat>,
+    replica: Option<ReplicaId>,
     life: BootId,
     /// True while the storage is a copy that may lack acknowledged entries (GRP-93).
     copied: bool,
@@ -80,7 +80,7 @@ pub(super) struct ClusterState {
     me: PeerId,
     process: Option<ProcessId>,
     rng: Rng,
-    store: StorageId,
+    store: LocalStorage,
     phase: Phase,
     /// The boot numbers seen from other members.
     boots: BootNumbers,
@@ -104,10 +104,10 @@ pub(super) struct ClusterState {
 impl ClusterState {
     /// Creates the state outside any lineage. An in-memory member passes its replica id; a durable
     /// one loads it later.
-    pub(super) fn new(seat: Option<Seat>, start: u64, rng: Rng, cx: &Cx<'_>) -> Self {
+    pub(super) fn new(replica: Option<ReplicaId>, start: u64, rng: Rng, cx: &Cx<'_>) -> Self {
         let me = cx.me;
         let process = cx.shared.process;
-        let phase = match seat {
+        let phase = match replica {
             Some(_) => Phase::Empty,
             None => Phase::Loading { anew: false, given_up: false },
         };
@@ -115,7 +115,7 @@ impl ClusterState {
             me,
             process,
             rng,
-            store: StorageId { seat, life: BootId { boot: 0, start }, copied: false },
+            store: LocalStorage { replica, life: BootId { boot: 0, start }, copied: false },
             phase,
             boots: BootNumbers::new(),
             guard: BootstrapGuard::new(),
@@ -186,8 +186,8 @@ impl ClusterState {
     }
 
     /// Returns the replica id of this member.
-    pub(super) const fn seat(&self) -> Option<Seat> {
-        self.store.seat
+    pub(super) const fn replica_id(&self) -> Option<ReplicaId> {
+        self.store.replica
     }
 
     pub(super) const fn boot(&self) -> BootId {
@@ -205,8 +205,8 @@ impl ClusterState {
     }
 
     /// Returns a view of the replica ids of this member and the connected ones.
-    pub(super) const fn seats<'a>(&self, bonds: &'a Bonds) -> ReplicaIds<'a> {
-        ReplicaIds::new(self.me, self.store.seat, bonds)
+    pub(super) const fn replica_ids<'a>(&self, bonds: &'a Bonds) -> ReplicaIds<'a> {
+        ReplicaIds::new(self.me, self.store.replica, bonds)
     }
 
     // --- members ---------------------------------------------------------------------------
@@ -216,9 +216,9 @@ impl ClusterState {
         if announced.left {
             self.known_members.remove(&peer);
         } else {
-            self.roster.retract(&Seat { peer, id: announced.seat });
+            self.roster.retract(&announced.replica_id(peer));
         }
-        self.boots.meet(Seat { peer, id: announced.seat }, announced.life)
+        self.boots.meet(announced.replica_id(peer), announced.life)
     }
 
     /// Forgets all boot numbers, because the cluster was restored to an earlier state.
@@ -239,7 +239,7 @@ impl ClusterState {
     /// Records which voting members are currently connected.
     pub(super) fn note_members(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.known_members.note(config, bonds, cx);
-        let mut voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let mut voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         voters.retain(|voter| self.boots.is_durable(voter));
         self.roster.note(bonds, &voters, cx.now());
     }
@@ -249,8 +249,8 @@ impl ClusterState {
     }
 
     /// Returns the other voters, and then the replicas that could have become voters.
-    pub(super) fn possible_voters(&self) -> Vec<Seat> {
-        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+    pub(super) fn possible_voters(&self) -> Vec<ReplicaId> {
+        let voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         let others = self.roster.members().filter(|replica| !voters.contains(replica));
         voters.iter().copied().chain(others).filter(|replica| replica.peer != self.me).collect()
     }
@@ -258,10 +258,10 @@ impl ClusterState {
     /// GRP-140: records a proof of death. Returns false if it is known, or cannot be true.
     pub(super) fn on_death(&mut self, death: Death, now: Instant) -> bool {
         let replica = death.replica;
-        if self.store.seat == Some(replica) || self.roster.proof(&replica).is_some() {
+        if self.store.replica == Some(replica) || self.roster.proof(&replica).is_some() {
             return false;
         }
-        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         if self.roster.members().any(|member| member == replica) {
             self.known_members.remove(&replica.peer);
         }
@@ -274,7 +274,7 @@ impl ClusterState {
     }
 
     /// Accepts the boot that a member has announced, although a later one was seen.
-    pub(super) fn accept_boot(&mut self, replica: Seat, boot: BootId) {
+    pub(super) fn accept_boot(&mut self, replica: ReplicaId, boot: BootId) {
         self.boots.accept(replica, boot);
     }
 

@@ -48,7 +48,7 @@ use crate::{
     admission::EntryCounter,
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, LogIndex, Origin, Position, RaftCore, Role, Run, Seat, Snapshot},
+    raft::{Kind, Lineage, LogIndex, Origin, Position, RaftCore, ReplicaId, Role, Run, Snapshot},
     support::invariants::{Check, Invariants},
     time::Instant,
     wire::CloseCode,
@@ -457,7 +457,7 @@ impl Commands {
     // --- leader and lineage changes --------------------------------------------------------
 
     /// Handles a change of role, term or leader.
-    pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, raft: &RaftCore) {
+    pub(super) fn on_leader(&mut self, role: Role, leader: Option<ReplicaId>, raft: &RaftCore) {
         let leader = leader.map(|leader| (leader.peer, raft.term()));
         let (dispatched, commands) = (self.apply_queue.dispatched(), self.apply_queue.index());
         self.calls.on_leader(leader, role == Role::Leader, raft.log(), dispatched, commands);

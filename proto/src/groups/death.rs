@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::raft::{Seat, SeatId};
+use crate::raft::{ReplicaId, StorageId};
 
 /// A random id of one run of a node. The ids of its diskless replicas end with it, so the end of that
 /// run proves the death of them all.
@@ -16,11 +16,11 @@ impl ProcessId {
     pub const ALL: Self = Self([u8::MAX; 8]);
 
     /// Returns the run that has created a diskless replica. For any other, it is one that never existed.
-    pub(super) fn of(replica: SeatId) -> Self {
+    pub(super) fn of(replica: StorageId) -> Self {
         Self(core::array::from_fn(|at| replica.0[8 + at]))
     }
 
-    pub(super) fn mark(self, mut replica: SeatId) -> SeatId {
+    pub(super) fn mark(self, mut replica: StorageId) -> StorageId {
         replica.0[8..].copy_from_slice(&self.0);
         replica
     }
@@ -29,7 +29,7 @@ impl ProcessId {
 /// The proven end of a diskless replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Death {
-    pub(super) replica: Seat,
+    pub(super) replica: ReplicaId,
     /// The voters at the end of its log, if it has left gracefully.
-    pub(super) successors: Vec<Seat>,
+    pub(super) successors: Vec<ReplicaId>,
 }

@@ -43,7 +43,7 @@ impl GroupsCore {
             member.warn_of_other_cluster(others.filter_map(|(peer, it)| Some((peer, it.lineage?))));
         }
         for lag in raft.lags().filter(|lag| lag.linked) {
-            if let Some(member) = topic.partners.iter_mut().find(|it| it.peer == lag.seat.peer) {
+            if let Some(member) = topic.partners.iter_mut().find(|it| it.peer == lag.replica.peer) {
                 member.lag = raft.log().last().index.0.saturating_sub(lag.received.0);
             }
         }

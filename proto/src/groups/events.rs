@@ -12,7 +12,7 @@ use crate::{
     Digest,
     ids::{ChannelId, GroupId, LinkId, PeerId, RequestId},
     links::DownReason,
-    raft::{Lineage, LogIndex, Position, Seat, Snapshot, Term, Ticket, Write},
+    raft::{Lineage, LogIndex, Position, ReplicaId, Snapshot, Term, Ticket, Write},
     support::channels::ChannelEvent,
     wire::{CloseCode, Head},
 };
@@ -172,9 +172,9 @@ pub enum Input {
     },
 
     // --- snapshots ---
-    /// The snapshot requested by [`Output::Freeze`] is complete, and durable if there is storage.
+    /// The snapshot requested by [`Output::TakeSnapshot`] is complete, and durable if there is storage.
     /// It stays readable until another replaces it.
-    Frozen {
+    SnapshotTaken {
         /// The part of the log that the snapshot covers.
         snapshot: Box<Snapshot>,
         /// The size of the snapshot in bytes.
@@ -182,8 +182,8 @@ pub enum Input {
         /// The digest of the snapshot's bytes ([`SnapshotDigest`](super::SnapshotDigest)).
         digest: Digest,
     },
-    /// The snapshot requested by [`Output::Freeze`] could not be taken. Nothing changed.
-    FreezeFailed(LogIndex),
+    /// The snapshot requested by [`Output::TakeSnapshot`] could not be taken. Nothing changed.
+    SnapshotFailed(LogIndex),
     /// A chunk that [`Output::ReadChunk`] asked for; `None` if it cannot be read.
     Chunk {
         /// The id of the read request.
@@ -220,7 +220,7 @@ pub enum InstallFault {
 
 /// An output from one group to the driver.
 ///
-/// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `Freeze`, `Install` and `Reset` concern the state
+/// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `TakeSnapshot`, `Install` and `Reset` concern the state
 /// machine. The driver must execute them sequentially, in the order in which they are emitted.
 #[derive(Clone, Debug)]
 pub enum Output {
@@ -237,7 +237,7 @@ pub enum Output {
     /// with the next write. The core also keeps marks of its own under reserved replica ids.
     RememberBoot {
         /// The replica id.
-        seat: Seat,
+        replica: ReplicaId,
         /// The replica's latest boot number.
         boot: u64,
     },
@@ -263,8 +263,8 @@ pub enum Output {
     /// The linearizable read with this id failed.
     ReadFailed(u64),
     /// Take a snapshot of the current state: `head`, followed by the state machine's own data.
-    /// Stage it in storage, and report [`Input::Frozen`] or [`Input::FreezeFailed`].
-    Freeze {
+    /// Stage it in storage, and report [`Input::SnapshotTaken`] or [`Input::SnapshotFailed`].
+    TakeSnapshot {
         /// The part of the log that the snapshot covers. No entry after `last` has been applied.
         snapshot: Box<Snapshot>,
         /// The snapshot header, which holds this core's own state.

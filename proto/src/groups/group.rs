@@ -208,16 +208,16 @@ impl Group {
                 member.fail_pending(Rejection::Closed, cx);
                 member.fence(alloc::format!("failed to apply log entry {at:?}: {what}"), cx);
             }
-            Input::Frozen { snapshot, bytes, digest } => {
-                if !self.recovery.on_frozen(member, &snapshot, bytes, digest, cx) {
+            Input::SnapshotTaken { snapshot, bytes, digest } => {
+                if !self.recovery.on_snapshot_taken(member, &snapshot, bytes, digest, cx) {
                     let unreadable = self.log_on_disk.unreadable_entry(member, cx);
                     let is_tight = self.reclaim.is_tight();
-                    member.on_frozen(&snapshot, bytes, digest, is_tight, unreadable, cx);
+                    member.on_snapshot_taken(&snapshot, bytes, digest, is_tight, unreadable, cx);
                 }
             }
-            Input::FreezeFailed(at) => {
-                member.snapshots.on_freeze_failed(at);
-                self.recovery.on_freeze_failed(member, at, cx);
+            Input::SnapshotFailed(at) => {
+                member.snapshots.on_snapshot_failed(at);
+                self.recovery.on_snapshot_failed(member, at, cx);
             }
             input => member.on_snapshot_input(input, cx),
         }

@@ -6,7 +6,7 @@ use core::fmt::Write as _;
 use super::{Cursor, Index, InvalidTiming, MissingSeeds, SetAside, StoreFault};
 use crate::{
     ids::PeerId,
-    raft::{Lag, Lineage, Role, Seat, Term},
+    raft::{Lag, Lineage, ReplicaId, Role, Term},
     support::{address::TCP_PREFIX, refusals::Refusal},
 };
 
@@ -14,7 +14,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The member's replica id.
-    pub seat: Seat,
+    pub replica: ReplicaId,
     /// True if the member can be reached, or is this node.
     pub linked: bool,
     /// The member's replication progress. Only the leader knows it.
@@ -33,7 +33,7 @@ pub struct Status {
     /// The leader, if one is known.
     pub leader: Option<PeerId>,
     /// This member's replica id.
-    pub seat: Option<Seat>,
+    pub replica: Option<ReplicaId>,
     /// The lineage (cluster id) that this member belongs to.
     pub lineage: Option<Lineage>,
     /// The parent lineage and the index of its last inherited command, if this lineage was forked

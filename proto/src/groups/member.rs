@@ -22,7 +22,7 @@ use super::{
         Bonds,
         frames::{Class, Frame, Halt, Signal},
     },
-    cluster::{ClusterState, Leaving, Operator, Replica, new_seat},
+    cluster::{ClusterState, Leaving, Operator, Replica, new_replica_id},
     commands::{Commands, control::Control},
     commit_point::CommitReports,
     context::Cx,
@@ -39,7 +39,7 @@ use crate::{
     discovery::Abilities,
     discovery::known_data::StoreRole,
     ids::{PeerId, RequestId},
-    raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, Role, Seat},
+    raft::{self, Kind, Lineage, LogIndex, Message, Origin, RaftCore, ReplicaId, Role},
     rng::Rng,
     support::retention::{Release, Retention},
     time::{Instant, earliest},
@@ -84,7 +84,7 @@ pub(super) struct LocalMember {
     /// The lineage to which this one gives way by itself, as of the last decision (GRP-14, STORE-96).
     replaced_by: Option<Lineage>,
     /// GRP-179: the replica id of the log that is being wiped.
-    wiped: Option<Seat>,
+    wiped: Option<ReplicaId>,
     /// GRP-179: the random number from which the nonces of this member's sessions count up.
     nonce: u64,
     operator: Operator,
@@ -101,13 +101,13 @@ impl LocalMember {
     pub(super) fn new(config: GroupConfig, cx: &mut Cx<'_>) -> Self {
         let mut rng = Rng::new(cx.shared.rng.bytes());
         let idle = config.durable || config.timing.check().is_err();
-        let seat = (!idle).then(|| new_seat(cx.me, cx.shared.process, &mut rng));
+        let replica = (!idle).then(|| new_replica_id(cx.me, cx.shared.process, &mut rng));
         let nonce = rng.next_u64();
         let commands = Commands::new(cx.me, nonce, &config.timing);
         let mut member = Self {
             options: MemberOptions::default(),
             bonds: Bonds::new(&config),
-            cluster: ClusterState::new(seat, rng.next_u64(), rng, cx),
+            cluster: ClusterState::new(replica, rng.next_u64(), rng, cx),
             commands,
             snapshots: Snapshots::new(&config),
             faults: Faults::new(),
@@ -233,7 +233,7 @@ impl LocalMember {
         let Some(replica) = self.cluster.replica_mut() else { return };
         match action {
             raft::Action::Send { to, message } => {
-                let frame = Frame::Raft { lineage: replica.lineage(), seat: to.id, message };
+                let frame = Frame::Raft { lineage: replica.lineage(), storage_id: to.id, message };
                 if !self.commands.spans.is_empty()
                     && let Frame::Raft { message: Message::Append(append), .. } = &frame
                 {
@@ -253,9 +253,9 @@ impl LocalMember {
             }
             raft::Action::Apply(run) => replica.commit(&run),
             raft::Action::Role { role, leader, .. } => self.on_role(role, leader, cx),
-            raft::Action::Faulty { seat, fault } => {
-                assert!(seat.peer != cx.me, "the host must submit only complete commands");
-                self.on_faulty(seat.peer, fault, cx);
+            raft::Action::Faulty { replica: id, fault } => {
+                assert!(id.peer != cx.me, "the host must submit only complete commands");
+                self.on_faulty(id.peer, fault, cx);
             }
             raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
             raft::Action::Truncated(from) => {
@@ -273,7 +273,7 @@ impl LocalMember {
     }
 
     /// Handles a change of role, term or leader.
-    fn on_role(&mut self, role: Role, leader: Option<Seat>, cx: &mut Cx<'_>) {
+    fn on_role(&mut self, role: Role, leader: Option<ReplicaId>, cx: &mut Cx<'_>) {
         self.changes |= Changes::CLUSTER_AND_STATUS;
         if let Some(replica) = self.cluster.replica_mut() {
             if let Some(Stage::Pong(former, _)) = replica.freshness.stage() {
@@ -307,12 +307,12 @@ impl LocalMember {
         let Some(replica) = self.cluster.replica_mut() else { return false };
         let announced =
             self.bonds.get(&peer).filter(|announced| announced.lineage == Some(replica.lineage()));
-        let Some(seat) = announced.map(|announced| Seat { peer, id: announced.seat }) else {
+        let Some(id) = announced.map(|it| it.replica_id(peer)) else {
             return false;
         };
-        let is_due = replica.on_receiving(seat, cx.now(), pause);
+        let is_due = replica.on_receiving(id, cx.now(), pause);
         if is_due {
-            self.raft(raft::Input::Receiving(seat), cx);
+            self.raft(raft::Input::Receiving(id), cx);
         }
         is_due
     }
@@ -426,12 +426,12 @@ impl LocalMember {
     /// GRP-25: transfers leadership to another voter.
     pub(super) fn transfer(&mut self, request: RequestId, to: Option<PeerId>, cx: &mut Cx<'_>) {
         match self.cluster.successor(to, &self.bonds) {
-            Ok(seat) => {
+            Ok(replica) => {
                 if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
                     self.reply(earlier, Err(OperatorError::TimedOut), cx);
                 }
                 self.bonds.broadcast(&Frame::Signal(Signal::Transferring), cx);
-                self.raft(raft::Input::Transfer(seat), cx);
+                self.raft(raft::Input::Transfer(replica), cx);
             }
             Err(error) => self.reply(request, Err(error), cx),
         }

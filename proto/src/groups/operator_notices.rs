@@ -162,6 +162,6 @@ const UNLISTED: &str = "this node's record does not list the group, so it may bo
 const NOT_DURABLE: &str = "the loaded storage is ignored, and no write is stored; the driver must set \
     `GroupConfig::durable`";
 const REPLICA_ID_REUSED: &str = "the wiped storage has kept its replica id, which can lose acknowledged \
-    writes; the driver must choose a new random `SeatId` at each wipe";
+    writes; the driver must choose a new random `StorageId` at each wipe";
 const SEED_REUSED: &str = "an earlier run of this node had the same random seed, which can lose \
     acknowledged writes; the driver must pass fresh random bytes to `NodeCore::new` at each start";

@@ -18,7 +18,9 @@ use crate::{
     Digest,
     ids::GroupId,
     limits,
-    raft::{HardState, Kind, Lineage, Origin, Position, Run, Seat, Snapshot, Term, Write, sole},
+    raft::{
+        HardState, Kind, Lineage, Origin, Position, ReplicaId, Run, Snapshot, Term, Write, sole,
+    },
     support::title::Title,
     time::UnixMillis,
     wire,
@@ -37,12 +39,12 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Starts with a log that follows `old`. `seat` becomes the only voter of `lineage`.
+    /// Starts with a log that follows `old`. `replica` becomes the only voter of `lineage`.
     #[must_use]
-    pub fn new(old: &Snapshot, seat: Seat, lineage: Lineage) -> Self {
+    pub fn new(old: &Snapshot, replica: ReplicaId, lineage: Lineage) -> Self {
         let Snapshot { last, commands, .. } = *old;
         let lineage = Beginning::Restore.mark(lineage);
-        let base = Snapshot { lineage, last, membership: sole(seat), commands };
+        let base = Snapshot { lineage, last, membership: sole(replica), commands };
         Self { old: old.lineage, succeeds: false, base, last, last_write: last, commands }
     }
 
@@ -158,7 +160,7 @@ pub(super) fn warn_if_ahead_of_clock(group: Option<GroupId>, index: u64, now: Un
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{raft::LogIndex, support::fixtures::seat};
+    use crate::{raft::LogIndex, support::fixtures::replica_id};
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 
@@ -183,12 +185,12 @@ mod tests {
 
     #[test]
     fn store_26_old_voters_and_decisions_are_dropped() {
-        let seat = seat(1);
-        let mut restore = Restore::new(&Snapshot::default(), seat, Lineage([2; 16]));
+        let replica = replica_id(1);
+        let mut restore = Restore::new(&Snapshot::default(), replica, Lineage([2; 16]));
         let mut convert =
             |kind, data| restore.entry(Run { data, ..Run::empty(Term(1), LogIndex(1), kind) }).kind;
         let give_up = Control::Yield { to: Lineage([3; 16]) };
-        assert_eq!(convert(Kind::Membership, wire::encode(&sole(seat))), Kind::Noop);
+        assert_eq!(convert(Kind::Membership, wire::encode(&sole(replica))), Kind::Noop);
         assert_eq!(convert(Kind::Control, give_up.encode()), Kind::Noop);
         assert_eq!(convert(Kind::Control, Control::Skip { count: 1 }.encode()), Kind::Control);
     }

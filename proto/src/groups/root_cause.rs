@@ -56,13 +56,13 @@ impl RootCause<'_> {
 
     /// Returns a refused voter, if the connected voters are no majority.
     fn refused_voter(&self, cx: &Cx<'_>) -> Option<(PeerId, Refusal)> {
-        let (membership, seats) =
-            (self.cluster.raft()?.membership(), self.cluster.seats(self.bonds));
-        if membership.has_majority(|it| seats.is_linked(it), |it| seats.is_superseded(it)) {
+        let (membership, replicas) =
+            (self.cluster.raft()?.membership(), self.cluster.replica_ids(self.bonds));
+        if membership.has_majority(|it| replicas.is_linked(it), |it| replicas.is_superseded(it)) {
             return None;
         }
         let voters = membership.sets().flat_map(|set| set.iter());
-        self.first_refused(voters.filter(|it| !seats.is_linked(it)).map(|it| it.peer), cx)
+        self.first_refused(voters.filter(|it| !replicas.is_linked(it)).map(|it| it.peer), cx)
     }
 
     /// Returns the refusal of any peer that has the group, or else of the whole network.

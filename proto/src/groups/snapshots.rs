@@ -26,7 +26,7 @@ use self::{
     fetch::{Effect, Fetch},
     retention::Retention,
     serving::Request,
-    stored_state::FrozenHead,
+    stored_state::SnapshotHead,
 };
 use super::{
     Notice,
@@ -43,7 +43,7 @@ use crate::{
     core::Outbox,
     ids::PeerId,
     limits,
-    raft::{LogIndex, Position, RaftCore, Role, Seat, Snapshot},
+    raft::{LogIndex, Position, RaftCore, ReplicaId, Role, Snapshot},
     time::{Instant, earliest},
     wire::CloseCode,
 };
@@ -166,19 +166,19 @@ impl Snapshots {
 
     /// Adopts the stored snapshot that the state machine was restored from. Returns its session
     /// table, or `None` if it does not match the log.
-    pub(super) fn restore(&mut self, base: Snapshot, frozen: &FrozenHead) -> Option<Bytes> {
-        let (covers, sessions) = header::decode(&frozen.head)?;
+    pub(super) fn restore(&mut self, base: Snapshot, stored: &SnapshotHead) -> Option<Bytes> {
+        let (covers, sessions) = header::decode(&stored.head)?;
         // A forked cluster starts with its parent's snapshot, which new members cannot use.
         let fits = covers.last == base.last;
         if covers == base {
-            self.local.loaded(base, frozen);
+            self.local.loaded(base, stored);
         }
         fits.then_some(sessions)
     }
 
     /// Adopts a snapshot that was taken as the start of a new log.
-    pub(super) fn begin_with(&mut self, snapshot: Snapshot, frozen: &FrozenHead) {
-        self.local.loaded(snapshot, frozen);
+    pub(super) fn begin_with(&mut self, snapshot: Snapshot, stored: &SnapshotHead) {
+        self.local.loaded(snapshot, stored);
     }
 
     /// Handles a truncation of the Raft log.
@@ -187,7 +187,12 @@ impl Snapshots {
     }
 
     /// Handles a leader change, and sends this member's state digests to the new leader.
-    pub(super) fn on_leader(&mut self, role: Role, leader: Option<Seat>, step: &mut Step<'_, '_>) {
+    pub(super) fn on_leader(
+        &mut self,
+        role: Role,
+        leader: Option<ReplicaId>,
+        step: &mut Step<'_, '_>,
+    ) {
         if role == Role::Leader {
             // A halted member fetches entries that its log has, so it can be elected meanwhile.
             if !self.is_installing() {
@@ -245,9 +250,9 @@ impl Snapshots {
     }
 
     /// GRP-41: asks the host to take a snapshot at a marker.
-    pub(super) fn freeze(&mut self, snapshot: Snapshot, sessions: &[u8], step: &mut Step<'_, '_>) {
+    pub(super) fn take(&mut self, snapshot: Snapshot, sessions: &[u8], step: &mut Step<'_, '_>) {
         let idle = !self.is_fetching() && !step.fenced;
-        self.act(step, |this, _, out| this.local.freeze(snapshot, sessions, idle, out));
+        self.act(step, |this, _, out| this.local.take_snapshot(snapshot, sessions, idle, out));
     }
 
     /// Records that this member takes no snapshot at a marker, because it would not fit.
@@ -257,7 +262,7 @@ impl Snapshots {
 
     /// Handles a completed snapshot, and returns false if it is no longer wanted. Call
     /// [`serve`](Self::serve) afterwards.
-    pub(super) fn on_frozen(
+    pub(super) fn on_snapshot_taken(
         &mut self,
         snapshot: &Snapshot,
         bytes: u64,
@@ -267,7 +272,7 @@ impl Snapshots {
         now: Instant,
     ) -> bool {
         let log = raft.log();
-        if self.local.on_frozen(snapshot, bytes, digest, log).is_none() {
+        if self.local.on_snapshot_taken(snapshot, bytes, digest, log).is_none() {
             return false;
         }
         // GRP-111: the volume of a member that lags is probably as small. It would have to store the
@@ -275,14 +280,14 @@ impl Snapshots {
         if is_tight {
             self.local.raise_floor(snapshot.last.index);
         }
-        let others = raft.lags().filter(|lag| lag.seat != raft.seat());
+        let others = raft.lags().filter(|lag| lag.replica != raft.id());
         self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others, now);
         true
     }
 
     /// Records that the host failed to take a snapshot.
-    pub(super) fn on_freeze_failed(&mut self, at: LogIndex) {
-        self.local.on_freeze_failed(at);
+    pub(super) fn on_snapshot_failed(&mut self, at: LogIndex) {
+        self.local.on_snapshot_failed(at);
     }
 
     /// Passes on a chunk that the host read for another member.
@@ -298,7 +303,7 @@ impl Snapshots {
     // --- fetching --------------------------------------------------------------------------
 
     /// Begins to fetch a snapshot, because Raft needs entries that only snapshots have.
-    pub(super) fn on_behind(&mut self, from: Seat, base: Position, step: &mut Step<'_, '_>) {
+    pub(super) fn on_behind(&mut self, from: ReplicaId, base: Position, step: &mut Step<'_, '_>) {
         // The host is busy with a snapshot of our own.
         if self.local.is_taking() {
             return;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ids::PeerId,
-    raft::{Founders, Lag, LogIndex, Membership, RaftCore, Role, Seat, Term, Voters},
+    raft::{Founders, Lag, LogIndex, Membership, RaftCore, ReplicaId, Role, Term, Voters},
     support::refusals::{By, Refusal},
     time::Instant,
 };
@@ -212,18 +212,18 @@ impl View<'_> {
     /// Returns the number of usable voters, and of committed entries that are not dispatched.
     fn health(&self) -> (usize, u64) {
         let Some(replica) = self.cluster.replica() else { return (0, 0) };
-        let voters = replica.raft().membership().seats();
-        let usable = voters.iter().filter(|seat| self.is_usable(seat)).count();
+        let voters = replica.raft().membership().replicas();
+        let usable = voters.iter().filter(|id| self.is_usable(id)).count();
         (usable, replica.known_commit().0.saturating_sub(self.dispatched.0))
     }
 
-    fn is_usable(&self, seat: &Seat) -> bool {
-        if self.cluster.seat() == Some(*seat) {
+    fn is_usable(&self, replica: &ReplicaId) -> bool {
+        if self.cluster.replica_id() == Some(*replica) {
             return self.usable;
         }
-        self.cluster.seats(self.bonds).is_linked(seat)
-            && self.bonds.is_usable(&seat.peer)
-            && !self.bonds.has_backlog(&seat.peer)
+        self.cluster.replica_ids(self.bonds).is_linked(replica)
+            && self.bonds.is_usable(&replica.peer)
+            && !self.bonds.has_backlog(&replica.peer)
     }
 
     fn status(&self, before: Option<&Status>) -> Status {
@@ -233,7 +233,7 @@ impl View<'_> {
             can_vote: self.config.can_vote,
             term: Term(0),
             leader: None,
-            seat: self.cluster.seat(),
+            replica: self.cluster.replica_id(),
             lineage: None,
             forked_from: None,
             voters: Vec::new(),
@@ -255,7 +255,8 @@ impl View<'_> {
             status.forked_from = replica.parent();
             status.committed = Index(replica.committed());
             // Until a snapshot has replaced the stored log, a crash brings that log back.
-            let before = before.filter(|it| (it.seat, it.lineage) == (status.seat, status.lineage));
+            let before =
+                before.filter(|it| (it.replica, it.lineage) == (status.replica, status.lineage));
             let kept = before.map_or(Index::ZERO, |it| it.durable.min(status.log.index()));
             status.durable = durable(raft).unwrap_or(kept);
             self.list_members(raft, &mut status);
@@ -264,17 +265,18 @@ impl View<'_> {
     }
 
     fn list_members(&self, raft: &RaftCore, status: &mut Status) {
-        let (lags, seats): (Vec<Lag>, _) = (raft.lags().collect(), self.cluster.seats(self.bonds));
-        let member = |seat: &Seat| Member {
-            seat: *seat,
-            linked: seats.is_linked(seat),
-            lag: lags.iter().find(|lag| lag.seat == *seat).copied(),
+        let lags: Vec<Lag> = raft.lags().collect();
+        let replicas = self.cluster.replica_ids(self.bonds);
+        let member = |replica: &ReplicaId| Member {
+            replica: *replica,
+            linked: replicas.is_linked(replica),
+            lag: lags.iter().find(|lag| lag.replica == *replica).copied(),
         };
         let membership = raft.membership();
-        status.voters = membership.seats().iter().map(member).collect();
+        status.voters = membership.replicas().iter().map(member).collect();
         let learners = lags.iter().filter(|lag| !lag.voter && lag.linked);
-        status.learners = learners.map(|lag| member(&lag.seat)).collect();
-        status.tolerates = spare(membership, |seat| self.is_usable(seat));
+        status.learners = learners.map(|lag| member(&lag.replica)).collect();
+        status.tolerates = spare(membership, |id| self.is_usable(id));
     }
 
     /// GRP-28: returns why this member cannot serve commands and reads, or needs an operator.
@@ -410,8 +412,8 @@ impl View<'_> {
         if raft.leadership_blocked() && raft.log().commands() == 0 {
             return self.outside_zone().unwrap_or_else(|| self.cluster.in_minority());
         }
-        let (membership, seats) = (raft.membership(), self.cluster.seats(self.bonds));
-        if can_elect(membership, |seat| seats.is_linked(seat), |seat| seats.is_superseded(seat)) {
+        let (membership, replicas) = (raft.membership(), self.cluster.replica_ids(self.bonds));
+        if can_elect(membership, |id| replicas.is_linked(id), |id| replicas.is_superseded(id)) {
             let missing = self.cluster.copy_awaits(self.bonds);
             return if missing.is_empty() {
                 Blocked::NoLeader
@@ -421,14 +423,14 @@ impl View<'_> {
         }
         let hopeless = !can_elect(
             membership,
-            |seat| !seats.is_superseded(seat),
-            |seat| seats.is_superseded(seat),
+            |id| !replicas.is_superseded(id),
+            |id| replicas.is_superseded(id),
         );
         if hopeless {
             return Blocked::NeedsRecovery { lost: self.lost(membership) };
         }
         let of = |set: &Voters| {
-            let linked = set.iter().filter(|seat| seats.is_linked(seat)).count();
+            let linked = set.iter().filter(|id| replicas.is_linked(id)).count();
             (linked, set.len() / 2 + 1)
         };
         let worst = membership.sets().map(of).min_by_key(|(linked, needed)| {
@@ -441,10 +443,10 @@ impl View<'_> {
     /// Returns the voters to pass to `recover` as lost. A peer that votes with its current replica
     /// id is not lost, even if a joint configuration also lists its old one.
     fn lost(&self, membership: &Membership) -> Vec<PeerId> {
-        let (listed, seats) = (membership.seats(), self.cluster.seats(self.bonds));
-        let here = listed.iter().filter(|seat| seats.is_linked(seat)).map(|seat| seat.peer);
+        let (listed, replicas) = (membership.replicas(), self.cluster.replica_ids(self.bonds));
+        let here = listed.iter().filter(|id| replicas.is_linked(id)).map(|id| id.peer);
         let here: BTreeSet<PeerId> = here.collect();
-        let lost = listed.iter().map(|seat| seat.peer).filter(|peer| !here.contains(peer));
+        let lost = listed.iter().map(|id| id.peer).filter(|peer| !here.contains(peer));
         lost.collect::<BTreeSet<_>>().into_iter().collect()
     }
 }
@@ -464,18 +466,17 @@ fn staleness(replica: &Replica) -> Option<Blocked> {
 }
 
 /// Returns how many of the voters selected by `counts` can fail before the rest is no quorum.
-pub(super) fn spare(membership: &Membership, counts: impl Fn(&Seat) -> bool) -> usize {
-    let of = |set: &Voters| {
-        set.iter().filter(|seat| counts(seat)).count().saturating_sub(set.len() / 2 + 1)
-    };
+pub(super) fn spare(membership: &Membership, counts: impl Fn(&ReplicaId) -> bool) -> usize {
+    let of =
+        |set: &Voters| set.iter().filter(|id| counts(id)).count().saturating_sub(set.len() / 2 + 1);
     membership.sets().map(of).min().unwrap_or(0)
 }
 
 /// Returns true if the voters selected by `has` can elect a leader.
 fn can_elect(
     membership: &Membership,
-    has: impl Fn(&Seat) -> bool,
-    superseded: impl Fn(&Seat) -> bool,
+    has: impl Fn(&ReplicaId) -> bool,
+    superseded: impl Fn(&ReplicaId) -> bool,
 ) -> bool {
     membership.has_majority(has, superseded)
 }

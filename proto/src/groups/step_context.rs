@@ -36,8 +36,8 @@ impl Step<'_, '_> {
 
     /// Returns the longest minimum round-trip time to a voter, if that path is long.
     pub(super) fn commit_rtt(&self) -> Option<core::time::Duration> {
-        let voters = self.raft?.membership().seats();
-        voters.iter().filter_map(|seat| self.cx.env.paths.long_rtt(&seat.peer)).max()
+        let voters = self.raft?.membership().replicas();
+        voters.iter().filter_map(|id| self.cx.env.paths.long_rtt(&id.peer)).max()
     }
 
     /// True if this member leads.

@@ -6,7 +6,7 @@
 use super::{Index, Output};
 use crate::{
     ids::PeerId,
-    raft::{Seat, SeatId},
+    raft::{ReplicaId, StorageId},
     time::UnixMillis,
 };
 
@@ -16,9 +16,10 @@ use crate::{
 /// A driver that quarantines storage may write the record to the new storage at once; otherwise the
 /// core requests it. Its boot number is the index of the last command in the old storage plus one,
 /// or 1 if that is unknown.
-pub const LOST_STORE: Seat = Seat { peer: PeerId::from_bytes([0; 32]), id: SeatId([0; 16]) };
-const COPIED_STORE: Seat = Seat { id: SeatId([1; 16]), ..LOST_STORE };
-const WRITE_TIME: Seat = Seat { id: SeatId([2; 16]), ..LOST_STORE };
+pub const LOST_STORE: ReplicaId =
+    ReplicaId { peer: PeerId::from_bytes([0; 32]), id: StorageId([0; 16]) };
+const COPIED_STORE: ReplicaId = ReplicaId { id: StorageId([1; 16]), ..LOST_STORE };
+const WRITE_TIME: ReplicaId = ReplicaId { id: StorageId([2; 16]), ..LOST_STORE };
 
 /// The marks in a member's storage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +34,9 @@ pub(super) struct StoreMarks {
 }
 
 impl StoreMarks {
-    pub(super) fn decode(boots: &[(Seat, u64)]) -> Self {
-        let number = |id| boots.iter().find(|(seat, _)| *seat == id).map(|(_, number)| *number);
+    pub(super) fn decode(boots: &[(ReplicaId, u64)]) -> Self {
+        let number =
+            |id| boots.iter().find(|(replica, _)| *replica == id).map(|(_, number)| *number);
         Self {
             loss: number(LOST_STORE).map(|it| Loss { reached: (it > 1).then(|| Index(it - 1)) }),
             is_copy: number(COPIED_STORE).is_some_and(|it| it % 2 == 1),
@@ -65,12 +67,12 @@ pub(super) enum Mark {
 impl Mark {
     /// Returns the output that stores this mark.
     pub(super) fn encode(self) -> Output {
-        let (seat, boot) = match self {
+        let (replica, boot) = match self {
             Self::Loss(loss) => (LOST_STORE, loss.reached.map_or(1, |it| it.0.saturating_add(1))),
             Self::Copy { is_copy, boot } => (COPIED_STORE, 2 * boot + if is_copy { 1 } else { 2 }),
             Self::WriteTime(time) => (WRITE_TIME, time.0),
         };
-        Output::RememberBoot { seat, boot }
+        Output::RememberBoot { replica, boot }
     }
 }
 
@@ -85,10 +87,10 @@ mod tests {
         let marks =
             [Mark::Loss(loss), Mark::Copy { is_copy: true, boot: 3 }, Mark::WriteTime(time)];
         let boots = marks.map(|mark| match mark.encode() {
-            Output::RememberBoot { seat, boot } => (seat, boot),
+            Output::RememberBoot { replica, boot } => (replica, boot),
             other => panic!("{other:?}"),
         });
-        assert_eq!(boots.map(|(seat, boot)| (seat.id.0[0], boot)), [(0, 8), (1, 7), (2, 99)]);
+        assert_eq!(boots.map(|(replica, boot)| (replica.id.0[0], boot)), [(0, 8), (1, 7), (2, 99)]);
         let expected = StoreMarks { loss: Some(loss), is_copy: true, write_time: Some(time) };
         assert_eq!(StoreMarks::decode(&boots), expected);
         assert_eq!(StoreMarks::decode(&[]), StoreMarks::default());

@@ -10,7 +10,7 @@ use crate::{
     discovery::{Catalog, LocalEntry},
     ids::{LinkId, Side},
     links::{DownReason, Path, Paths},
-    raft::{Lineage, SeatId},
+    raft::{Lineage, StorageId},
     time::{Now, UnixMillis},
     wire::{self, header},
 };
@@ -245,8 +245,8 @@ fn a_group_can_be_joined_again() {
     let durable = || Box::new(GroupConfig { durable: true, ..config("a") });
     let group = config("a").id;
     harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
-    let (seat, stored) = (SeatId([1; 16]), raft::Stored::default());
-    let loaded = Loaded { seat, boot: 1, boots: Vec::new(), stored, snapshot: None };
+    let (storage_id, stored) = (StorageId([1; 16]), raft::Stored::default());
+    let loaded = Loaded { storage_id, boot: 1, boots: Vec::new(), stored, snapshot: None };
     harness.step(CoreInput::Input { group, input: Input::Loaded(Box::new(loaded)) });
     // The member bootstraps and has a command that is not yet durable, so leaving is not immediate.
     harness.advance(10_000);
@@ -256,10 +256,10 @@ fn a_group_can_be_joined_again() {
     harness.step(CoreInput::Input { group, input });
     assert!(!is_closed(&harness.leave("a"), "a"));
     harness.step(CoreInput::Input { group, input: Input::Join(durable()) });
-    assert!(harness.groups.groups[&group].member.cluster.seat().is_some(), "still the first");
+    assert!(harness.groups.groups[&group].member.cluster.replica_id().is_some(), "still the first");
     assert!(is_closed(&harness.advance(1_000), "a"));
     assert!(
-        harness.groups.groups[&group].member.cluster.seat().is_none(),
+        harness.groups.groups[&group].member.cluster.replica_id().is_none(),
         "it waits for its store again"
     );
     // A second leave applies to the rejoined group.
@@ -271,7 +271,7 @@ fn a_group_can_be_joined_again() {
 fn bonded(harness: &mut Harness) -> ChannelId {
     let announcement = frames::Announcement {
         lineage: Some(Lineage([7; 16])),
-        seat: SeatId([9; 16]),
+        storage_id: StorageId([9; 16]),
         life: frames::BootId { boot: 0, start: 1 },
         can_vote: true,
         holds: true,
@@ -316,8 +316,11 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
         let runs = if bytes == 0 { Vec::new() } else { alloc::vec![run] };
         let append = raft::Append { term, prev, runs, commit: index, round: 1 };
         let message = raft::Message::Append(append);
-        let frame =
-            frames::Frame::Raft { lineage: Lineage([7; 16]), seat: SeatId([0; 16]), message };
+        let frame = frames::Frame::Raft {
+            lineage: Lineage([7; 16]),
+            storage_id: StorageId([0; 16]),
+            message,
+        };
         let mut bytes = Vec::new();
         let mut sink =
             |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());

@@ -7,7 +7,7 @@
 use super::{DeletionClaim, Index, commands::control::Control, store_marks::StoreMarks};
 use crate::{
     ids::PeerId,
-    raft::{Kind, Position, Run, Seat, Term},
+    raft::{Kind, Position, ReplicaId, Run, Term},
     time::UnixMillis,
 };
 
@@ -31,7 +31,7 @@ impl WriteHistory {
 
     /// Returns the time that [`new`](Self::new) needs, given the boot numbers in a store.
     #[must_use]
-    pub fn stored_time(boots: &[(Seat, u64)]) -> Option<UnixMillis> {
+    pub fn stored_time(boots: &[(ReplicaId, u64)]) -> Option<UnixMillis> {
         StoreMarks::decode(boots).write_time
     }
 

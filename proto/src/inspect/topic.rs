@@ -228,7 +228,7 @@ impl Membership {
             leader: status.leader,
             term: status.term.0,
             lineage: status.lineage.map(|lineage| lineage.to_string()),
-            voters: status.voters.iter().map(|voter| voter.seat.peer).collect(),
+            voters: status.voters.iter().map(|voter| voter.replica.peer).collect(),
             unsynced: durable.then(|| status.log.index().0.saturating_sub(status.durable.0)),
             disk_bytes: None,
             catch_up: None,

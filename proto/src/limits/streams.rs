@@ -69,13 +69,13 @@ pub const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
 /// Delivery limit of a producer that has a dead-letter sink and sets no limit.
 pub const JOB_DELIVERIES: u32 = 5;
 /// The maximum consumer groups per producer.
-pub const CREWS: usize = 64;
+pub const CONSUMER_GROUPS: usize = 64;
 /// The maximum evicted consumer groups that a producer remembers, to report a gap if they return.
 pub(crate) const REMEMBERED_GROUPS: usize = 256;
 /// The maximum length in bytes of a consumer group's name.
-pub const CREW_NAME: usize = 64;
+pub const CONSUMER_GROUP_NAME: usize = 64;
 /// How long a consumer group may be without workers before it is evicted for blocking other consumers.
-pub const CREW_AWAY: Duration = Duration::from_secs(60);
+pub const CONSUMER_GROUP_IDLE: Duration = Duration::from_secs(60);
 /// The default time that a consumer may keep its window full before it is disconnected
 /// (`STREAM_TOO_SLOW`).
 pub const LAG_TIMEOUT: Duration = Duration::from_secs(5);

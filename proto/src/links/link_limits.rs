@@ -75,9 +75,8 @@ pub enum LimitsError {
 }
 
 /// The decision on whether a source address may start another handshake.
-#[doc(alias = "handshake slot")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seat {
+pub enum HandshakeSlot {
     /// The handshake may start.
     Free,
     /// Handshake slots are scarce, so the source must validate its address first.
@@ -102,11 +101,11 @@ impl LinkLimits {
             }
         };
         let channels = limits::CHANNELS_PER_LINK as u64;
-        let seats = limits::HANDSHAKES_MOST as u64;
+        let slots = limits::HANDSHAKES_MOST as u64;
         let wait = self.handshake_timeout.as_millis();
         within("links", self.links as u128, 1, limits::LINKS_MOST as u64)?;
-        within("handshakes", self.handshakes as u128, 1, seats)?;
-        within("handshakes_per_ip", self.handshakes_per_ip as u128, 1, seats)?;
+        within("handshakes", self.handshakes as u128, 1, slots)?;
+        within("handshakes_per_ip", self.handshakes_per_ip as u128, 1, slots)?;
         within("channels_per_link", self.channels_per_link as u128, 2, channels)?;
         let unnamed = self.unnamed_channels_per_link as u128;
         within("unnamed_channels_per_link", unnamed, 1, channels)?;
@@ -124,14 +123,14 @@ impl LinkLimits {
     /// take all slots, yet many clients behind one NAT have plenty. (Dynamic thresholds, Choudhury
     /// and Hahne 1998.)
     #[must_use]
-    pub const fn seat(&self, taken: usize, of_source: usize) -> Seat {
+    pub const fn slot(&self, taken: usize, of_source: usize) -> HandshakeSlot {
         let free = self.handshakes.saturating_sub(taken);
         if free == 0 || of_source >= self.handshakes_per_ip || of_source >= free {
-            Seat::Taken
+            HandshakeSlot::Taken
         } else if free <= taken {
-            Seat::Prove
+            HandshakeSlot::Prove
         } else {
-            Seat::Free
+            HandshakeSlot::Free
         }
     }
 }
@@ -181,21 +180,34 @@ mod tests {
         let mut taken = 0;
         for expected in [256, 128, 64, 32, 16, 8, 4, 2, 1] {
             let mut of_source = 0;
-            while limits.seat(taken, of_source) != Seat::Taken {
+            while limits.slot(taken, of_source) != HandshakeSlot::Taken {
                 (taken, of_source) = (taken + 1, of_source + 1);
             }
             assert_eq!(of_source, expected);
         }
-        assert_eq!((taken, limits.seat(taken, 0)), (511, Seat::Prove), "one is left for a tenth");
+        assert_eq!(
+            (taken, limits.slot(taken, 0)),
+            (511, HandshakeSlot::Prove),
+            "one is left for a tenth"
+        );
     }
 
     #[test]
     fn link_16_scarce_slots_require_address_validation() {
         let limits = LinkLimits::default();
-        assert_eq!((limits.seat(255, 0), limits.seat(256, 0)), (Seat::Free, Seat::Prove));
+        assert_eq!(
+            (limits.slot(255, 0), limits.slot(256, 0)),
+            (HandshakeSlot::Free, HandshakeSlot::Prove)
+        );
         let strict = LinkLimits { handshakes_per_ip: 3, ..limits };
-        assert_eq!((strict.seat(2, 2), strict.seat(3, 3)), (Seat::Free, Seat::Taken));
+        assert_eq!(
+            (strict.slot(2, 2), strict.slot(3, 3)),
+            (HandshakeSlot::Free, HandshakeSlot::Taken)
+        );
         let single = LinkLimits { handshakes: 1, ..limits };
-        assert_eq!((single.seat(0, 0), single.seat(1, 0)), (Seat::Free, Seat::Taken));
+        assert_eq!(
+            (single.slot(0, 0), single.slot(1, 0)),
+            (HandshakeSlot::Free, HandshakeSlot::Taken)
+        );
     }
 }

@@ -2,14 +2,14 @@
 
 use core::time::Duration;
 
-use super::{Lineage, Seat};
+use super::{Lineage, ReplicaId};
 use crate::{ids::PeerId, limits};
 
 /// The configuration of a member. Apart from member-specific fields, all members use the same.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This member's replica id.
-    pub seat: Seat,
+    pub replica: ReplicaId,
     /// The id of the cluster that this member belongs to.
     pub lineage: Lineage,
     /// True if this member may vote and lead. Otherwise it stays a learner.
@@ -35,9 +35,9 @@ pub struct Config {
 impl Config {
     /// Returns the default configuration for a replica.
     #[must_use]
-    pub const fn new(seat: Seat) -> Self {
+    pub const fn new(replica: ReplicaId) -> Self {
         Self {
-            seat,
+            replica,
             lineage: Lineage([0; 16]),
             can_vote: true,
             durable: false,

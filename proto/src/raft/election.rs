@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use super::{
-    Action, HardState, Membership, Message, Position, RaftCore, Seat, State, Term,
+    Action, HardState, Membership, Message, Position, RaftCore, ReplicaId, State, Term,
     replication::Leader, store::Deferred,
 };
 use crate::{core::Outbox, limits, support::sorted::SortedSet, time::Instant};
@@ -11,22 +11,22 @@ use crate::{core::Outbox, limits, support::sorted::SortedSet, time::Instant};
 /// The votes that this member has collected in an election.
 #[derive(Debug)]
 pub(super) struct VoteTally {
-    granted: SortedSet<Seat>,
-    refused: SortedSet<Seat>,
+    granted: SortedSet<ReplicaId>,
+    refused: SortedSet<ReplicaId>,
     /// The other candidates in the same term.
-    rivals: SortedSet<Seat>,
+    rivals: SortedSet<ReplicaId>,
     /// True once this member's own vote is durable, after which it requests votes from others.
     votes_requested: bool,
 }
 
 impl VoteTally {
-    fn of(me: Seat) -> Self {
+    fn of(me: ReplicaId) -> Self {
         let (refused, rivals) = (SortedSet::new(), SortedSet::new());
         Self { granted: SortedSet::from([me]), refused, rivals, votes_requested: false }
     }
 
-    fn wins(&self, membership: &Membership, superseded: impl Fn(&Seat) -> bool) -> bool {
-        membership.has_majority(|seat| self.granted.contains(seat), superseded)
+    fn wins(&self, membership: &Membership, superseded: impl Fn(&ReplicaId) -> bool) -> bool {
+        membership.has_majority(|id| self.granted.contains(id), superseded)
     }
 }
 
@@ -62,8 +62,8 @@ impl RaftCore {
 
     /// RAFT-30: returns `true` if this member has voted for another than `challenger`, in an election
     /// that may still succeed.
-    fn awaits_winner(&self, challenger: Seat, now: Instant) -> bool {
-        let is_present = |seat: Seat| seat == self.seat() || self.peers.contains_key(&seat);
+    fn awaits_winner(&self, challenger: ReplicaId, now: Instant) -> bool {
+        let is_present = |id: ReplicaId| id == self.id() || self.peers.contains_key(&id);
         self.voted.is_some_and(|at| now.since(at) < self.config.election_timeout)
             && self.hard.vote.is_some_and(|vote| vote != challenger && is_present(vote))
     }
@@ -113,8 +113,8 @@ impl RaftCore {
     /// RAFT-01: starts a pre-vote, which asks whether an election would succeed without changing
     /// any term.
     fn pre_campaign(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        let tally = VoteTally::of(self.seat());
-        let alone = tally.wins(self.membership(), |seat| self.is_superseded(seat));
+        let tally = VoteTally::of(self.id());
+        let alone = tally.wins(self.membership(), |id| self.is_superseded(id));
         if alone {
             return self.campaign(false, now, out);
         }
@@ -127,9 +127,9 @@ impl RaftCore {
     /// vote is durable.
     pub(super) fn campaign(&mut self, transfer: bool, now: Instant, out: &mut Outbox<Action>) {
         let term = self.hard.term.next();
-        self.set_hard(HardState { term, vote: Some(self.seat()) });
+        self.set_hard(HardState { term, vote: Some(self.id()) });
         self.voted = Some(now);
-        self.state = State::Candidate(VoteTally::of(self.seat()));
+        self.state = State::Candidate(VoteTally::of(self.id()));
         self.leader = None;
         self.heard = None;
         self.reads.requeue();
@@ -160,23 +160,23 @@ impl RaftCore {
     }
 
     /// RAFT-31: asks a voter that connects during an election, because it may break a tie.
-    pub(super) fn request_late_vote(&self, seat: Seat, out: &mut Outbox<Action>) {
+    pub(super) fn request_late_vote(&self, replica: ReplicaId, out: &mut Outbox<Action>) {
         if matches!(&self.state, State::Candidate(tally) if tally.votes_requested)
-            && self.membership().lists(&seat)
+            && self.membership().lists(&replica)
         {
             let (term, last) = (self.hard.term, self.log.last());
-            self.send(seat, Message::Vote { term, last, transfer: false }, out);
+            self.send(replica, Message::Vote { term, last, transfer: false }, out);
         }
     }
 
     fn send_to_voters(&self, message: &Message, out: &mut Outbox<Action>) {
-        for seat in self.membership().seats() {
-            self.send(seat, message.clone(), out);
+        for replica in self.membership().replicas() {
+            self.send(replica, message.clone(), out);
         }
     }
 
     fn count_votes(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        let superseded = |seat: &Seat| self.is_superseded(seat);
+        let superseded = |id: &ReplicaId| self.is_superseded(id);
         match &self.state {
             State::PreCandidate(tally) if tally.wins(self.membership(), superseded) => {
                 self.campaign(false, now, out);
@@ -199,21 +199,21 @@ impl RaftCore {
     /// RAFT-31: returns `true` if no candidate can win this term with the connected voters.
     fn is_split(&self, tally: &VoteTally) -> bool {
         let VoteTally { granted, refused, rivals, .. } = tally;
-        let wins = |votes: &dyn Fn(&Seat) -> bool| {
-            self.membership().has_majority(votes, |seat| self.is_superseded(seat))
+        let wins = |votes: &dyn Fn(&ReplicaId) -> bool| {
+            self.membership().has_majority(votes, |id| self.is_superseded(id))
         };
-        let unknown = |seat: &Seat| {
-            self.peers.contains_key(seat) && !granted.contains(seat) && !rivals.contains(seat)
+        let unknown = |id: &ReplicaId| {
+            self.peers.contains_key(id) && !granted.contains(id) && !rivals.contains(id)
         };
-        !wins(&|seat| granted.contains(seat) || unknown(seat) && !refused.contains(seat))
-            && !rivals.iter().any(|rival| wins(&|seat| seat == rival || unknown(seat)))
+        !wins(&|id| granted.contains(id) || unknown(id) && !refused.contains(id))
+            && !rivals.iter().any(|rival| wins(&|id| id == rival || unknown(id)))
     }
 
     /// Becomes leader and appends the term's first entry, which allows earlier entries to commit
     /// (§5.4.2).
     fn become_leader(&mut self, now: Instant) {
-        debug_assert_eq!(self.hard.vote, Some(self.seat()), "INV-RAFT-1");
-        self.leader = Some(self.seat());
+        debug_assert_eq!(self.hard.vote, Some(self.id()), "INV-RAFT-1");
+        self.leader = Some(self.id());
         self.heard = None;
         self.voted = None;
         self.expired_candidacies = 0;
@@ -224,7 +224,7 @@ impl RaftCore {
 
     pub(super) fn on_pre_vote(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         last: Position,
         now: Instant,
@@ -248,7 +248,7 @@ impl RaftCore {
 
     pub(super) fn on_pre_vote_reply(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         granted: bool,
         now: Instant,
@@ -266,7 +266,7 @@ impl RaftCore {
 
     pub(super) fn on_vote(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         last: Position,
         transfer: bool,
@@ -305,7 +305,7 @@ impl RaftCore {
 
     pub(super) fn on_vote_reply(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         granted: bool,
         now: Instant,

@@ -6,7 +6,7 @@ use core::{fmt, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Lineage, Membership, Seat, Voters};
+use super::{Lineage, Membership, ReplicaId, Voters};
 use crate::{ids::PeerId, streams::item};
 
 /// A Raft term. Each term has at most one leader.
@@ -122,7 +122,7 @@ pub struct HardState {
     /// The highest term seen.
     pub term: Term,
     /// The candidate that got our vote in this term.
-    pub vote: Option<Seat>,
+    pub vote: Option<ReplicaId>,
 }
 
 /// A Raft message between members. Its envelope carries the cluster id. [`encode`](Self::encode)
@@ -322,18 +322,18 @@ pub enum Input {
     /// A member of this cluster is connected, and messages to it arrive in order. Repeated when its
     /// `can_vote` changes. `can_vote` is true if the member may vote and lead. A voter that may not
     /// any more wants to leave.
-    Linked { seat: Seat, can_vote: bool },
+    Linked { replica: ReplicaId, can_vote: bool },
     /// A member has disconnected. Messages in flight to it may be lost.
-    Unlinked(Seat),
+    Unlinked(ReplicaId),
     /// The replica ids of all connected peers in any cluster, replacing the previous list. A voter
     /// whose peer has a different id is superseded (RAFT-09). Members reported as `Linked` may be
     /// omitted.
-    Met(Vec<Seat>),
+    Met(Vec<ReplicaId>),
     /// A message from a connected member arrived.
-    Message { from: Seat, message: Message },
+    Message { from: ReplicaId, message: Message },
     /// Part of a large message from a connected member arrived, which shows that the member is
     /// alive. The host repeats this periodically until the message is complete.
-    Receiving(Seat),
+    Receiving(ReplicaId),
     /// A write is durable. It takes effect once all earlier writes are reported too.
     Persisted(Ticket),
     /// Proposes entries for the log. Only a leader accepts them. `kind` is [`Kind::Commands`] or
@@ -342,7 +342,7 @@ pub enum Input {
     ///
     /// Each command in `data` needs a length prefix, which [`Input::command`] and
     /// [`Input::commands`] add. A leader answers a malformed proposal with [`Action::Faulty`].
-    Propose { kind: Kind, count: u32, origin: Origin, data: Bytes, asker: Option<Seat> },
+    Propose { kind: Kind, count: u32, origin: Origin, data: Bytes, asker: Option<ReplicaId> },
     /// Requests a read index, up to which the host must apply the log before a linearizable read.
     /// `id` is the read's id, which is not used again.
     Read { id: u64 },
@@ -355,7 +355,7 @@ pub enum Input {
     /// that another one remains.
     CanVote(bool),
     /// Transfer leadership to this member, or else to the one with the most up-to-date log.
-    Transfer(Option<Seat>),
+    Transfer(Option<ReplicaId>),
     /// The leader stopped responding: forget it, so that this member may vote for another (GRP-61).
     SuspectLeader,
     /// A quorum has no leader: start a pre-vote without waiting for the election timeout (GRP-61).
@@ -371,7 +371,7 @@ pub enum Input {
     /// Vote only for a log that reaches this position, be it this member's own (GRP-93).
     VoteFloor(Position),
     /// The heartbeat interval that a connected member uses when it leads (RAFT-21).
-    Heartbeat(Seat, Duration),
+    Heartbeat(ReplicaId, Duration),
     /// The log size in bytes at which a leader refuses proposals (GRP-40).
     LogLimit(u64),
     /// The channel to a peer has drained (WIN-11, WIN-12). `rtt` is the minimum round-trip time, on
@@ -438,7 +438,7 @@ pub enum Action {
     /// Send a message to a connected member.
     Send {
         /// The member to send the message to.
-        to: Seat,
+        to: ReplicaId,
         /// The message to send.
         message: Message,
     },
@@ -473,7 +473,7 @@ pub enum Action {
     /// Fetch a snapshot that holds this entry, and report with [`Input::Install`].
     Fetch {
         /// The leader, which has the snapshot. Any other member that has it may serve it too.
-        from: Seat,
+        from: ReplicaId,
         /// The last entry that the snapshot must hold at least.
         base: Position,
     },
@@ -484,14 +484,14 @@ pub enum Action {
         /// The member's term.
         term: Term,
         /// The leader that the member follows; the member itself if it leads.
-        leader: Option<Seat>,
+        leader: Option<ReplicaId>,
     },
     /// A member violated the protocol or lost acknowledged entries, and must be disconnected.
     ///
-    /// If `seat` is this member's own, the last [`Input::Propose`] was malformed and changed nothing.
+    /// If `replica` is this member's own, the last [`Input::Propose`] was malformed and changed nothing.
     Faulty {
         /// The faulty member.
-        seat: Seat,
+        replica: ReplicaId,
         /// The kind of fault.
         fault: Fault,
     },
@@ -545,7 +545,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lag {
     /// The member's replica id.
-    pub seat: Seat,
+    pub replica: ReplicaId,
     /// True if the member is listed as a voter.
     pub voter: bool,
     /// True if the member can be reached.
@@ -567,6 +567,6 @@ pub(super) fn decode(data: &[u8]) -> Option<Membership> {
 
 /// The membership of a group with one voter.
 #[must_use]
-pub fn sole(seat: Seat) -> Membership {
-    Membership::single(Voters::new([seat]))
+pub fn sole(replica: ReplicaId) -> Membership {
+    Membership::single(Voters::new([replica]))
 }

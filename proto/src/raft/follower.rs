@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::{
     Ack, Action, Append, Fault, Log, LogIndex, MembershipLog, Message, Outcome, Position, RaftCore,
-    Run, Seat, Snapshot, State, Term, min_leader_timeout, throttle::Throttle,
+    ReplicaId, Run, Snapshot, State, Term, min_leader_timeout, throttle::Throttle,
 };
 use crate::{core::Outbox, time::Instant};
 
@@ -32,7 +32,7 @@ impl RaftCore {
     /// member leads that term.
     fn follow(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         round: u64,
         now: Instant,
@@ -46,7 +46,7 @@ impl RaftCore {
             return false;
         }
         if term == self.hard.term && matches!(self.state, State::Leader(_)) {
-            out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
+            out.push(Action::Faulty { replica: from, fault: Fault::Nonsense });
             return false;
         }
         if self.leader != Some(from) || term > self.hard.term {
@@ -73,13 +73,13 @@ impl RaftCore {
 
     pub(super) fn on_append(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         append: Append,
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
         if !append.is_valid() {
-            return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
+            return out.push(Action::Faulty { replica: from, fault: Fault::Nonsense });
         }
         if !self.follow(from, append.term, append.round, now, out) {
             return;
@@ -95,7 +95,7 @@ impl RaftCore {
             Match::Missing => return self.report_missing(from, prev, out),
             Match::Contradiction => {
                 let fault = Fault::ContradictsCommit;
-                return out.push(Action::Faulty { seat: from, fault });
+                return out.push(Action::Faulty { replica: from, fault });
             }
             Match::UpTo(known) => known,
         };
@@ -116,7 +116,7 @@ impl RaftCore {
     }
 
     /// Tells the leader that the log lacks `entry`, so that it goes back.
-    fn report_missing(&mut self, leader: Seat, entry: Position, out: &mut Outbox<Action>) {
+    fn report_missing(&mut self, leader: ReplicaId, entry: Position, out: &mut Outbox<Action>) {
         let hint = self.log.last_within(entry.index, entry.term);
         let outcome = Outcome::Conflict { at: entry.index, hint };
         let ack = Ack { term: self.hard.term, round: self.pending_ack.round, outcome };
@@ -184,7 +184,7 @@ impl RaftCore {
 
     /// RAFT-04: treats a partly received message as a sign of life, so that no timeout depends on
     /// message size. Only leaders send large messages.
-    pub(super) fn on_receiving(&mut self, from: Seat, now: Instant) {
+    pub(super) fn on_receiving(&mut self, from: ReplicaId, now: Instant) {
         if !self.peers.contains_key(&from) {
             return;
         }
@@ -209,13 +209,13 @@ impl RaftCore {
 
     pub(super) fn on_commit(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         commit: LogIndex,
         now: Instant,
         out: &mut Outbox<Action>,
     ) {
-        if term == self.hard.term && self.leader == Some(from) && from != self.seat() {
+        if term == self.hard.term && self.leader == Some(from) && from != self.id() {
             self.heard = Some(now);
             self.wait_for_leader(now);
             self.commit_to(commit.min(self.verified), out);
@@ -224,7 +224,7 @@ impl RaftCore {
 
     pub(super) fn on_behind(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         term: Term,
         base: Position,
         round: u64,
@@ -291,7 +291,9 @@ impl RaftCore {
         if !core::mem::take(&mut self.pending_ack.now) {
             return;
         }
-        let Some(leader) = self.leader.filter(|leader| *leader != self.seat()) else { return };
+        let Some(leader) = self.leader.filter(|leader| *leader != self.id()) else {
+            return;
+        };
         // RAFT-20: the leader's window stays closed until the store has caught up.
         let (verified, durable) = (self.verified, self.durable());
         let limit = durable.max(self.store.acknowledged_base);
@@ -334,7 +336,7 @@ mod tests {
         core::{Core as _, Outbox},
         raft::{Config, Input, Lineage, Membership, Role, Stored, Ticket, Voters},
         rng::Rng,
-        support::fixtures::seat,
+        support::fixtures::replica_id,
     };
 
     /// Returns one of three voters, which follows replica 2.
@@ -344,8 +346,8 @@ mod tests {
 
     fn follower_with(durable: bool) -> RaftCore {
         let lineage = Lineage([1; 16]);
-        let config = Config { lineage, durable, ..Config::new(seat(1)) };
-        let membership = Membership::single(Voters::new([1, 2, 3].map(seat)));
+        let config = Config { lineage, durable, ..Config::new(replica_id(1)) };
+        let membership = Membership::single(Voters::new([1, 2, 3].map(replica_id)));
         let stored = Stored {
             base: Snapshot { lineage, membership, ..Snapshot::default() },
             ..Stored::default()
@@ -353,12 +355,16 @@ mod tests {
         let mut raft = RaftCore::new(config, stored, Rng::new([1; 32]), Instant::ZERO);
         let mut out = Outbox::new();
         for n in [2, 3] {
-            raft.handle(Instant::ZERO, Input::Linked { seat: seat(n), can_vote: true }, &mut out);
+            raft.handle(
+                Instant::ZERO,
+                Input::Linked { replica: replica_id(n), can_vote: true },
+                &mut out,
+            );
         }
         let (term, prev, commit) = (Term(1), Position::default(), LogIndex(0));
         let message = Message::Append(Append { term, prev, runs: alloc::vec![], commit, round: 1 });
-        raft.handle(Instant::ZERO, Input::Message { from: seat(2), message }, &mut out);
-        assert_eq!(raft.leader(), Some(seat(2)));
+        raft.handle(Instant::ZERO, Input::Message { from: replica_id(2), message }, &mut out);
+        assert_eq!(raft.leader(), Some(replica_id(2)));
         raft
     }
 
@@ -367,7 +373,7 @@ mod tests {
         for action in out.drain() {
             match action {
                 Action::Send { message: Message::PreVote { .. }, .. } => votes += 1,
-                Action::Send { to, message: Message::Ack(_) } if to == seat(2) => acks += 1,
+                Action::Send { to, message: Message::Ack(_) } if to == replica_id(2) => acks += 1,
                 _ => {}
             }
         }
@@ -389,7 +395,11 @@ mod tests {
             for (prev, runs) in [(prev, alloc::vec![run]), (last, alloc::vec![])] {
                 let append = Append { term, prev, runs, commit: LogIndex(0), round: index };
                 let message = Message::Append(append);
-                raft.handle(Instant::ZERO, Input::Message { from: seat(2), message }, &mut out);
+                raft.handle(
+                    Instant::ZERO,
+                    Input::Message { from: replica_id(2), message },
+                    &mut out,
+                );
             }
             for action in out.drain() {
                 match action {
@@ -432,7 +442,7 @@ mod tests {
         let runs = alloc::vec![Run { data: alloc::vec![0; bytes].into(), ..run }];
         let commit = LogIndex(index.saturating_sub(2));
         let message = Message::Append(Append { term, prev, runs, commit, round: 1 });
-        Input::Message { from: seat(2), message }
+        Input::Message { from: replica_id(2), message }
     }
 
     fn outcomes(raft: &mut RaftCore, input: Input) -> Vec<Outcome> {
@@ -470,7 +480,10 @@ mod tests {
         outcomes(&mut raft, entry(1, 1));
         outcomes(&mut raft, entry(2, 1));
         let message = Message::Behind { term: Term(1), round: 1, base: position(1) };
-        assert_eq!(outcomes(&mut raft, Input::Message { from: seat(2), message }), [received(1)]);
+        assert_eq!(
+            outcomes(&mut raft, Input::Message { from: replica_id(2), message }),
+            [received(1)]
+        );
     }
 
     /// RAFT-04: a large message on a slow path does not trigger an election, however long it takes.
@@ -482,7 +495,7 @@ mod tests {
             for step in 1..=20 {
                 let now = Instant::ZERO + Duration::from_millis(500 * step);
                 if let Some(from) = from {
-                    raft.handle(now, Input::Receiving(seat(from)), &mut out);
+                    raft.handle(now, Input::Receiving(replica_id(from)), &mut out);
                 }
                 if raft.deadline().is_some_and(|at| at <= now) && raft.role() == Role::Follower {
                     raft.handle(now, Input::Timeout, &mut out);
@@ -498,7 +511,7 @@ mod tests {
     #[test]
     fn raft_04_a_probe_precedes_a_large_entry() {
         let mut raft = follower();
-        let (mut out, from, mut now) = (Outbox::new(), seat(2), Instant::ZERO);
+        let (mut out, from, mut now) = (Outbox::new(), replica_id(2), Instant::ZERO);
         let (term, index) = (Term(1), LogIndex(0));
         let data = alloc::vec![1; crate::limits::APPEND_BYTES + 1].into();
         let run = Run { data, ..Run::empty(term, index.next(), crate::raft::Kind::Control) };
@@ -507,7 +520,7 @@ mod tests {
         let message = Message::Append(append);
         raft.handle(now, Input::Message { from, message }, &mut out);
         // Replica 3, whose log is empty, elects this member.
-        let from = seat(3);
+        let from = replica_id(3);
         while raft.role() != Role::Leader {
             now = now + Duration::from_millis(100);
             raft.handle(now, Input::Timeout, &mut out);

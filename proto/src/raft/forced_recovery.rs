@@ -51,7 +51,7 @@ impl RaftCore {
             index = index.next();
             Run::empty(last.term, index, kind)
         };
-        runs.push(Run { data: events::encode(&sole(config.seat)), ..next(Kind::Membership) });
+        runs.push(Run { data: events::encode(&sole(config.replica)), ..next(Kind::Membership) });
         runs.extend(marks.iter().map(|mark| Run { data: mark.clone(), ..next(Kind::Control) }));
         if gap > 0 {
             runs.push(Run { origin: Origin::gap(gap), ..next(Kind::Control) });
@@ -103,11 +103,11 @@ mod tests {
     use crate::{
         core::{Core as _, Outbox},
         raft::{Action, Input, Lineage, Role, Ticket},
-        support::fixtures::seat,
+        support::fixtures::replica_id,
     };
 
     fn config(lineage: u8) -> Config {
-        Config { durable: true, lineage: Lineage([lineage; 16]), ..Config::new(seat(1)) }
+        Config { durable: true, lineage: Lineage([lineage; 16]), ..Config::new(replica_id(1)) }
     }
 
     fn tickets(raft: &mut RaftCore, event: Input) -> Vec<Ticket> {
@@ -128,7 +128,7 @@ mod tests {
         let under_way = tickets(&mut old, Input::Timeout);
         assert!(!under_way.is_empty());
         let (config, mark) = (config(2), Bytes::from_static(b"mark"));
-        let membership = sole(config.seat);
+        let membership = sole(config.replica);
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
         let mut new = RaftCore::fork(config, &old, base, mark, rng(), Instant::ZERO);
         let mut written = tickets(&mut new, Input::Timeout);

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Action, Intake, LogIndex, Placement, RaftCore, Seat, State};
+use super::{Action, Intake, LogIndex, Placement, RaftCore, ReplicaId, State};
 use crate::{core::Outbox, ids::PeerId, time::Instant};
 
 impl RaftCore {
@@ -18,7 +18,7 @@ impl RaftCore {
 
     /// RAFT-42: returns true if the host applies no entries.
     pub(super) fn is_halted(&self) -> bool {
-        self.placement.members.get(&self.seat()).is_some_and(|own| own.intake == Intake::Halted)
+        self.placement.members.get(&self.id()).is_some_and(|own| own.intake == Intake::Halted)
     }
 
     pub(super) fn on_suspect_leader(&mut self, now: Instant) {
@@ -55,7 +55,7 @@ impl RaftCore {
 
     pub(super) fn on_evict(&mut self, peer: PeerId, now: Instant) {
         let State::Leader(leader) = &mut self.state else { return };
-        for member in leader.members.iter_mut().filter(|member| member.seat.peer == peer) {
+        for member in leader.members.iter_mut().filter(|member| member.replica.peer == peer) {
             member.evicted = member.is_unreachable(self.config.election_timeout, now);
         }
         leader.membership_dirty = true;
@@ -63,7 +63,7 @@ impl RaftCore {
 
     pub(super) fn on_channel(&mut self, peer: PeerId, room: usize, rtt: Option<Duration>) {
         let State::Leader(leader) = &mut self.state else { return };
-        for member in leader.members.iter_mut().filter(|member| member.seat.peer == peer) {
+        for member in leader.members.iter_mut().filter(|member| member.replica.peer == peer) {
             member.channel_room = room;
             member.rtt = rtt;
         }
@@ -73,14 +73,14 @@ impl RaftCore {
     pub(crate) fn has_unsent_entries(&self, peer: &PeerId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let last = self.log.last().index;
-        leader.members.iter().any(|member| member.next <= last && member.seat.peer == *peer)
+        leader.members.iter().any(|member| member.next <= last && member.replica.peer == *peer)
     }
 
     /// RAFT-21: records the heartbeat interval that a connected member uses as leader.
-    pub(super) fn on_heartbeat(&mut self, seat: &Seat, heartbeat: Duration) {
-        if let Some(peer) = self.peers.get_mut(seat) {
+    pub(super) fn on_heartbeat(&mut self, replica: &ReplicaId, heartbeat: Duration) {
+        if let Some(peer) = self.peers.get_mut(replica) {
             peer.heartbeat = heartbeat;
-            if self.leader == Some(*seat) {
+            if self.leader == Some(*replica) {
                 self.min_leader_timeout = super::min_leader_timeout(heartbeat);
             }
         }

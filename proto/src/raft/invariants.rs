@@ -31,23 +31,27 @@ impl Invariants for RaftCore {
 
 impl RaftCore {
     fn check_leader(&self, leader: &Leader, check: &Check) {
-        let me = self.config.seat;
+        let me = self.config.replica;
         let last = self.log.last();
         assert_eq!(self.leader, Some(me), "a leader follows itself");
         assert_eq!(last.term, self.hard.term, "a leader's log ends in its own term");
         assert!(
-            leader.members.is_sorted_by(|a, b| a.seat < b.seat),
+            leader.members.is_sorted_by(|a, b| a.replica < b.replica),
             "members are not sorted: {:?}",
             leader.members
         );
-        for seat in check.each(self.peers.keys()).chain([&me]) {
-            assert!(leader.member(seat).is_some(), "the leader does not track {seat:?}");
+        for replica in check.each(self.peers.keys()).chain([&me]) {
+            assert!(leader.member(replica).is_some(), "the leader does not track {replica:?}");
         }
         for member in check.each(&leader.members) {
             member.check_invariants(check);
-            let seat = member.seat;
-            assert_eq!(member.linked, self.peers.contains_key(&seat), "{seat:?} is connected");
-            assert_eq!(member.voter, self.membership().lists(&seat), "{seat:?} is a voter");
+            let replica = member.replica;
+            assert_eq!(
+                member.linked,
+                self.peers.contains_key(&replica),
+                "{replica:?} is connected"
+            );
+            assert_eq!(member.voter, self.membership().lists(&replica), "{replica:?} is a voter");
             assert!(
                 member.received <= last.index && member.next <= last.index.next(),
                 "a member is ahead of the log, which ends at {last:?}: {member:?}"
@@ -64,12 +68,12 @@ mod tests {
         core::{Core, Outbox},
         raft::{Config, Input, LogIndex},
         rng::Rng,
-        support::fixtures::seat,
+        support::fixtures::replica_id,
         time::Instant,
     };
 
     fn leader() -> RaftCore {
-        let config = Config { durable: false, ..Config::new(seat(1)) };
+        let config = Config { durable: false, ..Config::new(replica_id(1)) };
         let mut raft = RaftCore::found(config, Rng::new([0; 32]), Instant::ZERO);
         raft.handle(Instant::ZERO, Input::Timeout, &mut Outbox::new());
         raft.check_invariants(&Check::default());

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{
     Action, Candidate, Founders, Health, Intake, Kind, Membership, Message, Occasion, RaftCore,
-    Run, Seat, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress,
+    ReplicaId, Run, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress,
     select_voters, selection::spread_votes,
 };
 use crate::{core::Outbox, limits, time::Instant};
@@ -47,7 +47,7 @@ impl RaftCore {
         leader.membership_dirty = false;
         // RAFT-11: only the sole voter itself may change a single-voter membership. No other leader
         // could know whether that voter stored the change; without it, the voter might lead again.
-        if !self.memberships.latest().lists(&self.config.seat) {
+        if !self.memberships.latest().lists(&self.config.replica) {
             return false;
         }
         let membership = match self.memberships.latest().final_set() {
@@ -111,14 +111,14 @@ impl RaftCore {
     fn next_exchange(&self, candidates: &[Candidate], now: Instant) -> Option<Voters> {
         let State::Leader(leader) = &self.state else { return None };
         let mut followers =
-            leader.members.iter().filter(|it| it.voter && it.seat != self.config.seat);
+            leader.members.iter().filter(|it| it.voter && it.replica != self.config.replica);
         if leader.spread_at.is_some_and(|at| now.since(at) < limits::SPREAD_SPACING)
             || !followers.all(|voter| voter.is_stable(now))
         {
             return None;
         }
-        spread_votes(candidates, &|seat| {
-            leader.member(seat).is_some_and(|it| it.is_healthy_for(limits::SPREAD_AFTER, now))
+        spread_votes(candidates, &|id| {
+            leader.member(id).is_some_and(|it| it.is_healthy_for(limits::SPREAD_AFTER, now))
         })
     }
 
@@ -128,7 +128,9 @@ impl RaftCore {
         // RAFT-14: every learner that has counted for the first command is promoted, even one that has
         // been silent for too long by now. The leader would otherwise commit that command alone.
         let health = |member: &Progress| match occasion {
-            Occasion::Later if member.seat != self.config.seat => member.health(&self.config, now),
+            Occasion::Later if member.replica != self.config.replica => {
+                member.health(&self.config, now)
+            }
             _ => Health::Responsive,
         };
         let is_current = |member: &Progress| member.may_lead() && member.caught_up;
@@ -138,23 +140,23 @@ impl RaftCore {
         let others = leader.members.iter().filter(|it| is_current(it) && has_room(it)).count();
         let is_needed = |member: &Progress| {
             occasion != Occasion::Later
-                && (others + 1 < founders.count().max(2) || founders.names(&member.seat.peer))
+                && (others + 1 < founders.count().max(2) || founders.names(&member.replica.peer))
         };
         let is_ready = |it: &Progress| is_current(it) && (has_room(it) || is_needed(it));
         let candidate = |member: &Progress| Candidate {
-            seat: member.seat,
+            replica: member.replica,
             standing: match member.voter {
-                true if member.seat == self.config.seat => Standing::Leader,
+                true if member.replica == self.config.replica => Standing::Leader,
                 true => Standing::Voter,
                 false if member.is_stable(now) => Standing::Stable,
                 false => Standing::New,
             },
             health: health(member),
             must_go: !member.can_vote
-                || member.evicted && member.seat != self.config.seat
-                || self.placement.dead.contains(&member.seat),
+                || member.evicted && member.replica != self.config.replica
+                || self.placement.dead.contains(&member.replica),
             is_superseded: member.superseded,
-            is_founder: self.config.founders.names(&member.seat.peer),
+            is_founder: self.config.founders.names(&member.replica.peer),
             profile: member.profile,
         };
         let members = leader.members.iter();
@@ -165,12 +167,15 @@ impl RaftCore {
     }
 
     /// Returns the connected members that have caught up with this leader.
-    pub(crate) fn caught_up(&self) -> impl Iterator<Item = Seat> + '_ {
+    pub(crate) fn caught_up(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         let members = match &self.state {
             State::Leader(leader) => &leader.members[..],
             _ => &[],
         };
-        members.iter().filter(|member| member.linked && member.caught_up).map(|member| member.seat)
+        members
+            .iter()
+            .filter(|member| member.linked && member.caught_up)
+            .map(|member| member.replica)
     }
 
     /// RAFT-14: returns `true` if the founders (initial members) are ready to become voters with
@@ -180,23 +185,28 @@ impl RaftCore {
         let State::Leader(leader) = &self.state else { return false };
         let ready = || {
             leader.members.iter().filter(|member| {
-                member.seat == self.config.seat || member.may_lead() && member.caught_up
+                member.replica == self.config.replica || member.may_lead() && member.caught_up
             })
         };
         match &self.config.founders {
             Founders::Anybody => true,
             Founders::Count(count) => ready().count() >= *count,
             Founders::Named(named) => {
-                named.iter().all(|peer| ready().any(|member| member.seat.peer == *peer))
+                named.iter().all(|peer| ready().any(|member| member.replica.peer == *peer))
             }
         }
     }
 
-    pub(super) fn on_transfer(&mut self, to: Option<Seat>, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_transfer(
+        &mut self,
+        to: Option<ReplicaId>,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) {
         let Some(to) = to.or_else(|| self.successor()) else { return };
         let State::Leader(leader) = &mut self.state else { return };
         let able = leader.member(&to).is_some_and(Progress::may_lead);
-        if to == self.config.seat || !able || !self.memberships.latest().lists(&to) {
+        if to == self.config.replica || !able || !self.memberships.latest().lists(&to) {
             return;
         }
         leader.transfer = Some((to, now + self.config.election_timeout));
@@ -212,27 +222,26 @@ impl RaftCore {
 
     /// Returns the connected voter with the most up-to-date log, as the target of a leadership
     /// transfer.
-    fn successor(&self) -> Option<Seat> {
+    fn successor(&self) -> Option<ReplicaId> {
         let State::Leader(leader) = &self.state else { return None };
-        let others = leader
-            .members
-            .iter()
-            .filter(|member| member.voter && member.may_lead() && member.seat != self.config.seat);
+        let others = leader.members.iter().filter(|member| {
+            member.voter && member.may_lead() && member.replica != self.config.replica
+        });
         let rank = |member: &&Progress| {
             let profile = member.profile;
             let stays = !profile.is_leaving && !member.has_missed_roll_call();
             (member.received, stays, member.durable, profile.preference)
         };
-        others.max_by_key(rank).map(|member| member.seat)
+        others.max_by_key(rank).map(|member| member.replica)
     }
 
     /// GRP-141, GRP-143: returns the willing voter that this group prefers, if that is not the leader,
     /// all voters are stable, and it could take over at once.
     pub(crate) fn preferred_leader(
         &self,
-        is_willing: impl Fn(&Seat) -> bool,
+        is_willing: impl Fn(&ReplicaId) -> bool,
         now: Instant,
-    ) -> Option<Seat> {
+    ) -> Option<ReplicaId> {
         let State::Leader(leader) = &self.state else { return None };
         let others = || leader.members.iter().filter(|member| member.voter && member.linked);
         // A successor would have to watch the learners anew, so the votes spread first (RAFT-43).
@@ -245,26 +254,26 @@ impl RaftCore {
         {
             return None;
         }
-        let willing = others().filter(|member| member.may_lead() && is_willing(&member.seat));
+        let willing = others().filter(|member| member.may_lead() && is_willing(&member.replica));
         let best = willing.max_by_key(|member| member.profile.preference)?;
-        let own = leader.member(&self.config.seat)?.profile.preference;
-        let is_better = best.profile.preference > own || !is_willing(&self.config.seat);
-        (is_better && best.up_to_date).then_some(best.seat)
+        let own = leader.member(&self.config.replica)?.profile.preference;
+        let is_better = best.profile.preference > own || !is_willing(&self.config.replica);
+        (is_better && best.up_to_date).then_some(best.replica)
     }
 
     /// Asks the chosen successor to campaign once it has the whole log.
-    pub(super) fn transfer_if_ready(&mut self, seat: Seat, out: &mut Outbox<Action>) {
+    pub(super) fn transfer_if_ready(&mut self, replica: ReplicaId, out: &mut Outbox<Action>) {
         let last = self.log.last().index;
         let State::Leader(leader) = &self.state else { return };
-        let wanted = leader.transfer.is_some_and(|(to, _)| to == seat);
-        if wanted && leader.member(&seat).is_some_and(|member| member.received == last) {
-            self.send(seat, Message::Campaign { term: self.hard.term }, out);
+        let wanted = leader.transfer.is_some_and(|(to, _)| to == replica);
+        if wanted && leader.member(&replica).is_some_and(|member| member.received == last) {
+            self.send(replica, Message::Campaign { term: self.hard.term }, out);
         }
     }
 
     /// Steps down if the committed voter set does not list this leader any more (§4.2.2).
     pub(super) fn resign_if_removed(&mut self, now: Instant, out: &mut Outbox<Action>) {
-        if !matches!(self.state, State::Leader(_)) || self.memberships.lists(&self.config.seat) {
+        if !matches!(self.state, State::Leader(_)) || self.memberships.lists(&self.config.replica) {
             return;
         }
         if !self.memberships.is_settled(self.commit.0) {

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::Seat;
+use super::ReplicaId;
 use crate::support::sorted::{SortedMap, sort};
 
 /// The fewest failure domains over which voters can be spread so that any one may fail.
@@ -16,9 +16,9 @@ pub struct Placement {
     /// True if votes move automatically (RAFT-43, RAFT-44).
     pub(crate) autopilot: bool,
     /// This member and the connected ones.
-    pub(crate) members: SortedMap<Seat, Profile>,
+    pub(crate) members: SortedMap<ReplicaId, Profile>,
     /// The replicas that are proven never to act again (GRP-140).
-    pub(crate) dead: Vec<Seat>,
+    pub(crate) dead: Vec<ReplicaId>,
 }
 
 /// The properties by which a member is ranked.

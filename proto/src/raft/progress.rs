@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::{Config, Health, Intake, Lag, LogIndex, Profile, Seat};
+use super::{Config, Health, Intake, Lag, LogIndex, Profile, ReplicaId};
 use crate::{
     limits,
     support::{
@@ -46,7 +46,7 @@ pub(super) enum RollCall {
 /// The leader's view of one member's replication progress.
 #[derive(Debug)]
 pub(super) struct Progress {
-    pub(super) seat: Seat,
+    pub(super) replica: ReplicaId,
     pub(super) can_vote: bool,
     pub(super) linked: bool,
     pub(super) voter: bool,
@@ -142,9 +142,9 @@ impl Progress {
 
     /// Creates the progress of a member with an unknown log. `last` is the first guess at the match
     /// index.
-    pub(super) fn new(seat: Seat, last: LogIndex, now: Instant) -> Self {
+    pub(super) fn new(replica: ReplicaId, last: LogIndex, now: Instant) -> Self {
         Self {
-            seat,
+            replica,
             can_vote: true,
             linked: false,
             voter: false,
@@ -307,7 +307,7 @@ impl Progress {
 
     pub(super) const fn lag(&self) -> Lag {
         Lag {
-            seat: self.seat,
+            replica: self.replica,
             voter: self.voter,
             linked: self.linked,
             received: self.received,
@@ -319,7 +319,7 @@ impl Progress {
 impl Invariants for Progress {
     fn check_invariants(&self, check: &Check) {
         let bytes: usize = check.each(&self.in_flight).map(|(_, bytes)| bytes).sum();
-        assert_eq!(self.bytes, bytes, "the bytes in flight to {:?}", self.seat);
+        assert_eq!(self.bytes, bytes, "the bytes in flight to {:?}", self.replica);
         assert!(self.durable <= self.received, "more is durable than received: {self:?}");
     }
 }

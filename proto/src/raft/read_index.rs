@@ -2,14 +2,14 @@
 
 use alloc::{collections::VecDeque, vec::Vec};
 
-use super::{Action, LogIndex, Message, RaftCore, Refused, Seat, State, Term};
+use super::{Action, LogIndex, Message, RaftCore, Refused, ReplicaId, State, Term};
 use crate::{core::Outbox, limits, time::Instant};
 
 /// The origin of a read: the local host, or another member with its request id.
 #[derive(Clone, Copy, Debug)]
 enum Requester {
     Local(u64),
-    Remote(Seat, u64),
+    Remote(ReplicaId, u64),
 }
 
 /// A batch of reads that share one read-index request.
@@ -39,8 +39,8 @@ impl Reads {
     }
 
     /// Drops another member's read-index request. That member retries if it still needs it.
-    pub(super) fn forget(&mut self, seat: Seat) {
-        let stays = |requester: &Requester| !matches!(requester, Requester::Remote(asks, _) if *asks == seat);
+    pub(super) fn forget(&mut self, replica: ReplicaId) {
+        let stays = |requester: &Requester| !matches!(requester, Requester::Remote(asks, _) if *asks == replica);
         self.waiting.retain(stays);
         if let Some(batch) = &mut self.batch {
             batch.requesters.retain(stays);
@@ -79,7 +79,9 @@ impl RaftCore {
 
     /// Sends one read-index request to the leader for all waiting reads.
     pub(super) fn request_read_index(&mut self, out: &mut Outbox<Action>) {
-        let Some(leader) = self.leader.filter(|leader| *leader != self.seat()) else { return };
+        let Some(leader) = self.leader.filter(|leader| *leader != self.id()) else {
+            return;
+        };
         if self.reads.batch.is_some() || self.reads.waiting.is_empty() {
             return;
         }
@@ -91,7 +93,7 @@ impl RaftCore {
         self.send(leader, Message::Read { term: self.hard.term, id }, out);
     }
 
-    pub(super) fn on_read_request(&mut self, from: Seat, term: Term, id: u64) {
+    pub(super) fn on_read_request(&mut self, from: ReplicaId, term: Term, id: u64) {
         let leads = matches!(self.state, State::Leader(_)) && term == self.hard.term;
         // A member has one request at a time, so this one replaces its last. It is never refused,
         // because the member would not retry.
@@ -136,9 +138,9 @@ impl RaftCore {
     pub(super) fn finish_round(&mut self, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &self.state else { return };
         let Some(batch) = &self.reads.batch else { return };
-        let (me, round) = (self.config.seat, batch.id);
-        let answered = |seat: &Seat| {
-            *seat == me || leader.member(seat).is_some_and(|member| member.round >= round)
+        let (me, round) = (self.config.replica, batch.id);
+        let answered = |id: &ReplicaId| {
+            *id == me || leader.member(id).is_some_and(|member| member.round >= round)
         };
         // Half of an even set is not a quorum here, because a superseded replica may still be
         // running elsewhere.
@@ -155,9 +157,9 @@ impl RaftCore {
         for requester in requesters {
             match requester {
                 Requester::Local(id) => out.push(Action::ReadReady { id, index }),
-                Requester::Remote(seat, id) => {
+                Requester::Remote(replica, id) => {
                     let term = self.hard.term;
-                    self.send(seat, Message::ReadReply { term, id, index }, out);
+                    self.send(replica, Message::ReadReply { term, id, index }, out);
                 }
             }
         }

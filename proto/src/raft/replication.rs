@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     Ack, Action, Append, Config, Fault, Kind, Lag, LogIndex, Message, Origin, Outcome, Position,
-    RaftCore, Refused, Run, Seat, State, Voters,
+    RaftCore, Refused, ReplicaId, Run, State, Voters,
     deferred_replication::Streak,
     events::encode,
     progress::{Progress, ReplicationMode},
@@ -27,7 +27,7 @@ pub(super) struct Leader {
     pub(super) round: u64,
     pub(super) heartbeat_at: Instant,
     /// The target and the deadline of a leadership transfer.
-    pub(super) transfer: Option<(Seat, Instant)>,
+    pub(super) transfer: Option<(ReplicaId, Instant)>,
     /// When the next member is late for a roll call.
     pub(super) roll_call_at: Option<Instant>,
     /// True if the membership may need to change.
@@ -85,21 +85,21 @@ impl Leader {
         self.members.iter().map(Progress::lag)
     }
 
-    pub(super) fn member(&self, seat: &Seat) -> Option<&Progress> {
-        Some(&self.members[self.position(seat)?])
+    pub(super) fn member(&self, replica: &ReplicaId) -> Option<&Progress> {
+        Some(&self.members[self.position(replica)?])
     }
 
-    pub(super) fn member_mut(&mut self, seat: &Seat) -> Option<&mut Progress> {
-        let at = self.position(seat)?;
+    pub(super) fn member_mut(&mut self, replica: &ReplicaId) -> Option<&mut Progress> {
+        let at = self.position(replica)?;
         Some(&mut self.members[at])
     }
 
-    fn position(&self, seat: &Seat) -> Option<usize> {
+    fn position(&self, replica: &ReplicaId) -> Option<usize> {
         // For the usual handful of members, testing for equality is much cheaper than ordering.
         if self.members.len() <= limits::MAX_VOTERS {
-            return self.members.iter().position(|member| member.seat == *seat);
+            return self.members.iter().position(|member| member.replica == *replica);
         }
-        self.members.binary_search_by(|member| member.seat.cmp(seat)).ok()
+        self.members.binary_search_by(|member| member.replica.cmp(replica)).ok()
     }
 }
 
@@ -108,29 +108,32 @@ impl RaftCore {
     pub(super) fn sync_members(&mut self, now: Instant) {
         let State::Leader(leader) = &mut self.state else { return };
         let mut known = core::mem::take(&mut leader.members);
-        let mut seats = self.memberships.latest().seats();
-        seats.extend(self.peers.keys().copied());
-        seats.push(self.config.seat);
-        seats.sort_unstable();
-        seats.dedup();
+        let mut replicas = self.memberships.latest().replicas();
+        replicas.extend(self.peers.keys().copied());
+        replicas.push(self.config.replica);
+        replicas.sort_unstable();
+        replicas.dedup();
         let last = self.log.last().index;
-        let mut members = Vec::with_capacity(seats.len());
-        for seat in seats {
-            let at = known.iter().position(|member| member.seat == seat);
+        let mut members = Vec::with_capacity(replicas.len());
+        for replica in replicas {
+            let at = known.iter().position(|member| member.replica == replica);
             let mut member = match at {
                 Some(at) => known.swap_remove(at),
-                None => Progress::new(seat, last, now).with_channel_room(self.first_channel_room),
+                None => {
+                    Progress::new(replica, last, now).with_channel_room(self.first_channel_room)
+                }
             };
-            let peer = self.peers.get(&seat);
+            let peer = self.peers.get(&replica);
             let linked = peer.is_some();
             if linked != member.linked {
                 member.link(linked, now);
             }
             member.can_vote = peer.map_or(member.can_vote, |peer| peer.can_vote);
-            member.voter = self.memberships.latest().lists(&seat);
-            member.superseded = self.is_superseded(&seat);
-            member.profile = self.placement.members.get(&seat).copied().unwrap_or(member.profile);
-            if seat == self.config.seat {
+            member.voter = self.memberships.latest().lists(&replica);
+            member.superseded = self.is_superseded(&replica);
+            member.profile =
+                self.placement.members.get(&replica).copied().unwrap_or(member.profile);
+            if replica == self.config.replica {
                 member.lost = None;
                 member.heard = now;
                 member.can_vote = self.config.can_vote;
@@ -138,7 +141,8 @@ impl RaftCore {
             members.push(member);
         }
         let places = |set: &Voters| {
-            let place = |seat: &Seat| members.iter().position(|member| member.seat == *seat);
+            let place =
+                |replica: &ReplicaId| members.iter().position(|member| member.replica == *replica);
             set.iter().filter_map(place).collect()
         };
         let sets: Vec<Vec<usize>> = self.memberships.latest().sets().map(places).collect();
@@ -208,11 +212,11 @@ impl RaftCore {
             "ignoring a malformed Raft proposal: it must be one control entry, or `count` commands \
              with length prefixes; build it with `raft::Input::commands`"
         );
-        out.push(Action::Faulty { seat: self.config.seat, fault: Fault::Nonsense });
+        out.push(Action::Faulty { replica: self.config.replica, fault: Fault::Nonsense });
     }
 
     /// Records that `asker` must be notified as soon as the last entry commits.
-    pub(super) fn notify_on_commit(&mut self, asker: Option<Seat>) {
+    pub(super) fn notify_on_commit(&mut self, asker: Option<ReplicaId>) {
         let last = self.log.last().index;
         let State::Leader(leader) = &mut self.state else { return };
         if let Some(member) = asker.and_then(|asker| leader.member_mut(&asker)) {
@@ -255,12 +259,12 @@ impl RaftCore {
         if self.commit == self.log.last().index {
             return false;
         }
-        let me = self.config.seat;
+        let me = self.config.replica;
         // Write step 10, after a `Persisted` or an acknowledgement. Only durable copies count, the
         // leader's too: a crash could take any other out of the quorum. The leader need not be in
         // that quorum. Next: `Commands::dispatch` in `groups/commands.rs`.
         let kept = self.durable();
-        let value = |member: &Progress| if member.seat == me { kept } else { member.durable };
+        let value = |member: &Progress| if member.replica == me { kept } else { member.durable };
         let in_set = |set: &Vec<usize>| {
             let at = |place: usize| &leader.members[set[place]];
             agreed(set.len(), |place| value(at(place)).0, |place| at(place).superseded)
@@ -304,8 +308,8 @@ impl RaftCore {
             }
             hold = leader.streak.hold(now);
         }
-        let (me, mut pending) = (self.config.seat, false);
-        for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
+        let (me, mut pending) = (self.config.replica, false);
+        for member in members.iter_mut().filter(|member| member.linked && member.replica != me) {
             if hold.is_some_and(|hold| member.is_deferred(urgent, hold, now)) {
                 pending = true;
                 continue;
@@ -322,7 +326,7 @@ impl RaftCore {
             if due || member.commit_sent < member.awaits.max(urgent) {
                 member.commit_sent = self.commit;
                 let (term, commit) = (self.hard.term, self.commit);
-                self.send(member.seat, Message::Commit { term, commit }, out);
+                self.send(member.replica, Message::Commit { term, commit }, out);
             } else {
                 pending = true;
             }
@@ -421,7 +425,7 @@ impl RaftCore {
         let prev = Position { term, index };
         member.commit_sent = self.commit;
         let append = Append { term: self.hard.term, prev, runs, commit: self.commit, round };
-        out.push(Action::Send { to: member.seat, message: Message::Append(append) });
+        out.push(Action::Send { to: member.replica, message: Message::Append(append) });
     }
 
     fn point_to_snapshot(
@@ -433,15 +437,15 @@ impl RaftCore {
     ) {
         member.sent = now;
         let message = Message::Behind { term: self.hard.term, round, base: self.log.base() };
-        out.push(Action::Send { to: member.seat, message });
+        out.push(Action::Send { to: member.replica, message });
     }
 
     /// Sends a heartbeat to idle members, or to all members if `all` is set.
     pub(super) fn send_heartbeats(&mut self, all: bool, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &mut self.state else { return };
         let mut members = core::mem::take(&mut leader.members);
-        let (round, me) = (leader.round, self.config.seat);
-        for member in members.iter_mut().filter(|member| member.linked && member.seat != me) {
+        let (round, me) = (leader.round, self.config.replica);
+        for member in members.iter_mut().filter(|member| member.linked && member.replica != me) {
             if !all && now.since(member.sent) < self.config.heartbeat / 2 {
                 continue;
             }
@@ -511,17 +515,23 @@ impl RaftCore {
     /// (check-quorum, §6.2).
     fn has_active_quorum(&self, now: Instant) -> bool {
         let State::Leader(leader) = &self.state else { return false };
-        let me = self.config.seat;
-        let recent = |seat: &Seat| {
-            leader.member(seat).is_some_and(|member| {
-                *seat == me || now.since(member.heard) <= self.config.election_timeout
+        let me = self.config.replica;
+        let recent = |id: &ReplicaId| {
+            leader.member(id).is_some_and(|member| {
+                *id == me || now.since(member.heard) <= self.config.election_timeout
             })
         };
-        let superseded = |seat: &Seat| leader.member(seat).is_some_and(|member| member.superseded);
+        let superseded = |id: &ReplicaId| leader.member(id).is_some_and(|member| member.superseded);
         self.memberships.latest().has_majority(recent, superseded)
     }
 
-    pub(super) fn on_ack(&mut self, from: Seat, ack: Ack, now: Instant, out: &mut Outbox<Action>) {
+    pub(super) fn on_ack(
+        &mut self,
+        from: ReplicaId,
+        ack: Ack,
+        now: Instant,
+        out: &mut Outbox<Action>,
+    ) {
         if ack.term > self.hard.term {
             return self.step_down(ack.term, now);
         }
@@ -543,7 +553,7 @@ impl RaftCore {
             }
         };
         if !valid || ack.round > round {
-            return out.push(Action::Faulty { seat: from, fault: Fault::Nonsense });
+            return out.push(Action::Faulty { replica: from, fault: Fault::Nonsense });
         }
         member.heard = now;
         member.evicted = false;
@@ -573,7 +583,13 @@ impl RaftCore {
     }
 
     /// Moves a member's next index back after a conflict, by a whole term at a time (§5.3).
-    fn on_conflict(&mut self, from: Seat, at: LogIndex, hint: Position, out: &mut Outbox<Action>) {
+    fn on_conflict(
+        &mut self,
+        from: ReplicaId,
+        at: LogIndex,
+        hint: Position,
+        out: &mut Outbox<Action>,
+    ) {
         let agree = self.log.last_within(hint.index, hint.term);
         let base = self.log.base();
         let State::Leader(leader) = &mut self.state else { return };
@@ -584,7 +600,7 @@ impl RaftCore {
             ReplicationMode::Pipeline => at <= member.received,
         };
         if at <= member.durable && at > LogIndex(0) {
-            return out.push(Action::Faulty { seat: from, fault: Fault::LostStore });
+            return out.push(Action::Faulty { replica: from, fault: Fault::LostStore });
         }
         if late {
             return;

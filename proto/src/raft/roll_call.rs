@@ -4,7 +4,7 @@
 //! crash loop would add a voter beside its dead predecessor.
 
 use super::{
-    Action, RaftCore, Seat, State, Voters,
+    Action, RaftCore, ReplicaId, State, Voters,
     progress::{Progress, RollCall},
     replication::Leader,
 };
@@ -63,9 +63,9 @@ impl RaftCore {
     }
 
     /// Returns true if this leader has had no answer of a member to a roll call.
-    pub(crate) fn has_missed_roll_call(&self, seat: &Seat) -> bool {
+    pub(crate) fn has_missed_roll_call(&self, replica: &ReplicaId) -> bool {
         let State::Leader(leader) = &self.state else { return false };
-        leader.member(seat).is_some_and(Progress::has_missed_roll_call)
+        leader.member(replica).is_some_and(Progress::has_missed_roll_call)
     }
 
     /// Returns true if the change to `wanted` may begin. Otherwise a roll call is under way.
@@ -77,7 +77,8 @@ impl RaftCore {
     ) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let timeout = self.config.election_timeout;
-        let concerned = || leader.members.iter().filter(|it| it.voter || wanted.contains(&it.seat));
+        let concerned =
+            || leader.members.iter().filter(|it| it.voter || wanted.contains(&it.replica));
         let is_open = |member: &Progress| {
             matches!(member.roll_call, RollCall::NotAsked | RollCall::Asked { .. })
                 && member.heard < now
@@ -100,7 +101,7 @@ impl RaftCore {
     /// promotes the writers at once (RAFT-14), so the host delays it until the result is known.
     pub(super) fn call_first_writers(&mut self, now: Instant, out: &mut Outbox<Action>) {
         let State::Leader(leader) = &self.state else { return };
-        let is_placed = |member: &&Progress| self.placement.members.contains_key(&member.seat);
+        let is_placed = |member: &&Progress| self.placement.members.contains_key(&member.replica);
         let writers = || leader.members.iter().filter(|it| it.may_lead()).filter(is_placed);
         if writers().count() > 1 && writers().any(|it| it.roll_call == RollCall::NotAsked) {
             self.call_roll(Progress::may_lead, now, out);

@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use super::{FailureDomain, Intake, Profile, Seat, Voters, voters::agreed};
+use super::{FailureDomain, Intake, Profile, ReplicaId, Voters, voters::agreed};
 
 /// The voter count at or below which an absent voter is only replaced, never just removed.
 pub(crate) const MIN_VOTERS_KEPT: usize = 3;
@@ -13,7 +13,7 @@ pub(crate) const MIN_VOTERS_KEPT: usize = 3;
 /// A voter, or a learner that has caught up and may vote.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate {
-    pub(crate) seat: Seat,
+    pub(crate) replica: ReplicaId,
     pub(crate) standing: Standing,
     pub(crate) health: Health,
     /// True if the member has resigned, was evicted or is proven dead.
@@ -126,8 +126,8 @@ pub(crate) fn select_voters(candidates: &[Candidate], policy: &VoterPolicy) -> O
     if is_fragile_pair(&wanted, voters.len(), policy) {
         wanted.truncate(1);
     }
-    let wanted = Voters::new(wanted.iter().map(|it| it.seat));
-    let current = Voters::new(voters.iter().map(|it| it.seat));
+    let wanted = Voters::new(wanted.iter().map(|it| it.replica));
+    let current = Voters::new(voters.iter().map(|it| it.replica));
     (!wanted.is_empty() && wanted != current).then_some(wanted)
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn select_voters(candidates: &[Candidate], policy: &VoterPolicy) -> O
 /// preferences rises, so the exchanges come to an end.
 pub(super) fn spread_votes(
     candidates: &[Candidate],
-    is_proven: &dyn Fn(&Seat) -> bool,
+    is_proven: &dyn Fn(&ReplicaId) -> bool,
 ) -> Option<Voters> {
     let voters: Vec<&Candidate> = candidates.iter().filter(|it| it.is_voter()).collect();
     let is_sound = |it: &Candidate| it.responds() && !it.must_go && !it.profile.is_leaving;
@@ -160,10 +160,12 @@ pub(super) fn spread_votes(
         .filter(|it| it.standing == Standing::Stable && !it.profile.is_weaker && is_sound(it));
     let exchanges = learners.filter_map(|new| {
         let old = voters.iter().filter(|old| may_replace(new, old)).min_by_key(|it| merit(it))?;
-        is_proven(&new.seat).then_some((new, old.seat))
+        is_proven(&new.replica).then_some((new, old.replica))
     });
     let (new, old) = exchanges.max_by_key(|(new, _)| merit(new))?;
-    Some(Voters::new(voters.iter().map(|it| if it.seat == old { new.seat } else { it.seat })))
+    Some(Voters::new(
+        voters.iter().map(|it| if it.replica == old { new.replica } else { it.replica }),
+    ))
 }
 
 /// Returns the candidates that may be in the next set.
@@ -173,7 +175,7 @@ fn eligible(candidates: &[Candidate], policy: &VoterPolicy) -> Vec<Candidate> {
     // A proof of death can arrive while its replica is still connected and caught up.
     let may_join = |it: &&Candidate| !it.is_voter() && !it.must_go && !it.profile.is_leaving;
     for learner in candidates.iter().filter(may_join) {
-        match pool.iter_mut().find(|it| it.seat.peer == learner.seat.peer) {
+        match pool.iter_mut().find(|it| it.replica.peer == learner.replica.peer) {
             // A peer that lost its storage returns with a new replica id, which replaces the old one.
             Some(old) => *old = Candidate { standing: old.standing, ..*learner },
             None => pool.push(*learner),
@@ -231,7 +233,7 @@ fn rank(mut pool: Vec<Candidate>, size: usize, policy: &VoterPolicy) -> Vec<Cand
             };
             let neighbours =
                 chosen.iter().filter(|other| other.profile.domain == it.profile.domain);
-            let tie = Reverse((it.is_founder, it.profile.preference, it.seat));
+            let tie = Reverse((it.is_founder, it.profile.preference, it.replica));
             let is_halted = it.profile.intake == Intake::Halted;
             (it.health, is_optional, class, is_halted, neighbours.count(), it.standing, tie)
         };

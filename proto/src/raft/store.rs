@@ -4,7 +4,7 @@ use alloc::{boxed::Box, collections::VecDeque};
 use core::mem::take;
 
 use super::{
-    Action, HardState, LogIndex, Message, RaftCore, Run, Seat, State, Term, Ticket, Write,
+    Action, HardState, LogIndex, Message, RaftCore, ReplicaId, Run, State, Term, Ticket, Write,
     throttle::Throttle,
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) enum Deferred {
     /// A message that depends on the state being written.
-    Send(Seat, Message),
+    Send(ReplicaId, Message),
     /// The vote requests of an election, which wait until this member's own vote is durable.
     Campaign { term: Term, transfer: bool, now: Instant },
 }

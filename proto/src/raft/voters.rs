@@ -15,24 +15,24 @@ use crate::{
 /// A replica id, which identifies one store of one peer. An empty store gets a new id, so a peer
 /// that lost its disk is never mistaken for the voter that it was.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Seat {
+pub struct ReplicaId {
     /// The peer that owns the store.
     pub peer: PeerId,
     /// The store's id, generated randomly when it is created.
-    pub id: SeatId,
+    pub id: StorageId,
 }
 
 /// The random 128-bit id of one instance of a member's storage.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct SeatId(pub [u8; 16]);
+pub struct StorageId(pub [u8; 16]);
 
-impl fmt::Debug for SeatId {
+impl fmt::Debug for StorageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[..3].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
-impl fmt::Debug for Seat {
+impl fmt::Debug for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}/{:?}", self.peer, self.id)
     }
@@ -85,22 +85,22 @@ impl fmt::Display for Lineage {
 
 /// A set of voters, as sorted and unique replica ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Voters(Vec<Seat>);
+pub struct Voters(Vec<ReplicaId>);
 
 impl Voters {
     /// Creates a voter set from these replicas.
     #[must_use]
-    pub fn new(seats: impl IntoIterator<Item = Seat>) -> Self {
-        let mut seats: Vec<_> = seats.into_iter().collect();
-        seats.sort_unstable();
-        seats.dedup();
-        Self(seats)
+    pub fn new(replicas: impl IntoIterator<Item = ReplicaId>) -> Self {
+        let mut replicas: Vec<_> = replicas.into_iter().collect();
+        replicas.sort_unstable();
+        replicas.dedup();
+        Self(replicas)
     }
 
     /// Returns `true` if this replica is in the set.
     #[must_use]
-    pub fn contains(&self, seat: &Seat) -> bool {
-        self.0.contains(seat)
+    pub fn contains(&self, replica: &ReplicaId) -> bool {
+        self.0.contains(replica)
     }
 
     /// Returns the number of voters.
@@ -116,7 +116,7 @@ impl Voters {
     }
 
     /// Returns the voters in sorted order.
-    pub fn iter(&self) -> core::slice::Iter<'_, Seat> {
+    pub fn iter(&self) -> core::slice::Iter<'_, ReplicaId> {
         self.0.iter()
     }
 
@@ -128,7 +128,11 @@ impl Voters {
     /// Returns the highest value that a quorum has reached, given each voter's value.
     ///
     /// RAFT-09: exactly half of an even set is a quorum if all other voters are superseded.
-    pub fn agreed(&self, value: impl Fn(&Seat) -> u64, superseded: impl Fn(&Seat) -> bool) -> u64 {
+    pub fn agreed(
+        &self,
+        value: impl Fn(&ReplicaId) -> u64,
+        superseded: impl Fn(&ReplicaId) -> bool,
+    ) -> u64 {
         agreed(self.len(), |at| value(&self.0[at]), |at| superseded(&self.0[at]))
     }
 }
@@ -192,8 +196,9 @@ impl Membership {
 
     /// Returns `true` if this replica is a voter in either set.
     #[must_use]
-    pub fn lists(&self, seat: &Seat) -> bool {
-        self.voters.contains(seat) || self.leaving.as_ref().is_some_and(|set| set.contains(seat))
+    pub fn lists(&self, replica: &ReplicaId) -> bool {
+        self.voters.contains(replica)
+            || self.leaving.as_ref().is_some_and(|set| set.contains(replica))
     }
 
     /// Returns the voter sets that each need a quorum.
@@ -203,7 +208,7 @@ impl Membership {
 
     /// Returns the voters of both sets, sorted and without duplicates.
     #[must_use]
-    pub fn seats(&self) -> Vec<Seat> {
+    pub fn replicas(&self) -> Vec<ReplicaId> {
         let mut all = self.sets().flat_map(Voters::iter).copied().collect::<Vec<_>>();
         all.sort_unstable();
         all.dedup();
@@ -212,7 +217,11 @@ impl Membership {
 
     /// Returns the highest value that a quorum of every voter set has reached; see
     /// [`Voters::agreed`].
-    pub fn agreed(&self, value: impl Fn(&Seat) -> u64, superseded: impl Fn(&Seat) -> bool) -> u64 {
+    pub fn agreed(
+        &self,
+        value: impl Fn(&ReplicaId) -> u64,
+        superseded: impl Fn(&ReplicaId) -> bool,
+    ) -> u64 {
         let agreed = |set: &Voters| set.agreed(&value, &superseded);
         self.sets().map(agreed).min().unwrap_or(0)
     }
@@ -220,10 +229,10 @@ impl Membership {
     /// Returns `true` if `holds` is true for a quorum of every voter set.
     pub fn has_majority(
         &self,
-        holds: impl Fn(&Seat) -> bool,
-        superseded: impl Fn(&Seat) -> bool,
+        holds: impl Fn(&ReplicaId) -> bool,
+        superseded: impl Fn(&ReplicaId) -> bool,
     ) -> bool {
-        self.agreed(|seat| u64::from(holds(seat)), superseded) == 1
+        self.agreed(|id| u64::from(holds(id)), superseded) == 1
     }
 
     /// Returns `true` if every voter set is valid.
@@ -298,8 +307,8 @@ impl MembershipLog {
     }
 
     /// RAFT-07: returns `true` if the last committed membership or a later one lists this replica.
-    pub(super) fn lists(&self, seat: &Seat) -> bool {
-        self.entries.iter().any(|(_, membership)| membership.lists(seat))
+    pub(super) fn lists(&self, replica: &ReplicaId) -> bool {
+        self.entries.iter().any(|(_, membership)| membership.lists(replica))
     }
 
     /// Returns the membership in effect at `index`, which must not be below the commit index.
@@ -319,17 +328,17 @@ impl Invariants for MembershipLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::fixtures::seat;
+    use crate::support::fixtures::replica_id;
 
-    fn set(seats: &[u8]) -> Voters {
-        Voters::new(seats.iter().map(|n| seat(*n)))
+    fn set(replicas: &[u8]) -> Voters {
+        Voters::new(replicas.iter().map(|n| replica_id(*n)))
     }
 
     /// Returns the quorum value of a set in which voter `n` has `values[n]`.
-    fn agreed(seats: &[u8], values: &[u64], superseded: &[u8]) -> u64 {
-        set(seats).agreed(
-            |seat| values[usize::from(seat.id.0[0])],
-            |seat| superseded.contains(&seat.id.0[0]),
+    fn agreed(replicas: &[u8], values: &[u64], superseded: &[u8]) -> u64 {
+        set(replicas).agreed(
+            |replica| values[usize::from(replica.id.0[0])],
+            |replica| superseded.contains(&replica.id.0[0]),
         )
     }
 
@@ -365,7 +374,8 @@ mod tests {
     #[test]
     fn joint_sets_must_both_agree() {
         let joint = Membership { leaving: Some(set(&[0, 1, 2])), voters: set(&[2, 3, 4]) };
-        let has = |who: &[u8]| joint.has_majority(|seat| who.contains(&seat.id.0[0]), |_| false);
+        let has =
+            |who: &[u8]| joint.has_majority(|replica| who.contains(&replica.id.0[0]), |_| false);
         assert!(!has(&[0, 1, 2]) && !has(&[2, 3, 4]) && has(&[1, 2, 3]));
         assert_eq!(joint.final_set(), Some(Membership::single(set(&[2, 3, 4]))));
     }
@@ -375,13 +385,13 @@ mod tests {
         let mut memberships = MembershipLog::new(0, Membership::single(set(&[0])));
         memberships.push(4, Membership::single(set(&[0, 1])));
         memberships.push(9, Membership::single(set(&[0, 2])));
-        assert!(memberships.lists(&seat(1)) && memberships.at(8).lists(&seat(1)));
+        assert!(memberships.lists(&replica_id(1)) && memberships.at(8).lists(&replica_id(1)));
         memberships.truncate(9);
         assert_eq!(memberships.latest_at(), 4);
         memberships.push(7, Membership::single(set(&[0, 2])));
         memberships.commit(6);
-        assert!(memberships.lists(&seat(1)), "the last one committed still counts");
+        assert!(memberships.lists(&replica_id(1)), "the last one committed still counts");
         memberships.commit(7);
-        assert!(!memberships.lists(&seat(1)));
+        assert!(!memberships.lists(&replica_id(1)));
     }
 }

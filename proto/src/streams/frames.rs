@@ -201,7 +201,7 @@ pub(super) struct Share {
     /// The producer incarnation from the worker's previous subscription, if it had one.
     pub(super) known: Option<u64>,
     /// The name of the consumer group.
-    pub(super) crew: String,
+    pub(super) group: String,
     /// True if the worker asks for job tracking, which it does by sending the request as
     /// `SHARE_TRACKED`.
     #[serde(skip)]

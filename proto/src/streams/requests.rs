@@ -61,8 +61,8 @@ pub enum Request {
     Share {
         /// The consumer that becomes a worker.
         consumer: ConsumerId,
-        /// The name, of at most [`CREW_NAME`](crate::limits::CREW_NAME) bytes.
-        crew: String,
+        /// The name, of at most [`CONSUMER_GROUP_NAME`](crate::limits::CONSUMER_GROUP_NAME) bytes.
+        group: String,
     },
     /// Confirm or reject a range of jobs from [`Report::Jobs`](super::Report::Jobs) (STR-31).
     Settle {
@@ -218,7 +218,7 @@ impl StreamsCore {
             }
             Request::FollowOwn(consumer) => self.follow_own(env, consumer, out),
             Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
-            Request::Share { consumer, crew } => drop(self.shared.groups.insert(consumer, crew)),
+            Request::Share { consumer, group } => drop(self.shared.groups.insert(consumer, group)),
             Request::Settle {
                 consumer,
                 subscription,

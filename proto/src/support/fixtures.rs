@@ -4,7 +4,7 @@ use crate::{
     crypto::SecretKey,
     discovery::LocalEntry,
     ids::{NetworkId, PeerId},
-    raft::{Seat, SeatId},
+    raft::{ReplicaId, StorageId},
     time::UnixMillis,
 };
 
@@ -14,8 +14,8 @@ pub(crate) fn peer(n: u8) -> PeerId {
 }
 
 /// Returns a replica on [`peer`] `n`.
-pub(crate) fn seat(n: u8) -> Seat {
-    Seat { peer: peer(n), id: SeatId([n; 16]) }
+pub(crate) fn replica_id(n: u8) -> ReplicaId {
+    ReplicaId { peer: peer(n), id: StorageId([n; 16]) }
 }
 
 /// Returns the editable entry of the peer whose secret key bytes are all `n`.

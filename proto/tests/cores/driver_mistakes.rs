@@ -7,12 +7,12 @@ use mosaik_proto::{
     Core as _, Outbox, UniqueId,
     discovery::{Draft, LocalEntry, PeerEntry, Presence},
     groups::{
-        self, Fact, FrozenHead, GroupConfig, Input, Loaded, Notice, SnapshotDigest, StoreFault,
+        self, Fact, GroupConfig, Input, Loaded, Notice, SnapshotDigest, SnapshotHead, StoreFault,
     },
     ids::GroupId,
     limits,
     node::{Action, Config, Event, NodeCore, Output},
-    raft::{SeatId, Snapshot, Stored},
+    raft::{Snapshot, StorageId, Stored},
     streams::item,
     tickets::{Expiration, InvalidTicket, TicketValidator, Zone},
     time::Instant,
@@ -29,14 +29,14 @@ struct Node {
     notices: Vec<Notice>,
     stored: Stored,
     /// The latest snapshot that was requested, and its header.
-    frozen: Option<(Snapshot, Bytes)>,
+    requested: Option<(Snapshot, Bytes)>,
 }
 
 impl Node {
     fn without_record(seed: u8) -> Self {
         let (entry, now) = (local("a", network(), WALL), Instant::ZERO);
         let core = NodeCore::new(Config::default(), network(), entry.id(), [seed; 32], clock(now));
-        Self { core, entry, now, notices: Vec::new(), stored: Stored::default(), frozen: None }
+        Self { core, entry, now, notices: Vec::new(), stored: Stored::default(), requested: None }
     }
 
     fn new(edit: impl FnOnce(&mut Draft<'_>)) -> Self {
@@ -65,7 +65,9 @@ impl Node {
                     self.stored.apply(*write).unwrap();
                     tickets.push(ticket);
                 }
-                groups::Output::Freeze { snapshot, head } => self.frozen = Some((*snapshot, head)),
+                groups::Output::TakeSnapshot { snapshot, head } => {
+                    self.requested = Some((*snapshot, head))
+                }
                 _ => {}
             }
         }
@@ -83,13 +85,18 @@ impl Node {
         self.input(Input::Join(Box::new(GroupConfig { durable, ..GroupConfig::new(GROUP, GROUP) })))
     }
 
-    fn load_empty(&mut self, seat: u8) -> &mut Self {
-        self.load(seat, 1, Stored::default())
+    fn load_empty(&mut self, storage_id: u8) -> &mut Self {
+        self.load(storage_id, 1, Stored::default())
     }
 
-    fn load(&mut self, seat: u8, boot: u64, stored: Stored) -> &mut Self {
-        let loaded =
-            Loaded { seat: SeatId([seat; 16]), boot, boots: Vec::new(), stored, snapshot: None };
+    fn load(&mut self, storage_id: u8, boot: u64, stored: Stored) -> &mut Self {
+        let loaded = Loaded {
+            storage_id: StorageId([storage_id; 16]),
+            boot,
+            boots: Vec::new(),
+            stored,
+            snapshot: None,
+        };
         self.input(Input::Loaded(Box::new(loaded)))
     }
 
@@ -181,12 +188,12 @@ fn grp_179_storage_for_a_member_in_memory_gets_a_notice() {
 fn grp_179_a_wiped_log_needs_a_new_replica_id() {
     let fault = StoreFault::Damaged("a checksum differs".into());
     // The member bootstraps within ten seconds. Before that it has neither voted nor stored a log.
-    for (seconds, seat, is_reused) in [(10, 1, true), (10, 2, false), (0, 1, false)] {
+    for (seconds, storage_id, is_reused) in [(10, 1, true), (10, 2, false), (0, 1, false)] {
         let mut node = Node::listed();
         node.join(true).load_empty(1).wait(seconds).input(Input::StoreFailed(fault.clone()));
         let mut expected = vec![Notice::StoreLost(fault.clone())];
         expected.extend(is_reused.then_some(Notice::ReplicaIdReused));
-        assert_eq!(node.load_empty(seat).notices, expected);
+        assert_eq!(node.load_empty(storage_id).notices, expected);
     }
 }
 
@@ -221,7 +228,7 @@ fn grp_179_a_reused_seed_is_noticed_after_the_log_was_compacted() {
     item::append(&mut data, &[7; 5_000]);
     first.load_empty(1).wait(10);
     first.input(Input::Execute { first: 0, count: 1, data: data.into() }).wait(1);
-    let (snapshot, head) = first.frozen.expect("a snapshot");
+    let (snapshot, head) = first.requested.expect("a snapshot");
     first.stored.compact(snapshot);
     assert!(first.stored.runs.is_empty());
 
@@ -229,9 +236,10 @@ fn grp_179_a_reused_seed_is_noticed_after_the_log_was_compacted() {
         let mut digest = SnapshotDigest::new();
         digest.update(&head);
         let bytes = head.len() as u64;
-        let snapshot = Some(FrozenHead { head: head.clone(), bytes, digest: digest.finish() });
+        let snapshot = Some(SnapshotHead { head: head.clone(), bytes, digest: digest.finish() });
         let stored = first.stored.clone();
-        let loaded = Loaded { seat: SeatId([1; 16]), boot: 2, boots: Vec::new(), stored, snapshot };
+        let loaded =
+            Loaded { storage_id: StorageId([1; 16]), boot: 2, boots: Vec::new(), stored, snapshot };
         assert_eq!(join(seed).input(Input::Loaded(Box::new(loaded))).notices, notices);
     }
 }

@@ -8,7 +8,7 @@ use mosaik_proto::{
     internal::Placement,
     raft::{
         Action, Append, Config, Fault, Input, Kind, LogIndex, Message, Origin, Position, RaftCore,
-        Refused, Role, Run, Seat, SeatId, Snapshot, Stored, Term, Write, sole,
+        Refused, ReplicaId, Role, Run, Snapshot, StorageId, Stored, Term, Write, sole,
     },
     rng::Rng,
     streams::item,
@@ -18,8 +18,8 @@ use mosaik_testkit::peers::id;
 
 use super::harness::{assert_reached_all, step};
 
-fn seat(name: &str) -> Seat {
-    Seat { peer: id(name), id: SeatId([1; 16]) }
+fn replica_id(name: &str) -> ReplicaId {
+    ReplicaId { peer: id(name), id: StorageId([1; 16]) }
 }
 
 const fn at(term: u64, index: u64) -> Position {
@@ -44,7 +44,7 @@ fn run(raft: &mut RaftCore, input: Input) -> Vec<Action> {
 }
 
 fn lead() {
-    let config = Config { durable: true, ..Config::new(seat("a")) };
+    let config = Config { durable: true, ..Config::new(replica_id("a")) };
     let raft = &mut RaftCore::found(config, Rng::new([1; 32]), Instant::ZERO).paced();
     let propose = || Input::Propose {
         kind: Kind::Commands,
@@ -75,8 +75,8 @@ fn lead() {
     run(raft, Input::Compact(last));
     assert_eq!(raft.log().base().index, last);
 
-    run(raft, Input::Met(vec![seat("b")]));
-    find!(run(raft, Input::Linked { seat: seat("b"), can_vote: true }), Action::Send { to, .. } if *to == seat("b"));
+    run(raft, Input::Met(vec![replica_id("b")]));
+    find!(run(raft, Input::Linked { replica: replica_id("b"), can_vote: true }), Action::Send { to, .. } if *to == replica_id("b"));
     for input in [
         Input::Placement(Placement::default()),
         Input::Channel { peer: id("b"), room: 0, rtt: None },
@@ -89,20 +89,21 @@ fn lead() {
 }
 
 fn follow() {
-    let base = Snapshot { membership: sole(seat("a")), ..Snapshot::default() };
+    let base = Snapshot { membership: sole(replica_id("a")), ..Snapshot::default() };
     let stored = Stored { base: base.clone(), ..Stored::default() };
-    let raft = &mut RaftCore::new(Config::new(seat("b")), stored, Rng::new([2; 32]), Instant::ZERO);
-    let from_leader = |message| Input::Message { from: seat("a"), message };
+    let raft =
+        &mut RaftCore::new(Config::new(replica_id("b")), stored, Rng::new([2; 32]), Instant::ZERO);
+    let from_leader = |message| Input::Message { from: replica_id("a"), message };
     let append = |term| {
         let runs = vec![Run::empty(Term(term), LogIndex(1), Kind::Noop)];
         let append =
             Append { term: Term(term), prev: at(0, 0), runs, commit: LogIndex(0), round: 1 };
         from_leader(Message::Append(append))
     };
-    run(raft, Input::Linked { seat: seat("a"), can_vote: true });
-    run(raft, Input::Heartbeat(seat("a"), Duration::from_secs(5)));
+    run(raft, Input::Linked { replica: replica_id("a"), can_vote: true });
+    run(raft, Input::Heartbeat(replica_id("a"), Duration::from_secs(5)));
     find!(run(raft, append(1)), Action::Role { leader: Some(_), .. });
-    run(raft, Input::Receiving(seat("a")));
+    run(raft, Input::Receiving(replica_id("a")));
     assert!(
         raft.deadline() > Some(Instant::from_millis(10_000)),
         "it allows for the slow heartbeat"
@@ -122,7 +123,7 @@ fn follow() {
     run(raft, Input::VoteFloor(at(5, 20)));
     let vote = from_leader(Message::Vote { term: Term(4), last: at(3, 9), transfer: true });
     find!(run(raft, vote), Action::Send { message: Message::VoteReply { granted: false, .. }, .. });
-    for input in [Input::CanVote(false), Input::Unlinked(seat("a")), Input::Campaign] {
+    for input in [Input::CanVote(false), Input::Unlinked(replica_id("a")), Input::Campaign] {
         run(raft, input);
         assert_eq!(raft.role(), Role::Follower, "a learner does not campaign");
     }
@@ -130,17 +131,17 @@ fn follow() {
 
 /// RAFT-37
 fn postpone() {
-    let base = Snapshot { membership: sole(seat("a")), ..Snapshot::default() };
+    let base = Snapshot { membership: sole(replica_id("a")), ..Snapshot::default() };
     let stored = Stored { base: base.clone(), ..Stored::default() };
-    let config = Config { durable: true, ..Config::new(seat("b")) };
+    let config = Config { durable: true, ..Config::new(replica_id("b")) };
     let raft = &mut RaftCore::new(config, stored, Rng::new([3; 32]), Instant::ZERO);
     let append = |index: u64| {
         let runs = vec![Run::empty(Term(1), LogIndex(index), Kind::Noop)];
         let (prev, commit) = (at(u64::from(index > 1), index - 1), LogIndex(index));
         let append = Append { term: Term(1), prev, runs, commit, round: 1 };
-        Input::Message { from: seat("a"), message: Message::Append(append) }
+        Input::Message { from: replica_id("a"), message: Message::Append(append) }
     };
-    run(raft, Input::Linked { seat: seat("a"), can_vote: true });
+    run(raft, Input::Linked { replica: replica_id("a"), can_vote: true });
     run(raft, Input::WriteBudget(Some(0)));
     for index in 1..=3 {
         find!(run(raft, append(index)), Action::Apply(_));
@@ -171,7 +172,8 @@ fn a_stored_log_is_compacted_behind_a_snapshot() {
         origin: Origin { session: 1, number: first },
         data: command().repeat(count as usize).into(),
     };
-    let snapshot = |last| Snapshot { last, membership: sole(seat("a")), ..Snapshot::default() };
+    let snapshot =
+        |last| Snapshot { last, membership: sole(replica_id("a")), ..Snapshot::default() };
     let runs = vec![run(1, 3, 3), run(2, 6, 2)];
     for (last, base, kept) in [
         (at(1, 1), at(1, 2), runs.clone()),

@@ -109,7 +109,7 @@ fn streams_deliver_flush_and_return_items() {
     find!(pair.send(1, Input::CloseConsumer(consumer)).take(1), Output::Unwant(_));
 
     let worker = ConsumerId(2);
-    pair.send(1, Input::Request(Request::Share { consumer: worker, crew: "workers".into() }));
+    pair.send(1, Input::Request(Request::Share { consumer: worker, group: "workers".into() }));
     pair.send(1, Input::OpenConsumer { consumer: worker, config: ConsumerConfig::new(stream) });
     for at in [0, 1] {
         find!(pair.take(at), Output::CarriesJobs(_));

@@ -477,12 +477,14 @@ impl Cluster {
         let host = &mut self.hosts[at];
         match output {
             Output::Persist { ticket, write } => host.disk.write(disk, ticket, *write),
-            Output::RememberBoot { seat, boot } => host.disk.remember(seat, boot),
+            Output::RememberBoot { replica, boot } => host.disk.remember(replica, boot),
             Output::Wipe => host.disk.renew(disk),
             Output::Apply(applying) => host.machine.apply(work, applying),
             Output::Reset => host.machine.reset(),
             Output::TakeDigest(entry) => host.machine.take_digest(work, entry),
-            Output::Freeze { snapshot, head } => host.machine.freeze(work, *snapshot, head),
+            Output::TakeSnapshot { snapshot, head } => {
+                host.machine.take_snapshot(work, *snapshot, head)
+            }
             Output::Install { snapshot, bytes, digest, .. } => {
                 host.machine.install(work, *snapshot, bytes, digest);
             }
@@ -564,7 +566,7 @@ impl Cluster {
             }
             2 => match self.hosts[host].machine.work() {
                 Done::Said(input) => self.input(host, input),
-                Done::Whole(frozen, install) => self.on_whole(host, frozen, install),
+                Done::Whole(taken, install) => self.on_whole(host, taken, install),
             },
             4 => {
                 let input = self.hosts[host].later.pop_front().map(|(_, input)| input);

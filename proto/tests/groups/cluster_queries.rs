@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mosaik_proto::{
     discovery::Abilities,
     groups::{Input, Outcome},
-    raft::Seat,
+    raft::ReplicaId,
 };
 use mosaik_testkit::peers::edited;
 
@@ -82,14 +82,15 @@ impl Cluster {
     pub(crate) fn is_full(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let voters = &self.hosts[leader].status().voters;
-        let seats: BTreeSet<Option<Seat>> = voters.iter().map(|member| Some(member.seat)).collect();
+        let replicas: BTreeSet<Option<ReplicaId>> =
+            voters.iter().map(|member| Some(member.replica)).collect();
         let wanted: BTreeSet<_> = self
             .hosts
             .iter()
             .filter(|h| h.is_up() && h.config.can_vote)
-            .map(|host| host.status().seat)
+            .map(|host| host.status().replica)
             .collect();
-        self.is_formed() && seats == wanted
+        self.is_formed() && replicas == wanted
     }
 
     /// Returns true if all state machines are equal and contain every acknowledged command.
@@ -171,7 +172,7 @@ impl Cluster {
     /// Returns true if the leader lists a host as a voter.
     pub(crate) fn is_voter(&self, at: usize) -> bool {
         let voters = &self.hosts[self.leader().unwrap()].status().voters;
-        voters.iter().any(|voter| Some(voter.seat) == self.hosts[at].status().seat)
+        voters.iter().any(|voter| Some(voter.replica) == self.hosts[at].status().replica)
     }
 
     /// Commits `count` commands at a host, one after the other.

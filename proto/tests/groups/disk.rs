@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mosaik_proto::{
     groups::{Index, Input, Loaded},
-    raft::{Log, LogIndex, Position, Seat, SeatId, Stored, Ticket, Write},
+    raft::{Log, LogIndex, Position, ReplicaId, StorageId, Stored, Ticket, Write},
     rng::Rng,
     time::Instant,
 };
 
-use crate::state_machine::Frozen;
+use crate::state_machine::StoredSnapshot;
 
 #[derive(Clone, Debug)]
 enum Job {
@@ -17,21 +17,21 @@ enum Job {
     Write(Ticket, Box<Write>),
     Renew,
     /// Stages a snapshot next to the log. The flag is true if it is to be installed.
-    Stage(Frozen, bool),
+    Stage(StoredSnapshot, bool),
     Compact(Position),
 }
 
 /// The data on a simulated disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Contents {
-    seat: SeatId,
+    storage_id: StorageId,
     boot: u64,
-    boots: BTreeMap<Seat, u64>,
+    boots: BTreeMap<ReplicaId, u64>,
     stored: Stored,
     /// The snapshot that the log starts from.
-    snapshot: Option<Frozen>,
+    snapshot: Option<StoredSnapshot>,
     /// A snapshot that is not in use yet. A crash discards it.
-    staged: Option<Frozen>,
+    staged: Option<StoredSnapshot>,
 }
 
 #[derive(Debug)]
@@ -46,13 +46,13 @@ pub(crate) struct Disk {
 
 impl Contents {
     /// Returns the replica id and the number of stored batches of log entries.
-    pub(crate) fn entries(&self) -> (SeatId, usize) {
-        (self.seat, self.stored.runs.len())
+    pub(crate) fn entries(&self) -> (StorageId, usize) {
+        (self.storage_id, self.stored.runs.len())
     }
 
     /// Returns true if the disk holds a boot number for this replica.
-    pub(crate) fn remembers(&self, seat: &Seat) -> bool {
-        self.boots.contains_key(seat)
+    pub(crate) fn remembers(&self, replica: &ReplicaId) -> bool {
+        self.boots.contains_key(replica)
     }
 }
 
@@ -78,8 +78,8 @@ impl Disk {
         self.job(at, Job::Renew);
     }
 
-    pub(crate) fn stage(&mut self, at: Instant, frozen: Frozen, install: bool) {
-        self.job(at, Job::Stage(frozen, install));
+    pub(crate) fn stage(&mut self, at: Instant, taken: StoredSnapshot, install: bool) {
+        self.job(at, Job::Stage(taken, install));
     }
 
     pub(crate) fn compact(&mut self, at: Instant, last: Position) {
@@ -87,18 +87,18 @@ impl Disk {
     }
 
     /// Returns the snapshot that the log starts from.
-    pub(crate) fn snapshot(&self) -> Option<&Frozen> {
+    pub(crate) fn snapshot(&self) -> Option<&StoredSnapshot> {
         self.contents.as_ref()?.snapshot.as_ref()
     }
 
     /// Returns the most recently staged snapshot.
-    pub(crate) fn staged(&self) -> Option<&Frozen> {
+    pub(crate) fn staged(&self) -> Option<&StoredSnapshot> {
         self.contents.as_ref()?.staged.as_ref()
     }
 
-    pub(crate) fn remember(&mut self, seat: Seat, boot: u64) {
+    pub(crate) fn remember(&mut self, replica: ReplicaId, boot: u64) {
         if let Some(contents) = &mut self.contents {
-            contents.boots.insert(seat, boot);
+            contents.boots.insert(replica, boot);
         }
     }
 
@@ -147,10 +147,10 @@ impl Disk {
                 }
                 return Some(Input::Persisted(ticket));
             }
-            Job::Stage(frozen, install) => {
-                let last = frozen.snapshot.last.index;
-                let said = if install { Input::Installed(last) } else { frozen.said() };
-                self.contents.as_mut()?.staged = Some(frozen);
+            Job::Stage(taken, install) => {
+                let last = taken.snapshot.last.index;
+                let said = if install { Input::Installed(last) } else { taken.said() };
+                self.contents.as_mut()?.staged = Some(taken);
                 return Some(said);
             }
             Job::Compact(last) => {
@@ -163,14 +163,21 @@ impl Disk {
             let mut id = [0; 16];
             id.copy_from_slice(&rng.bytes()[..16]);
             let stored = Stored::default();
-            let seat = SeatId(id);
-            Contents { seat, boot: 0, boots: BTreeMap::new(), stored, snapshot: None, staged: None }
+            let storage_id = StorageId(id);
+            Contents {
+                storage_id,
+                boot: 0,
+                boots: BTreeMap::new(),
+                stored,
+                snapshot: None,
+                staged: None,
+            }
         });
         contents.boot += 1;
-        let Contents { seat, boot, boots, stored, snapshot, staged: _ } = contents.clone();
+        let Contents { storage_id, boot, boots, stored, snapshot, staged: _ } = contents.clone();
         let boots = boots.into_iter().collect();
-        let snapshot = snapshot.as_ref().map(Frozen::head);
-        Some(Input::Loaded(Box::new(Loaded { seat, boot, boots, stored, snapshot })))
+        let snapshot = snapshot.as_ref().map(StoredSnapshot::head);
+        Some(Input::Loaded(Box::new(Loaded { storage_id, boot, boots, stored, snapshot })))
     }
 }
 

@@ -136,8 +136,9 @@ fn grp_24_members_with_stores_leave_for_good_down_to_one() {
             cluster.set_can_vote(gone, false);
             cluster.until("it is listed no more", 5 * SECOND, |cluster| {
                 let host = &cluster.hosts[gone];
-                let (seat, status) = (host.status().seat, host.status());
-                status.voters.len() == left && status.voters.iter().all(|v| Some(v.seat) != seat)
+                let (replica, status) = (host.status().replica, host.status());
+                status.voters.len() == left
+                    && status.voters.iter().all(|v| Some(v.replica) != replica)
             });
             cluster.leave(gone, 5 * SECOND);
             cluster.crash(gone);

@@ -58,8 +58,8 @@ fn grp_71_a_member_that_needs_a_snapshot_is_online_only_with_the_log_after_it() 
         }
         cluster.commit_many(leader, 70);
         let all = cluster.hosts[leader].machine.handed();
-        let frozen = cluster.hosts[leader].machine.frozen.as_ref().unwrap().snapshot.commands;
-        assert!(frozen < all, "the log continues after the snapshot");
+        let taken = cluster.hosts[leader].machine.taken.as_ref().unwrap().snapshot.commands;
+        assert!(taken < all, "the log continues after the snapshot");
         if restarts {
             cluster.start(late)
         } else {

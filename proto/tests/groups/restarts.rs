@@ -151,16 +151,16 @@ fn one_of_three_loses_its_store_and_is_refilled() {
     for seed in 0..size::count(50) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let at = (seed % 3) as usize;
-        let seat = cluster.hosts[at].status().seat;
+        let replica = cluster.hosts[at].status().replica;
         cluster.restart_from(at, None);
         cluster.until("all vote again", 10 * SECOND, Cluster::is_settled);
-        assert_ne!(cluster.hosts[at].status().seat, seat);
+        assert_ne!(cluster.hosts[at].status().replica, replica);
         holds_all(&cluster, &commands);
     }
 }
 
 #[test]
-fn grp_28_a_voter_with_a_new_seat_is_not_reported_as_gone() {
+fn grp_28_a_voter_with_a_new_replica_id_is_not_reported_as_gone() {
     // A second disk is lost while the first is being replaced. `recover` must accept the peers that
     // the status lists.
     let mut stopped = 0;
@@ -168,16 +168,16 @@ fn grp_28_a_voter_with_a_new_seat_is_not_reported_as_gone() {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let leader = cluster.leader().expect("one leads");
         let (back, lost) = ((leader + 1) % 3, (leader + 2) % 3);
-        let old = cluster.hosts[back].status().seat.expect("it votes");
+        let old = cluster.hosts[back].status().replica.expect("it votes");
         cluster.restart_from(back, None);
         let changes = |c: &Cluster| {
             c.hosts[leader]
                 .status()
                 .voters
                 .iter()
-                .any(|it| it.seat.peer == old.peer && it.seat != old)
+                .any(|it| it.replica.peer == old.peer && it.replica != old)
         };
-        cluster.until("the new seat is listed", 10 * SECOND, changes);
+        cluster.until("the new replica is listed", 10 * SECOND, changes);
         cluster.restart_from(lost, None);
         cluster.run(20 * SECOND);
         let Some(Blocked::NeedsRecovery { lost: gone }) =
@@ -322,7 +322,7 @@ fn grp_16_a_learner_continues_a_lost_cache() {
             cluster.hosts[cluster.leader().unwrap()].status().voters.len() == 5
                 && cluster.hosts.iter().all(|host| host.machine.commands().len() == 6)
         });
-        assert!(cluster.hosts.iter().all(|host| host.status().seat.is_some()));
+        assert!(cluster.hosts.iter().all(|host| host.status().replica.is_some()));
         let voters: Vec<_> = (0..6).filter(|at| cluster.is_voter(*at)).collect();
         cluster.restart_all(voters);
         cluster.until("going on", 20 * SECOND, |c| c.is_formed() && c.is_even());
@@ -343,10 +343,10 @@ fn grp_18_a_rolled_back_store_is_noticed() {
         cluster.until("even", 10 * SECOND, |c| {
             c.is_even() && c.hosts[0].machine.commands().len() == 4
         });
-        let seat = cluster.hosts[0].status().seat;
+        let replica = cluster.hosts[0].status().replica;
         cluster.restart_from(0, copy);
         cluster.until("refilled", 10 * SECOND, |c| {
-            c.is_full() && c.is_even() && c.hosts[0].status().seat != seat
+            c.is_full() && c.is_even() && c.hosts[0].status().replica != replica
         });
         let said = |notice: &Notice| matches!(notice, Notice::RolledBack(_));
         assert!(cluster.hosts.iter().any(|host| host.notices.iter().any(said)));

@@ -5,7 +5,7 @@ use mosaik_testkit::net::random_delay;
 
 use crate::{
     cluster::{Cluster, group},
-    state_machine::Frozen,
+    state_machine::StoredSnapshot,
 };
 
 impl Cluster {
@@ -31,14 +31,14 @@ impl Cluster {
     }
 
     /// Handles a completed snapshot. A durable host reports it only after writing it to disk.
-    pub(crate) fn on_whole(&mut self, at: usize, frozen: Frozen, install: bool) {
+    pub(crate) fn on_whole(&mut self, at: usize, taken: StoredSnapshot, install: bool) {
         if self.hosts[at].config.durable {
             let after = random_delay(&mut self.rng, self.disk_delay);
-            return self.hosts[at].disk.stage(self.now + after, frozen, install);
+            return self.hosts[at].disk.stage(self.now + after, taken, install);
         }
-        let last = frozen.snapshot.last.index;
-        let input = if install { Input::Installed(last) } else { frozen.said() };
-        self.keep(at, &input, frozen);
+        let last = taken.snapshot.last.index;
+        let input = if install { Input::Installed(last) } else { taken.said() };
+        self.keep(at, &input, taken);
         self.input(at, input);
     }
 
@@ -49,8 +49,8 @@ impl Cluster {
             Input::Loaded(_) => disk.snapshot(),
             _ => disk.staged(),
         };
-        if let Some(frozen) = of.cloned() {
-            self.keep(at, &input, frozen);
+        if let Some(taken) = of.cloned() {
+            self.keep(at, &input, taken);
         }
         if let (Input::Loaded(_), Some(reached)) = (&input, self.hosts[at].disk.aside) {
             self.tell_set_aside(at, reached);
@@ -58,13 +58,13 @@ impl Cluster {
         self.input(at, input);
     }
 
-    fn keep(&mut self, at: usize, said: &Input, frozen: Frozen) {
+    fn keep(&mut self, at: usize, said: &Input, taken: StoredSnapshot) {
         let machine = &mut self.hosts[at].machine;
         match said {
-            Input::Loaded(_) | Input::Installed(_) => machine.restore(&frozen),
-            Input::Frozen { .. } => {}
+            Input::Loaded(_) | Input::Installed(_) => machine.restore(&taken),
+            Input::SnapshotTaken { .. } => {}
             _ => return,
         }
-        machine.frozen = Some(frozen);
+        machine.taken = Some(taken);
     }
 }

@@ -52,8 +52,8 @@ fn compacted(cluster: &mut Cluster, commands: usize) {
     });
     cluster.run(Duration::from_millis(100));
     for host in cluster.hosts.iter().filter(|host| host.is_up()) {
-        let frozen = host.machine.frozen.as_ref().map(|frozen| frozen.snapshot.commands);
-        assert!(frozen > Some(10), "it was frozen\n{}", cluster.describe());
+        let taken = host.machine.taken.as_ref().map(|taken| taken.snapshot.commands);
+        assert!(taken > Some(10), "a snapshot was taken\n{}", cluster.describe());
     }
 }
 
@@ -311,7 +311,7 @@ fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
     write(&mut cluster, leader, 200);
     cluster.start(3);
     catches_up(&mut cluster);
-    assert!(cluster.hosts.iter().all(|host| host.machine.frozen.is_none()));
+    assert!(cluster.hosts.iter().all(|host| host.machine.taken.is_none()));
     assert_eq!(cluster.hosts[3].machine.installed, 0);
 }
 

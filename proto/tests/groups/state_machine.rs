@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use bytes::Bytes;
 use mosaik_proto::{
     Digest,
-    groups::{Applying, FrozenHead, Index, Input, InstallFault, SnapshotDigest, head_length},
+    groups::{Applying, Index, Input, InstallFault, SnapshotDigest, SnapshotHead, head_length},
     limits,
     raft::{LogIndex, Snapshot},
     streams::item::Items,
@@ -14,12 +14,12 @@ use mosaik_proto::{
 
 /// A complete snapshot: its metadata and its data.
 #[derive(Clone, Debug)]
-pub(crate) struct Frozen {
+pub(crate) struct StoredSnapshot {
     pub(crate) snapshot: Snapshot,
     pub(crate) bytes: Bytes,
 }
 
-impl Frozen {
+impl StoredSnapshot {
     fn new(snapshot: Snapshot, bytes: Vec<u8>) -> Self {
         Self { snapshot, bytes: bytes.into() }
     }
@@ -30,22 +30,22 @@ impl Frozen {
         digest.finish()
     }
 
-    pub(crate) fn head(&self) -> FrozenHead {
+    pub(crate) fn head(&self) -> SnapshotHead {
         let head = self.bytes.slice(..head_length(&self.bytes).unwrap());
-        FrozenHead { head, bytes: self.bytes.len() as u64, digest: self.digest() }
+        SnapshotHead { head, bytes: self.bytes.len() as u64, digest: self.digest() }
     }
 
     /// Returns the input that tells the core that this snapshot is ready to be read.
     pub(crate) fn said(&self) -> Input {
         let (bytes, digest) = (self.bytes.len() as u64, self.digest());
-        Input::Frozen { snapshot: Box::new(self.snapshot.clone()), bytes, digest }
+        Input::SnapshotTaken { snapshot: Box::new(self.snapshot.clone()), bytes, digest }
     }
 }
 
 #[derive(Debug)]
 enum Job {
     Apply(Applying),
-    Freeze(Snapshot, Bytes),
+    TakeSnapshot(Snapshot, Bytes),
     Install(Snapshot, u64, Digest),
     Digest(LogIndex),
 }
@@ -54,7 +54,7 @@ enum Job {
 pub(crate) enum Done {
     Said(Input),
     /// A completed snapshot. The flag is true if it is to be installed.
-    Whole(Frozen, bool),
+    Whole(StoredSnapshot, bool),
 }
 
 /// One host's applied commands and pending operations.
@@ -65,7 +65,7 @@ pub(crate) struct Machine {
     last: u64,
     jobs: VecDeque<(Instant, Job)>,
     /// The snapshot that other members can fetch.
-    pub(crate) frozen: Option<Frozen>,
+    pub(crate) taken: Option<StoredSnapshot>,
     pub(crate) fetched: Option<(Snapshot, Vec<u8>)>,
     /// The number of filler bytes added to each snapshot.
     pub(crate) padding: usize,
@@ -85,7 +85,7 @@ impl Machine {
     pub(crate) fn waiting(&self) -> usize {
         let bytes = |(_, job): &(Instant, Job)| match job {
             Job::Apply(applying) => applying.data.len(),
-            Job::Freeze(..) | Job::Install(..) | Job::Digest(_) => 0,
+            Job::TakeSnapshot(..) | Job::Install(..) | Job::Digest(_) => 0,
         };
         self.jobs.iter().map(bytes).sum()
     }
@@ -100,7 +100,7 @@ impl Machine {
         self.jobs.iter().fold(self.last, |handed, (_, job)| match job {
             Job::Apply(applying) => applying.first.0 + u64::from(applying.count) - 1,
             Job::Install(snapshot, ..) => snapshot.commands,
-            Job::Freeze(..) | Job::Digest(_) => handed,
+            Job::TakeSnapshot(..) | Job::Digest(_) => handed,
         })
     }
 
@@ -118,8 +118,8 @@ impl Machine {
         self.job(at, Job::Apply(applying));
     }
 
-    pub(crate) fn freeze(&mut self, at: Instant, snapshot: Snapshot, head: Bytes) {
-        self.job(at, Job::Freeze(snapshot, head));
+    pub(crate) fn take_snapshot(&mut self, at: Instant, snapshot: Snapshot, head: Bytes) {
+        self.job(at, Job::TakeSnapshot(snapshot, head));
     }
 
     pub(crate) fn install(&mut self, at: Instant, snapshot: Snapshot, bytes: u64, digest: Digest) {
@@ -139,11 +139,11 @@ impl Machine {
     }
 
     pub(crate) fn chunk(&mut self, last: LogIndex, number: u64) -> Option<Bytes> {
-        let frozen = self.frozen.as_ref().filter(|held| held.snapshot.last.index == last)?;
+        let taken = self.taken.as_ref().filter(|held| held.snapshot.last.index == last)?;
         let from = number as usize * limits::SNAPSHOT_CHUNK;
-        let to = frozen.bytes.len().min(from + limits::SNAPSHOT_CHUNK);
+        let to = taken.bytes.len().min(from + limits::SNAPSHOT_CHUNK);
         self.served += 1;
-        let mut chunk = frozen.bytes[from..to].to_vec();
+        let mut chunk = taken.bytes[from..to].to_vec();
         if self.lies {
             let end = chunk.len() - 1;
             chunk[end] ^= 1;
@@ -156,16 +156,17 @@ impl Machine {
         let (_, job) = self.jobs.pop_front().expect("something waits");
         match job {
             Job::Apply(applying) => Done::Said(Input::Applied(self.applied(&applying))),
-            Job::Freeze(snapshot, head) => {
+            Job::TakeSnapshot(snapshot, head) => {
                 assert_eq!(snapshot.commands, self.last, "all before it, and nothing behind it");
                 let bytes = [&head[..], &self.encode()].concat();
-                Done::Whole(Frozen::new(snapshot, bytes), false)
+                Done::Whole(StoredSnapshot::new(snapshot, bytes), false)
             }
             Job::Install(snapshot, bytes, digest) => {
-                let fetched = self.fetched.take().map(|(of, bytes)| Frozen::new(of, bytes));
-                let right = |it: &Frozen| it.bytes.len() as u64 == bytes && it.digest() == digest;
+                let fetched = self.fetched.take().map(|(of, bytes)| StoredSnapshot::new(of, bytes));
+                let right =
+                    |it: &StoredSnapshot| it.bytes.len() as u64 == bytes && it.digest() == digest;
                 match fetched.filter(right) {
-                    Some(frozen) => Done::Whole(frozen, true),
+                    Some(taken) => Done::Whole(taken, true),
                     None => {
                         let (last, why) = (snapshot.last.index, InstallFault::Digest);
                         Done::Said(Input::InstallFailed { last, why })
@@ -190,11 +191,11 @@ impl Machine {
     }
 
     /// Restores the state from a snapshot.
-    pub(crate) fn restore(&mut self, frozen: &Frozen) {
-        let bytes = &frozen.bytes[head_length(&frozen.bytes).unwrap()..];
+    pub(crate) fn restore(&mut self, taken: &StoredSnapshot) {
+        let bytes = &taken.bytes[head_length(&taken.bytes).unwrap()..];
         let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
         self.last = numbers.next().unwrap();
-        assert_eq!(self.last, frozen.snapshot.commands);
+        assert_eq!(self.last, taken.snapshot.commands);
         let count = numbers.next().unwrap() as usize;
         self.commands = numbers.take(count).collect();
         self.installed += 1;

@@ -10,7 +10,7 @@ use mosaik_proto::{
     },
     ids::RequestId,
     limits,
-    raft::SeatId,
+    raft::StorageId,
 };
 use mosaik_testkit::size;
 
@@ -23,7 +23,7 @@ use crate::{
 /// GRP-18: boot numbers reveal a rolled-back store once it meets a member that saw a later start,
 /// and its replica id is then never used again. A vote cast before that is a documented limitation.
 #[test]
-fn rolled_back_seat_votes_again() {
+fn rolled_back_replica_votes_again() {
     for seed in 0..size::count(20) {
         let (mut cluster, _) = formed(seed, 3, |_| durable());
         let copy = cluster.hosts[0].disk.copy();
@@ -61,12 +61,12 @@ fn grp_19_a_damaged_store_is_recreated() {
     for seed in 0..size::pick(3, 20) {
         let (mut cluster, commands) = formed(seed, 3, |_| durable());
         let at = (seed % 3) as usize;
-        let seat = cluster.hosts[at].status().seat;
+        let replica = cluster.hosts[at].status().replica;
         cluster.input(at, Input::StoreFailed(StoreFault::Damaged("a bit changed".into())));
         let blocked = cluster.hosts[at].status().blocked.clone();
         assert!(matches!(blocked, Some(Blocked::StoreFailed(_))), "{blocked:?}");
         cluster.until("it is refilled", 10 * SECOND, Cluster::is_settled);
-        assert_ne!(cluster.hosts[at].status().seat, seat);
+        assert_ne!(cluster.hosts[at].status().replica, replica);
         holds_all(&cluster, &commands);
         let lost = |at: usize| cluster.hosts[at].disk.copy().unwrap().remembers(&LOST_STORE);
         assert_eq!(
@@ -82,8 +82,8 @@ fn grp_19_a_damaged_store_is_recreated() {
 fn grp_19_a_fault_that_passes_costs_nothing() {
     for seed in 0..size::pick(3, 20) {
         let (mut cluster, mut commands) = formed(seed, 3, |_| durable());
-        let seats = |c: &Cluster| c.hosts.iter().map(|h| h.status().seat).collect::<Vec<_>>();
-        let before = seats(&cluster);
+        let replicas = |c: &Cluster| c.hosts.iter().map(|h| h.status().replica).collect::<Vec<_>>();
+        let before = replicas(&cluster);
         let fault = StoreFault::Failed("no space left".into());
         for at in (0..3).take(1 + seed as usize % 3) {
             cluster.input(at, Input::StoreFailed(fault.clone()));
@@ -99,7 +99,7 @@ fn grp_19_a_fault_that_passes_costs_nothing() {
         cluster.until("the next", 5 * SECOND, |cluster| {
             (0..3).all(|at| cluster.committed(at, next[at])) && cluster.is_settled()
         });
-        assert_eq!(seats(&cluster), before);
+        assert_eq!(replicas(&cluster), before);
         holds_all(&cluster, &commands);
     }
 }
@@ -172,14 +172,14 @@ fn grp_19_a_member_without_its_store_fails_all_waiters() {
 
 /// GRP-19: an in-memory member also gets a new replica id when it rejoins.
 #[test]
-fn grp_19_a_member_that_joins_again_has_another_seat() {
+fn grp_19_a_member_that_joins_again_has_another_replica_id() {
     let (mut cluster, commands) = formed(1, 3, |_| config());
-    let seat = cluster.hosts[1].status().seat.unwrap();
+    let replica = cluster.hosts[1].status().replica.unwrap();
     cluster.leave(1, 2 * SECOND);
     cluster.again(1);
     cluster.until("it votes again", 10 * SECOND + PROBATION, Cluster::is_settled);
-    let now = cluster.hosts[1].status().seat.unwrap();
-    assert!(now.peer == seat.peer && now.id != seat.id && now.id != SeatId([0; 16]));
+    let now = cluster.hosts[1].status().replica.unwrap();
+    assert!(now.peer == replica.peer && now.id != replica.id && now.id != StorageId([0; 16]));
     holds_all(&cluster, &commands);
 }
 

@@ -39,7 +39,7 @@ fn is_redundant(cluster: &mut Cluster, at: usize) -> bool {
 
 /// A paused host stands for a crashed one whose connections have not timed out.
 #[test]
-fn raft_39_a_crash_loop_occupies_one_seat() {
+fn raft_39_a_crash_loop_occupies_one_vote() {
     for seed in 0..size::pick(6, 30) {
         let mut cluster = Cluster::without(seed, 7, &[2, 3, 4, 5, 6], |_| config());
         let command = cluster.commit(0);

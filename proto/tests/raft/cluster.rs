@@ -9,8 +9,8 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core, Outbox, PeerId,
     raft::{
-        Action, Config, Input, Kind, LogIndex, Message, Origin, Position, RaftCore, Role, Run,
-        Seat, SeatId, Snapshot, Stored, Term, Ticket, Write,
+        Action, Config, Input, Kind, LogIndex, Message, Origin, Position, RaftCore, ReplicaId,
+        Role, Run, Snapshot, StorageId, Stored, Term, Ticket, Write,
     },
     rng::Rng,
     streams::item,
@@ -33,7 +33,7 @@ pub(crate) struct Host {
     pub(crate) disk: Stored,
     pub(crate) applied: Vec<Applied>,
     pub(crate) reads: BTreeMap<u64, LogIndex>,
-    seats: u8,
+    wipes: u8,
 }
 
 impl Host {
@@ -77,10 +77,10 @@ pub(crate) struct Cluster {
     pub(crate) trace: bool,
 }
 
-pub(crate) fn seat(host: usize, seat: u8) -> Seat {
-    let mut id = [seat; 16];
+pub(crate) fn replica_id(host: usize, storage_id: u8) -> ReplicaId {
+    let mut id = [storage_id; 16];
     id[0] = host as u8;
-    Seat { peer: PeerId::from_bytes([host as u8 + 1; 32]), id: SeatId(id) }
+    ReplicaId { peer: PeerId::from_bytes([host as u8 + 1; 32]), id: StorageId(id) }
 }
 
 const fn ms(millis: u64) -> Duration {
@@ -91,7 +91,7 @@ impl Cluster {
     /// Creates connected hosts, of which the first bootstraps the cluster. No message is delivered
     /// yet.
     pub(crate) fn new(seed: u64, hosts: usize, durable: impl Fn(usize) -> bool) -> Self {
-        let at = |config: &Config| usize::from(config.seat.id.0[0]);
+        let at = |config: &Config| usize::from(config.replica.id.0[0]);
         Self::with(seed, hosts, |config| Config { durable: durable(at(&config)), ..config })
     }
 
@@ -120,7 +120,7 @@ impl Cluster {
             trace: false,
         };
         for host in 0..hosts {
-            let config = config(Config::new(seat(host, 0)));
+            let config = config(Config::new(replica_id(host, 0)));
             let rng = cluster.rng.fork(&format!("host {host}"));
             let raft = if host == 0 {
                 RaftCore::found(config.clone(), rng, cluster.now)
@@ -133,7 +133,7 @@ impl Cluster {
                 disk: Stored::default(),
                 applied: Vec::new(),
                 reads: BTreeMap::new(),
-                seats: 0,
+                wipes: 0,
             });
         }
         cluster.heal();
@@ -198,8 +198,9 @@ impl Cluster {
         if both && !self.net.is_cut(a, b) && !self.is_linked(a, b) {
             self.net.connect(a, b);
             for (at, of) in [(a, b), (b, a)] {
-                let (seat, can_vote) = (self.hosts[of].config.seat, self.hosts[of].config.can_vote);
-                self.feed(at, Input::Linked { seat, can_vote });
+                let (replica, can_vote) =
+                    (self.hosts[of].config.replica, self.hosts[of].config.can_vote);
+                self.feed(at, Input::Linked { replica, can_vote });
             }
         }
     }
@@ -209,8 +210,8 @@ impl Cluster {
             self.net.disconnect(link);
             for (at, of) in [(a, b), (b, a)] {
                 self.wires.discard(|wire| wire == (at, of));
-                let seat = self.hosts[of].config.seat;
-                self.feed(at, Input::Unlinked(seat));
+                let replica = self.hosts[of].config.replica;
+                self.feed(at, Input::Unlinked(replica));
             }
         }
     }
@@ -251,8 +252,8 @@ impl Cluster {
         let it = &mut self.hosts[host];
         assert!(it.raft.is_none());
         if !it.config.durable {
-            it.seats += 1;
-            it.config.seat = seat(host, it.seats);
+            it.wipes += 1;
+            it.config.replica = replica_id(host, it.wipes);
             it.disk = Stored::default();
         }
         // The state machine is rebuilt from the snapshot at the log's base.
@@ -328,7 +329,7 @@ impl Cluster {
     /// Delivers the next message from one host to another; true if there was one.
     pub(crate) fn deliver_one(&mut self, from: usize, to: usize) -> bool {
         let Some(message) = self.wires.pop((from, to)) else { return false };
-        self.feed(to, Input::Message { from: self.hosts[from].config.seat, message });
+        self.feed(to, Input::Message { from: self.hosts[from].config.replica, message });
         true
     }
 
@@ -360,11 +361,11 @@ impl Cluster {
     /// Sets whether a host may vote and lead, and tells its connected peers.
     pub(crate) fn can_vote(&mut self, host: usize, can_vote: bool) {
         self.hosts[host].config.can_vote = can_vote;
-        let seat = self.hosts[host].config.seat;
+        let replica = self.hosts[host].config.replica;
         self.feed(host, Input::CanVote(can_vote));
         for other in 0..self.hosts.len() {
             if other != host && self.is_linked(host, other) {
-                self.feed(other, Input::Linked { seat, can_vote });
+                self.feed(other, Input::Linked { replica, can_vote });
             }
         }
     }
@@ -433,7 +434,7 @@ impl Cluster {
     fn execute(&mut self, host: usize, action: Action) {
         match action {
             Action::Send { to, message } => {
-                let Some(other) = self.hosts.iter().position(|h| h.config.seat == to) else {
+                let Some(other) = self.hosts.iter().position(|h| h.config.replica == to) else {
                     return;
                 };
                 if let Message::Append(append) = &message {
@@ -464,7 +465,9 @@ impl Cluster {
                 self.fetches.push((at, host, base.index));
             }
             Action::Truncated(_) | Action::Role { .. } => {}
-            Action::Faulty { seat, fault } => panic!("{host} finds {seat:?} faulty: {fault:?}"),
+            Action::Faulty { replica, fault } => {
+                panic!("{host} finds {replica:?} faulty: {fault:?}")
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use mosaik_proto::{
     raft::{Kind, RaftCore},
 };
 
-use crate::{cluster::seat, zero_delay_cluster::Trio};
+use crate::{cluster::replica_id, zero_delay_cluster::Trio};
 
 #[test]
 fn raft_08_the_next_entry_tells_of_a_commit() {
@@ -25,9 +25,9 @@ fn raft_08_the_next_entry_tells_of_a_commit() {
 #[test]
 fn raft_08_a_waiting_proposer_learns_of_the_commit_immediately() {
     let mut trio = Trio::new();
-    trio.propose(Some(seat(2, 0)));
+    trio.propose(Some(replica_id(2, 0)));
     assert_eq!((trio.behind(), trio.words), ([1, 0], [0, 0, 1]));
-    trio.propose(Some(seat(0, 0)));
+    trio.propose(Some(replica_id(0, 0)));
     assert_eq!(trio.behind(), [1, 1]);
     trio.propose_as(Kind::Control, None);
     assert_eq!(trio.behind(), [0, 0], "what is not a command concerns all");
@@ -38,7 +38,7 @@ fn raft_08_a_thrifty_leader_announces_each_commit_unless_it_is_busy() {
     let mut trio = Trio::led_by(RaftCore::thrifty);
     for _ in 0..2 {
         trio.pass(SPARE_HOLD);
-        for asker in [None, Some(seat(1, 0))].into_iter().cycle().take(SPARE_AFTER as usize) {
+        for asker in [None, Some(replica_id(1, 0))].into_iter().cycle().take(SPARE_AFTER as usize) {
             trio.pass(COMMIT_WORD / 20);
             trio.propose(asker);
             assert_eq!(trio.behind(), [0, 0], "a short burst");

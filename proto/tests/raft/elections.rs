@@ -12,7 +12,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use crate::cluster::seat;
+use crate::cluster::replica_id;
 
 const LAST: Position = Position { term: Term(0), index: LogIndex(0) };
 
@@ -25,12 +25,12 @@ struct Voter {
 
 impl Voter {
     fn new(voters: usize, connected: usize) -> Self {
-        Self::with(Config::new(seat(0, 0)), voters, connected)
+        Self::with(Config::new(replica_id(0, 0)), voters, connected)
     }
 
     fn with(config: Config, voters: usize, connected: usize) -> Self {
         let now = Instant::from_millis(1);
-        let voters = Voters::new((0..voters).map(|host| seat(host, 0)).collect::<Vec<_>>());
+        let voters = Voters::new((0..voters).map(|host| replica_id(host, 0)).collect::<Vec<_>>());
         let membership = Membership { voters, ..Membership::default() };
         let base = Snapshot { lineage: config.lineage, membership, ..Snapshot::default() };
         let stored = Stored { base, ..Stored::default() };
@@ -62,11 +62,11 @@ impl Voter {
     }
 
     fn connect(&mut self, host: usize) -> Vec<Message> {
-        self.feed(Input::Linked { seat: seat(host, 0), can_vote: true })
+        self.feed(Input::Linked { replica: replica_id(host, 0), can_vote: true })
     }
 
     fn hear(&mut self, host: usize, message: Message) -> Vec<Message> {
-        self.feed(Input::Message { from: seat(host, 0), message })
+        self.feed(Input::Message { from: replica_id(host, 0), message })
     }
 
     fn asked_by(&mut self, host: usize) {
@@ -89,7 +89,7 @@ impl Voter {
 
 #[test]
 fn raft_01_a_member_whose_disk_is_stuck_does_not_keep_raising_its_term() {
-    let mut config = Config::new(seat(0, 0));
+    let mut config = Config::new(replica_id(0, 0));
     config.durable = true;
     let mut voter = Voter::with(config, 3, 3);
     let asks = |voter: &mut Voter| {
@@ -121,7 +121,7 @@ fn raft_30_a_late_voter_does_not_interrupt_an_election() {
 fn raft_30_a_disconnected_candidate_is_not_awaited() {
     let mut voter = Voter::new(3, 3);
     voter.asked_by(1);
-    voter.feed(Input::Unlinked(seat(1, 0)));
+    voter.feed(Input::Unlinked(replica_id(1, 0)));
     assert!(voter.grants_pre_vote(2));
 }
 

@@ -5,13 +5,13 @@ use mosaik_proto::{
     PeerId,
     raft::{
         Ack, Append, HardState, InvalidWrite, Kind, Lineage, LogIndex, Message, Origin, Outcome,
-        Position, Run, Seat, SeatId, Snapshot, Stored, Term, Write, sole,
+        Position, ReplicaId, Run, Snapshot, StorageId, Stored, Term, Write, sole,
     },
     rng::Rng,
     wire::{self, DecodeError},
 };
 
-const SEAT: Seat = Seat { peer: PeerId::from_bytes([7; 32]), id: SeatId([8; 16]) };
+const REPLICA: ReplicaId = ReplicaId { peer: PeerId::from_bytes([7; 32]), id: StorageId([8; 16]) };
 
 const fn at(term: u64, index: u64) -> Position {
     Position { term: Term(term), index: LogIndex(index) }
@@ -60,7 +60,7 @@ fn messages() -> Vec<(Message, Vec<u8>)> {
 }
 
 fn snapshot(last: Position) -> Snapshot {
-    Snapshot { lineage: Lineage([9; 16]), last, membership: sole(SEAT), commands: 2 }
+    Snapshot { lineage: Lineage([9; 16]), last, membership: sole(REPLICA), commands: 2 }
 }
 
 fn with_checksum(record: &[u8]) -> Vec<u8> {
@@ -73,12 +73,13 @@ fn full_write() -> (Write, Vec<u8>) {
         reset: Some(snapshot(at(2, 4))),
         truncate: Some(LogIndex(5)),
         runs: vec![run(at(3, 5), b"ab")],
-        hard: Some(HardState { term: Term(3), vote: Some(SEAT) }),
+        hard: Some(HardState { term: Term(3), vote: Some(REPLICA) }),
     };
-    let seat = [&[7; 32][..], &[8; 16]].concat();
-    let reset = [&[1][..], &[9; 16], &[2, 4], &[0, 1], &seat, &[2]].concat();
+    let replica = [&[7; 32][..], &[8; 16]].concat();
+    let reset = [&[1][..], &[9; 16], &[2, 4], &[0, 1], &replica, &[2]].concat();
     let runs = [1, 5, 3, 2, 2, 5, 6, 6];
-    let bytes = [&[1][..], &reset, &[1, 5], &runs, &[1, 3, 1], &seat, b"\0\x01a\0\x01b"].concat();
+    let bytes =
+        [&[1][..], &reset, &[1, 5], &runs, &[1, 3, 1], &replica, b"\0\x01a\0\x01b"].concat();
     (write, bytes)
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    raft::{LogIndex, Role, Seat, Term},
+    raft::{LogIndex, ReplicaId, Role, Term},
     time::Instant,
 };
 
@@ -13,7 +13,7 @@ use crate::cluster::Host;
 #[derive(Default)]
 pub(crate) struct Invariants {
     /// The leader of each term.
-    leaders: BTreeMap<Term, Seat>,
+    leaders: BTreeMap<Term, ReplicaId>,
     /// The term and data of every entry that any host has applied, by index.
     committed: BTreeMap<u64, (u64, Bytes)>,
     /// Each host's last observed term and commit index, and the number of its entries already
@@ -41,8 +41,8 @@ impl Invariants {
         }
         self.seen.insert(host, (raft.term(), raft.commit(), it.applied.len()));
         if raft.role() == Role::Leader {
-            let leader = *self.leaders.entry(raft.term()).or_insert_with(|| raft.seat());
-            assert_eq!(leader, raft.seat(), "{now:?}: two leaders in {:?}", raft.term());
+            let leader = *self.leaders.entry(raft.term()).or_insert_with(|| raft.id());
+            assert_eq!(leader, raft.id(), "{now:?}: two leaders in {:?}", raft.term());
             // A stale leader may lack the entries that its successors committed.
             if self.leaders.last_key_value().is_some_and(|(last, _)| *last > raft.term()) {
                 return;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::raft::{Ack, Config, Input, LogIndex, Message, Outcome, Role, SeatId};
+use mosaik_proto::raft::{Ack, Config, Input, LogIndex, Message, Outcome, Role, StorageId};
 
 use crate::{
     SECOND,
@@ -100,7 +100,7 @@ fn dropped_leader_deposed_before_final_set(stays: bool) {
     cluster.heal();
     cluster.run(SECOND);
     cluster.can_vote(0, false);
-    let me = cluster.hosts[0].config.seat;
+    let me = cluster.hosts[0].config.replica;
     let wires = [(0, 1), (1, 0), (0, 2), (2, 0)];
     cluster.play(&wires, |cluster| !cluster.hosts[0].raft().membership().lists(&me));
     cluster.island(&[]);
@@ -152,7 +152,7 @@ fn learner_ahead_of_voters() {
 fn raft_11_a_sole_voter_adds_voters_by_itself() {
     let mut cluster = formed_by(&[0, 1], 4, true, 5);
     cluster.can_vote(0, false);
-    let me = cluster.hosts[0].config.seat;
+    let me = cluster.hosts[0].config.replica;
     let gone = |cluster: &Cluster| !cluster.hosts[0].raft().membership().lists(&me);
     cluster.play(&[(0, 1), (1, 0)], gone);
     for other in [2, 3] {
@@ -298,7 +298,10 @@ fn raft_02_a_vote_counts_after_a_restart() {
         assert_eq!(cluster.leader(), Some(1));
         cluster.crash_after(2, EVERYTHING);
         cluster.restart(2);
-        assert_eq!(cluster.hosts[2].raft().hard_state().vote, Some(cluster.hosts[1].config.seat));
+        assert_eq!(
+            cluster.hosts[2].raft().hard_state().vote,
+            Some(cluster.hosts[1].config.replica)
+        );
     });
 }
 
@@ -360,18 +363,18 @@ fn raft_06_a_late_write_of_entries_that_are_gone_commits_nothing() {
 }
 
 /// An acknowledgement from a member's previous replica id is ignored. This is the model's scenario
-/// `stale_ack_of_old_seat_counted_once`.
+/// `stale_ack_of_old_replica_counted_once`.
 #[test]
-fn stale_ack_of_old_seat_is_not_counted() {
+fn stale_ack_of_old_replica_is_not_counted() {
     let mut cluster = formed(3, false);
-    let from = cluster.hosts[1].config.seat;
+    let from = cluster.hosts[1].config.replica;
     cluster.island(&[]);
     assert!(cluster.propose(0));
     let (term, index) = (cluster.hosts[0].raft().term(), last(&cluster, 0));
     cluster.crash(1);
     cluster.island(&[0, 1]);
     cluster.restart(1);
-    assert_ne!(cluster.hosts[1].config.seat.id, SeatId(from.id.0));
+    assert_ne!(cluster.hosts[1].config.replica.id, StorageId(from.id.0));
     let outcome = Outcome::Matched { received: index, durable: index };
     let message = Message::Ack(Ack { term, round: 0, outcome });
     cluster.feed(0, Input::Message { from, message });
@@ -430,7 +433,7 @@ fn raft_13_an_answer_to_an_earlier_life_is_no_answer() {
 fn raft_13_a_question_ends_with_the_leader_that_was_asked() {
     let mut cluster = formed(3, true);
     let read = cluster.read(2);
-    let to = cluster.hosts[2].config.seat;
+    let to = cluster.hosts[2].config.replica;
     cluster.feed(0, Input::Transfer(Some(to)));
     cluster.play(&[(0, 2), (2, 1), (1, 2)], |cluster| cluster.leader() == Some(2));
     cluster.run(Duration::from_millis(500));

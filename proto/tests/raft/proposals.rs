@@ -8,7 +8,7 @@ use mosaik_proto::{
     time::Instant,
 };
 
-use crate::cluster::seat;
+use crate::cluster::replica_id;
 
 fn step(raft: &mut RaftCore, input: Input) -> Vec<Action> {
     let mut out = Outbox::new();
@@ -28,7 +28,7 @@ fn commit(raft: &mut RaftCore, input: Input) -> Vec<Bytes> {
 }
 
 fn leader() -> RaftCore {
-    let mut raft = RaftCore::found(Config::new(seat(0, 0)), Rng::new([1; 32]), Instant::ZERO);
+    let mut raft = RaftCore::found(Config::new(replica_id(0, 0)), Rng::new([1; 32]), Instant::ZERO);
     step(&mut raft, Input::Timeout);
     raft
 }
@@ -59,7 +59,7 @@ fn raft_36_a_malformed_proposal_is_reported_and_changes_nothing() {
     ] {
         let origin = Origin::default();
         let proposal = Input::Propose { kind, count, origin, data: data.into(), asker: None };
-        let faulty = Action::Faulty { seat: raft.seat(), fault: Fault::Nonsense };
+        let faulty = Action::Faulty { replica: raft.id(), fault: Fault::Nonsense };
         assert_eq!(step(raft, proposal), [faulty], "{kind:?} {count} {data:?}");
         assert_eq!(raft.log().last(), last);
     }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::raft::{Config, Input, Kind, LogIndex, Position, Seat, Snapshot};
+use mosaik_proto::raft::{Config, Input, Kind, LogIndex, Position, ReplicaId, Snapshot};
 
 use crate::{
     SECOND,
@@ -107,7 +107,8 @@ impl Plan {
             80..88 if cluster.hosts[host].raft.is_none() => cluster.restart(host),
             88..91 => {
                 if let Some(leader) = cluster.leader() {
-                    let to = cluster.rng.chance(500_000).then(|| cluster.hosts[host].config.seat);
+                    let to =
+                        cluster.rng.chance(500_000).then(|| cluster.hosts[host].config.replica);
                     cluster.feed(leader, Input::Transfer(to));
                 }
             }
@@ -155,13 +156,14 @@ fn may_crash(cluster: &Cluster, durable: bool, host: usize) -> bool {
     if durable {
         return true;
     }
-    let seats: BTreeSet<Seat> = cluster.hosts.iter().map(|host| host.config.seat).collect();
+    let replicas: BTreeSet<ReplicaId> =
+        cluster.hosts.iter().map(|host| host.config.replica).collect();
     let down = cluster.hosts.iter().filter(|host| host.raft.is_none()).count();
     let all = down == 0 || down == 1 && cluster.hosts.len() == 4;
     let Some(leader) = cluster.leader() else { return false };
     let voters = cluster.hosts[leader].raft().membership();
     let settled =
-        !voters.is_joint() && voters.voters.iter().copied().collect::<BTreeSet<_>>() == seats;
+        !voters.is_joint() && voters.voters.iter().copied().collect::<BTreeSet<_>>() == replicas;
     let equal = cluster.running().all(|(_, raft)| {
         raft.membership() == voters
             && raft.log().last() == cluster.hosts[leader].raft().log().last()
@@ -170,7 +172,7 @@ fn may_crash(cluster: &Cluster, durable: bool, host: usize) -> bool {
 }
 
 /// Ends all faults, and checks that the cluster recovers with every acknowledged command.
-pub(crate) fn calm(cluster: &mut Cluster, seats: usize) {
+pub(crate) fn calm(cluster: &mut Cluster, replicas: usize) {
     for host in 0..cluster.hosts.len() {
         if cluster.hosts[host].raft.is_none() {
             cluster.restart(host);
@@ -180,7 +182,7 @@ pub(crate) fn calm(cluster: &mut Cluster, seats: usize) {
     // Make enough hosts eligible to fill all voter slots.
     for host in 0..cluster.hosts.len() {
         let willing = cluster.hosts.iter().filter(|host| host.config.can_vote).count();
-        if willing < seats && !cluster.hosts[host].config.can_vote {
+        if willing < replicas && !cluster.hosts[host].config.can_vote {
             cluster.can_vote(host, true);
         }
     }
@@ -189,7 +191,7 @@ pub(crate) fn calm(cluster: &mut Cluster, seats: usize) {
         cluster.run(Duration::from_secs(3));
         cluster.until("a leader that all follow", Duration::from_secs(60), |cluster| {
             let Some(leader) = cluster.leader() else { return false };
-            let leader = cluster.hosts[leader].raft().seat();
+            let leader = cluster.hosts[leader].raft().id();
             cluster.running().all(|(_, raft)| raft.leader() == Some(leader))
         });
     }
@@ -211,9 +213,9 @@ pub(crate) fn calm(cluster: &mut Cluster, seats: usize) {
     for command in &cluster.acknowledged {
         assert!(commands.contains(command), "acknowledged command {command} is lost");
     }
-    cluster.until("all seats are filled", Duration::from_secs(60), |cluster| {
+    cluster.until("all voters are replaced", Duration::from_secs(60), |cluster| {
         let voters = cluster.hosts[0].raft().membership();
-        let votes = |host: &&Host| voters.lists(&host.config.seat);
-        !voters.is_joint() && cluster.hosts.iter().filter(votes).count() == seats
+        let votes = |host: &&Host| voters.lists(&host.config.replica);
+        !voters.is_joint() && cluster.hosts.iter().filter(votes).count() == replicas
     });
 }

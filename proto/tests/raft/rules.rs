@@ -14,7 +14,7 @@ use mosaik_proto::{
 
 use crate::{
     SECOND,
-    cluster::{Cluster, seat},
+    cluster::{Cluster, replica_id},
     scenarios::{begun, formed},
 };
 
@@ -27,10 +27,10 @@ struct Lone {
 impl Lone {
     fn new(stored: Stored) -> Self {
         let now = Instant::from_millis(1);
-        let config = Config { durable: true, ..Config::new(seat(0, 0)) };
+        let config = Config { durable: true, ..Config::new(replica_id(0, 0)) };
         let mut lone = Self { raft: RaftCore::new(config, stored, Rng::new([1; 32]), now), now };
         (1..4).for_each(|other| {
-            lone.feed(Input::Linked { seat: seat(other, 0), can_vote: true });
+            lone.feed(Input::Linked { replica: replica_id(other, 0), can_vote: true });
         });
         lone
     }
@@ -42,7 +42,7 @@ impl Lone {
     }
 
     fn hear(&mut self, from: usize, message: Message) -> Vec<Action> {
-        self.feed(Input::Message { from: seat(from, 0), message })
+        self.feed(Input::Message { from: replica_id(from, 0), message })
     }
 
     /// Requests the follower's vote and completes its writes. Returns `None` if it does not
@@ -74,7 +74,7 @@ fn raft_02_one_vote_per_term_also_after_a_restart() {
     assert_eq!(lone.votes(2, 5), Some(false));
     // The vote is kept when the member steps down within a term.
     let hard = lone.raft.hard_state();
-    assert_eq!(hard, HardState { term: Term(5), vote: Some(seat(1, 0)) });
+    assert_eq!(hard, HardState { term: Term(5), vote: Some(replica_id(1, 0)) });
     let mut again = Lone::new(Stored { hard, ..Stored::default() });
     assert_eq!(again.votes(2, 5), Some(false));
     assert_eq!(again.votes(2, 6), Some(true));
@@ -85,7 +85,7 @@ fn raft_03_a_member_with_a_live_leader_does_not_disrupt_it() {
     let mut cluster = formed(3, true);
     let term = cluster.hosts[1].raft().term();
     let last = cluster.hosts[2].raft().log().last();
-    let from = cluster.hosts[2].config.seat;
+    let from = cluster.hosts[2].config.replica;
     let vote = |transfer| Message::Vote { term: Term(term.0 + 7), last, transfer };
     cluster.feed(1, Input::Message { from, message: vote(false) });
     cluster.feed(0, Input::Message { from, message: vote(false) });
@@ -98,7 +98,7 @@ fn raft_03_a_member_with_a_live_leader_does_not_disrupt_it() {
 #[test]
 fn raft_10_no_change_before_an_entry_of_the_own_term_is_committed() {
     let mut cluster = formed(3, true);
-    let leaver = cluster.hosts[0].config.seat;
+    let leaver = cluster.hosts[0].config.replica;
     cluster.island(&[1, 2]);
     cluster.campaign(1);
     for _ in 0..20 {
@@ -163,7 +163,8 @@ fn raft_12_learners_get_committed_entries_only() {
     let mut cluster = begun(6, true);
     cluster.run(5 * SECOND);
     let voters = cluster.hosts[0].raft().membership().clone();
-    let learner = cluster.hosts.iter().position(|host| !voters.lists(&host.config.seat)).unwrap();
+    let learner =
+        cluster.hosts.iter().position(|host| !voters.lists(&host.config.replica)).unwrap();
     let commit = cluster.hosts[0].raft().commit();
     // The leader can reach only the learner, which does not count as a voter.
     cluster.can_vote(learner, false);
@@ -176,11 +177,11 @@ fn raft_12_learners_get_committed_entries_only() {
 /// An unresponsive learner whose link is still up must not replace a voter that leaves. It would
 /// not know that it votes, and one more failure would lose the quorum.
 #[test]
-fn raft_12_a_learner_that_is_silent_gets_no_seat() {
+fn raft_12_a_learner_that_is_silent_gets_no_vote() {
     let mut cluster = begun(6, true);
     cluster.run(5 * SECOND);
     let voters = cluster.hosts[0].raft().membership().clone();
-    let listed = |host: usize| voters.lists(&cluster.hosts[host].config.seat);
+    let listed = |host: usize| voters.lists(&cluster.hosts[host].config.replica);
     let learner = (0..6).find(|host| !listed(*host)).unwrap();
     let leaver = (1..6).find(|host| *host != learner).unwrap();
     cluster.deaf.insert(learner);
@@ -190,7 +191,7 @@ fn raft_12_a_learner_that_is_silent_gets_no_seat() {
     cluster.run(3 * SECOND);
     let lists = |cluster: &Cluster, host: usize| {
         let membership = cluster.hosts[0].raft().membership();
-        (membership.lists(&cluster.hosts[host].config.seat), membership.voters.len())
+        (membership.lists(&cluster.hosts[host].config.replica), membership.voters.len())
     };
     assert_eq!(lists(&cluster, leaver), (false, 4), "a leaving member is removed");
     assert_eq!(lists(&cluster, learner), (false, 4), "nobody knows that it is there");
@@ -224,7 +225,7 @@ fn first_command_waits_for_the_third(founders: Founders) {
 #[test]
 fn raft_14_founders_come_first() {
     first_command_waits_for_the_third(Founders::Count(3));
-    let named = BTreeSet::from([seat(2, 0).peer]);
+    let named = BTreeSet::from([replica_id(2, 0).peer]);
     first_command_waits_for_the_third(Founders::Named(named));
 }
 
@@ -271,7 +272,7 @@ fn raft_19_a_sole_voter_does_not_promote_the_silent_voter_that_it_has_dropped() 
     cluster.run(3 * SECOND);
     cluster.can_vote(2, false);
     cluster.run(3 * SECOND);
-    assert_eq!(cluster.hosts[0].raft().membership().seats(), [cluster.hosts[0].config.seat]);
+    assert_eq!(cluster.hosts[0].raft().membership().replicas(), [cluster.hosts[0].config.replica]);
 }
 
 #[test]
@@ -342,7 +343,12 @@ fn raft_15_entries_that_were_received_and_lost_are_sent_again() {
     let received = last(&cluster, 0).index;
     let is_unstored =
         |lag: mosaik_proto::raft::Lag| lag.received == received && lag.durable < received;
-    assert!(cluster.hosts[0].raft().lags().any(|lag| lag.seat == seat(2, 0) && is_unstored(lag)));
+    assert!(
+        cluster.hosts[0]
+            .raft()
+            .lags()
+            .any(|lag| lag.replica == replica_id(2, 0) && is_unstored(lag))
+    );
     cluster.crash_after(2, 0);
     cluster.restart(2);
     cluster.until("it has the entries", 5 * SECOND, |it| last(it, 2) == last(it, 0));
@@ -401,14 +407,14 @@ fn raft_15_a_new_leader_does_not_send_the_log_again() {
 fn raft_17_leadership_is_not_transferred_to_an_unreachable_member() {
     let mut cluster = formed(3, true);
     cluster.unlink(0, 2);
-    let to = cluster.hosts[2].config.seat;
+    let to = cluster.hosts[2].config.replica;
     cluster.feed(0, Input::Transfer(Some(to)));
     assert!(cluster.propose(0));
 }
 
 #[test]
 fn raft_14_the_named_come_before_others() {
-    let named = BTreeSet::from([seat(1, 0).peer, seat(2, 0).peer]);
+    let named = BTreeSet::from([replica_id(1, 0).peer, replica_id(2, 0).peer]);
     let mut cluster = Cluster::with(1, 5, |config| Config {
         founders: Founders::Named(named.clone()),
         max_voters: 3,
@@ -418,7 +424,7 @@ fn raft_14_the_named_come_before_others() {
     assert!(cluster.propose(0));
     cluster.run(SECOND);
     let voters = cluster.hosts[4].raft().membership();
-    assert!((0..3).all(|host| voters.lists(&seat(host, 0))), "{voters:?}");
+    assert!((0..3).all(|host| voters.lists(&replica_id(host, 0))), "{voters:?}");
 }
 
 /// A leader at its limit of local reads still answers read requests from followers.
@@ -453,20 +459,20 @@ fn raft_18_what_waits_is_bounded() {
 fn raft_19_a_dead_voter_is_replaced_or_dropped() {
     let mut cluster = formed(6, true);
     let voters = cluster.hosts[0].raft().membership().clone();
-    let spare = cluster.hosts.iter().position(|host| !voters.lists(&host.config.seat)).unwrap();
+    let spare = cluster.hosts.iter().position(|host| !voters.lists(&host.config.replica)).unwrap();
     let dead = (1..6).find(|host| *host != spare).unwrap();
-    let gone = cluster.hosts[dead].config.seat;
+    let gone = cluster.hosts[dead].config.replica;
     cluster.crash(dead);
     cluster.run(SECOND);
     let voters = cluster.hosts[0].raft().membership();
-    assert!(!voters.lists(&gone) && voters.lists(&cluster.hosts[spare].config.seat));
+    assert!(!voters.lists(&gone) && voters.lists(&cluster.hosts[spare].config.replica));
     // No learner can replace the next two voters. One is removed, but the group keeps at least
     // three.
     for host in (1..6).filter(|host| *host != dead).take(2) {
         cluster.crash(host);
         cluster.run(SECOND);
         assert!(
-            cluster.hosts[0].raft().membership().lists(&cluster.hosts[host].config.seat),
+            cluster.hosts[0].raft().membership().lists(&cluster.hosts[host].config.replica),
             "not yet"
         );
         cluster.run(70 * SECOND);

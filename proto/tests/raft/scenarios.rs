@@ -107,8 +107,8 @@ fn raft_15_a_follower_on_a_slow_path_gets_each_entry_once() {
     for round in 0..400 {
         cluster.read(leader);
         if round % 10 == 0 {
-            let seat = cluster.hosts[leader].config.seat;
-            cluster.feed(behind, Input::Receiving(seat));
+            let replica = cluster.hosts[leader].config.replica;
+            cluster.feed(behind, Input::Receiving(replica));
         }
         cluster.run(SECOND / 100);
     }
@@ -134,14 +134,14 @@ fn raft_01_pre_vote_keeps_terms_low() {
 }
 
 #[test]
-fn a_member_without_a_disk_comes_back_as_another_seat() {
+fn a_member_without_a_disk_comes_back_as_another_replica_id() {
     let mut cluster = formed(3, false);
     cluster.crash(2);
-    let old = cluster.hosts[2].config.seat;
+    let old = cluster.hosts[2].config.replica;
     cluster.restart(2);
     cluster.until("it votes again", 10 * SECOND, |cluster| {
         let voters = cluster.hosts[0].raft().membership();
-        !voters.is_joint() && voters.lists(&cluster.hosts[2].config.seat) && !voters.lists(&old)
+        !voters.is_joint() && voters.lists(&cluster.hosts[2].config.replica) && !voters.lists(&old)
     });
 }
 
@@ -153,11 +153,11 @@ fn pair_of_memory_members_one_restarts() {
     let leader = cluster.leader().unwrap();
     for host in [1 - leader, leader] {
         cluster.reboot(host);
-        let seat = cluster.hosts[host].config.seat;
+        let replica = cluster.hosts[host].config.replica;
         cluster.until("it votes again", 20 * SECOND, |cluster| {
             let Some(leader) = cluster.leader() else { return false };
             let voters = cluster.hosts[leader].raft().membership();
-            !voters.is_joint() && voters.lists(&seat) && voters.voters.len() == 2
+            !voters.is_joint() && voters.lists(&replica) && voters.voters.len() == 2
         });
         cluster.run(SECOND);
     }
@@ -171,7 +171,7 @@ fn pair_of_memory_members_one_restarts() {
 #[test]
 fn raft_17_leadership_is_handed_over() {
     let mut cluster = formed(3, true);
-    let to = cluster.hosts[2].config.seat;
+    let to = cluster.hosts[2].config.replica;
     cluster.feed(0, Input::Transfer(Some(to)));
     cluster.run(SECOND);
     assert_eq!(cluster.leader(), Some(2));
@@ -180,14 +180,14 @@ fn raft_17_leadership_is_handed_over() {
 #[test]
 fn raft_19_a_leader_that_leaves_is_succeeded() {
     let mut cluster = formed(3, true);
-    let seat = cluster.hosts[0].config.seat;
+    let replica = cluster.hosts[0].config.replica;
     cluster.can_vote(0, false);
     cluster.until("another member leads", SECOND, |cluster| {
         cluster.leader().is_some_and(|leader| leader != 0)
     });
     let leader = cluster.leader().unwrap();
     cluster.run(SECOND);
-    assert!(!cluster.hosts[leader].raft().membership().lists(&seat));
+    assert!(!cluster.hosts[leader].raft().membership().lists(&replica));
 }
 
 #[test]

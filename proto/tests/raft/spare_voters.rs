@@ -8,7 +8,7 @@ use mosaik_proto::{
     streams::item,
 };
 
-use crate::{cluster::seat, zero_delay_cluster::Trio};
+use crate::{cluster::replica_id, zero_delay_cluster::Trio};
 
 const QUICK: Duration = Duration::from_micros(50);
 
@@ -81,7 +81,7 @@ fn raft_22_a_spare_voter_stands_in_for_one_that_falls_silent() {
 #[test]
 fn raft_22_nothing_is_held_that_a_member_waits_for() {
     let waits: [fn(&mut Trio, usize); 3] = [
-        |trio, spare| trio.propose(Some(seat(spare, 0))),
+        |trio, spare| trio.propose(Some(replica_id(spare, 0))),
         |trio, _| trio.propose_as(Kind::Control, None),
         |trio, spare| trio.feed(spare, Input::Read { id: 1 }),
     ];
@@ -96,7 +96,7 @@ fn raft_22_nothing_is_held_that_a_member_waits_for() {
 #[test]
 fn raft_22_a_spare_voter_takes_over_at_once() {
     let (mut trio, spare) = busy();
-    trio.feed(0, Input::Transfer(Some(seat(spare, 0))));
+    trio.feed(0, Input::Transfer(Some(replica_id(spare, 0))));
     trio.deliver();
     assert_eq!(trio.members[spare].role(), Role::Leader);
 }

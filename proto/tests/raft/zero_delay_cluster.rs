@@ -5,14 +5,14 @@ use std::{collections::VecDeque, time::Duration};
 use mosaik_proto::{
     Core as _, Outbox,
     raft::{
-        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, Seat, Stored, Ticket,
+        Action, Config, Input, Kind, LogIndex, Message, Origin, RaftCore, ReplicaId, Stored, Ticket,
     },
     rng::Rng,
     streams::item,
     time::Instant,
 };
 
-use crate::cluster::seat;
+use crate::cluster::replica_id;
 
 pub(crate) struct Trio {
     pub(crate) members: Vec<RaftCore>,
@@ -45,7 +45,7 @@ impl Trio {
 
     fn start(prepare: fn(RaftCore) -> RaftCore, durable: bool) -> Self {
         let (now, rng) = (Instant::from_millis(1), Rng::new([3; 32]));
-        let config = |host| Config { durable, ..Config::new(seat(host, 0)) };
+        let config = |host| Config { durable, ..Config::new(replica_id(host, 0)) };
         let found = RaftCore::found(config(0), rng.fork("founder"), now);
         let empty = |host| RaftCore::new(config(host), Stored::default(), rng.fork("m"), now);
         let members = vec![prepare(found), empty(1), empty(2)];
@@ -55,7 +55,7 @@ impl Trio {
         trio.sync();
         for at in 0..3 {
             for other in (0..3).filter(|other| *other != at) {
-                trio.feed(at, Input::Linked { seat: seat(other, 0), can_vote: true });
+                trio.feed(at, Input::Linked { replica: replica_id(other, 0), can_vote: true });
             }
         }
         trio.deliver();
@@ -75,7 +75,7 @@ impl Trio {
             if let Action::Persist { ticket, .. } = action {
                 self.writes.push_back((at, ticket));
             } else if let Action::Send { to, message } = action {
-                let to = (0..3).find(|host| seat(*host, 0) == to).unwrap();
+                let to = (0..3).find(|host| replica_id(*host, 0) == to).unwrap();
                 self.words[to] += u32::from(matches!(message, Message::Commit { .. }));
                 self.appends[to] += u32::from(matches!(message, Message::Append(_)));
                 if self.deaf != Some(to) {
@@ -87,7 +87,7 @@ impl Trio {
 
     pub(crate) fn deliver(&mut self) {
         while let Some((from, to, message)) = self.wires.pop_front() {
-            self.feed(to, Input::Message { from: seat(from, 0), message });
+            self.feed(to, Input::Message { from: replica_id(from, 0), message });
         }
     }
 
@@ -99,7 +99,7 @@ impl Trio {
         }
     }
 
-    pub(crate) fn propose_as(&mut self, kind: Kind, asker: Option<Seat>) {
+    pub(crate) fn propose_as(&mut self, kind: Kind, asker: Option<ReplicaId>) {
         let mut data = item::short(1).unwrap().to_vec();
         data.push(7);
         let (data, origin) = (data.into(), Origin::default());
@@ -107,7 +107,7 @@ impl Trio {
         self.deliver();
     }
 
-    pub(crate) fn propose(&mut self, asker: Option<Seat>) {
+    pub(crate) fn propose(&mut self, asker: Option<ReplicaId>) {
         self.propose_as(Kind::Commands, asker);
     }
 

@@ -26,7 +26,7 @@ const SETTLE: u8 = 10;
 type Hands = BTreeMap<u64, u32>;
 
 /// A producer under test, and a model of its workers.
-struct Crew {
+struct ConsumerGroup {
     bench: Bench,
     rng: Rng,
     next: u64,
@@ -36,7 +36,7 @@ struct Crew {
     confirmed: Hands,
 }
 
-impl Crew {
+impl ConsumerGroup {
     fn new(seed: u64) -> Self {
         let bench = after(&["producer 1 s tail=100/100000", "peer b"]);
         let rng = Rng::new([seed as u8; 32]).fork(&seed.to_string());
@@ -140,30 +140,30 @@ impl Crew {
 #[test]
 fn str_29_an_item_is_with_one_worker_until_it_is_confirmed() {
     for seed in 0..size::count(300) {
-        let mut crew = Crew::new(seed);
-        crew.join();
+        let mut group = ConsumerGroup::new(seed);
+        group.join();
         for _ in 0..300 {
-            match crew.rng.below(20) {
-                0 => crew.join(),
-                1 => crew.leave(),
-                2 | 3 => crew.settle(false),
-                4..=7 => crew.offer(),
-                8 => crew.wait(),
-                _ => crew.settle(true),
+            match group.rng.below(20) {
+                0 => group.join(),
+                1 => group.leave(),
+                2 | 3 => group.settle(false),
+                4..=7 => group.offer(),
+                8 => group.wait(),
+                _ => group.settle(true),
             }
         }
-        crew.join();
-        crew.join();
-        crew.step(Input::CloseProducer(ProducerId(1)));
+        group.join();
+        group.join();
+        group.step(Input::CloseProducer(ProducerId(1)));
         for _ in 0..10_000 {
-            crew.settle(true);
-            crew.wait();
+            group.settle(true);
+            group.wait();
         }
         assert!(
-            crew.confirmed.keys().copied().eq(0..crew.offered),
+            group.confirmed.keys().copied().eq(0..group.offered),
             "seed {seed}: all are confirmed"
         );
-        assert!(crew.workers.is_empty(), "seed {seed}: the producer has ended");
+        assert!(group.workers.is_empty(), "seed {seed}: the producer has ended");
     }
 }
 
@@ -225,7 +225,7 @@ fn str_17_arbitrary_worker_frames_cause_no_panic() {
         let window = 1 + rng.below(9);
         let consumer = format!("consumer 1 s window={window}/100");
         let mut bench =
-            after(&["crew 1 w", &consumer, "peer b streams=s", "link b 1", "welcome 2 1/0"]);
+            after(&["group 1 w", &consumer, "peer b streams=s", "link b 1", "welcome 2 1/0"]);
         let mut given = 0;
         loop {
             let (first, count, size) = (rng.below(20), rng.below(4), rng.below(30));

@@ -215,9 +215,13 @@ impl Apps {
             Output::Apply(run) => {
                 return Some(Input::Applied(LogIndex(run.entry.0 + u64::from(run.count) - 1)));
             }
-            Output::Freeze { snapshot, head } => {
+            Output::TakeSnapshot { snapshot, head } => {
                 self.snapshot.1 = head;
-                return Some(Input::Frozen { snapshot, bytes: self.snapshot.0, digest: group() });
+                return Some(Input::SnapshotTaken {
+                    snapshot,
+                    bytes: self.snapshot.0,
+                    digest: group(),
+                });
             }
             Output::ReadChunk { read, chunk, .. } => {
                 let mut data = if chunk == 0 { self.snapshot.1.to_vec() } else { Vec::new() };

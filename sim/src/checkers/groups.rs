@@ -27,7 +27,7 @@ use mosaik_proto::{
     ids::GroupId,
     internal::sorted::SortedMap,
     node::{Action, Event},
-    raft::{Lineage, Role, Seat},
+    raft::{Lineage, ReplicaId, Role},
     time::Instant,
 };
 
@@ -257,7 +257,9 @@ impl Groups {
         member.status(status)?;
         let durable = member.durable;
         self.voters(status);
-        let (Some(lineage), Some(seat)) = (status.lineage, status.seat) else { return Ok(()) };
+        let (Some(lineage), Some(replica)) = (status.lineage, status.replica) else {
+            return Ok(());
+        };
         if let Some(Blocked::Stopped(winner)) = status.blocked {
             self.stops.stop(lineage, winner)?;
         }
@@ -266,7 +268,7 @@ impl Groups {
         }
         if status.role == Role::Leader {
             self.leaders.insert((lineage, part));
-            let new = self.lineages.lead(lineage, status.term, seat, durable)?;
+            let new = self.lineages.lead(lineage, status.term, replica, durable)?;
             self.figures.leaders += u64::from(new);
             // A leader of an earlier term need not have what a later one committed.
             if new && self.lineages.leads_last(lineage, status.term) {
@@ -344,7 +346,7 @@ impl Groups {
     }
 
     /// All lineages, each with the voters that were seen last.
-    pub fn histories(&self) -> impl Iterator<Item = (Lineage, &[Seat])> {
+    pub fn histories(&self) -> impl Iterator<Item = (Lineage, &[ReplicaId])> {
         self.lineages.histories()
     }
 

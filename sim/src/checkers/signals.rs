@@ -15,7 +15,7 @@ use mosaik_proto::{
     ids::GroupId,
     internal::sorted::SortedMap,
     node::{Action, Event},
-    raft::{Lineage, Role, Seat, Term},
+    raft::{Lineage, ReplicaId, Role, Term},
     time::Instant,
 };
 
@@ -169,24 +169,25 @@ impl Signals {
             let (member, status) = self.member(id)?;
             let lineage = status.lineage.ok_or("it has no lineage")?;
             let needed = self.last_write(lineage, called).map_or(Index::ZERO, |(_, index)| index);
-            let failure = |seat: Seat| {
+            let failure = |replica: ReplicaId| {
                 let mut why = "it never ran".to_owned();
-                for voter in self.replica(id.1, seat) {
+                for voter in self.replica(id.1, replica) {
                     why = voter.was_usable_after(called, needed).err()?;
                 }
-                Some(format!("{}: {why}", self.name(seat.peer)))
+                Some(format!("{}: {why}", self.name(replica.peer)))
             };
             let check = |status: &Status| {
                 if status.log.index().is_zero() {
                     // The first write makes the writers voters, and until then there is only one.
                     let writers = self.members.iter().filter(|it| it.id.1 == id.1 && it.may_vote);
-                    let mut seats: BTreeSet<_> = writers.filter_map(|it| it.seat).collect();
-                    seats.retain(|seat| failure(*seat).is_none());
-                    let few = format!("since {called:?}, only {} writers were usable", seats.len());
-                    return if seats.len() >= 3 { Ok(()) } else { Err(few) };
+                    let mut replicas: BTreeSet<_> = writers.filter_map(|it| it.replica).collect();
+                    replicas.retain(|replica| failure(*replica).is_none());
+                    let few =
+                        format!("since {called:?}, only {} writers were usable", replicas.len());
+                    return if replicas.len() >= 3 { Ok(()) } else { Err(few) };
                 }
                 let voters = &status.voters;
-                let failed: Vec<_> = voters.iter().filter_map(|it| failure(it.seat)).collect();
+                let failed: Vec<_> = voters.iter().filter_map(|it| failure(it.replica)).collect();
                 if spare(voters.len(), failed.len()) > 0 {
                     return Ok(());
                 }
@@ -242,17 +243,17 @@ impl Signals {
         if let (Input::Persisted(_), Some(status)) = (input, &self.members[at].status)
             && let (Role::Candidate, Some(lineage)) = (status.role, status.lineage)
             && let [voter] = &status.voters[..]
-            && status.seat == Some(voter.seat)
+            && status.replica == Some(voter.replica)
         {
             let leaders = &mut self.clusters.entry(lineage).or_default().leaders;
-            leaders.entry(status.term).or_insert(voter.seat.peer);
+            leaders.entry(status.term).or_insert(voter.replica.peer);
         }
         self.members[at].input(now, input);
     }
 
     fn on_status(&mut self, now: Instant, at: usize, status: &Status) {
         let member = &mut self.members[at];
-        if member.seat.is_some() && member.seat != status.seat {
+        if member.replica.is_some() && member.replica != status.replica {
             let mut former = member.clone();
             former.close(now);
             self.members.push(former);
@@ -260,8 +261,8 @@ impl Signals {
         self.members[at].publish(now, status);
         let Some(lineage) = status.lineage else { return };
         let cluster = self.clusters.entry(lineage).or_default();
-        if let (Role::Leader, Some(seat)) = (status.role, status.seat) {
-            cluster.leaders.entry(status.term).or_insert(seat.peer);
+        if let (Role::Leader, Some(replica)) = (status.role, status.replica) {
+            cluster.leaders.entry(status.term).or_insert(replica.peer);
         }
         if matches!(status.blocked, Some(Blocked::Stopped(_))) {
             cluster.stopped.get_or_insert(now);
@@ -274,8 +275,8 @@ impl Signals {
     }
 
     /// Returns the records of a replica, one for each time that it was opened.
-    fn replica(&self, group: GroupId, seat: Seat) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(move |it| it.id.1 == group && it.seat == Some(seat))
+    fn replica(&self, group: GroupId, replica: ReplicaId) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(move |it| it.id.1 == group && it.replica == Some(replica))
     }
 
     fn host(&self, peer: PeerId) -> Option<HostId> {

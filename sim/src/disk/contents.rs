@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use mosaik_proto::{
     limits,
-    raft::{HardState, Kind, Lineage, Log, LogIndex, Run, Seat, SeatId, Snapshot, Stored, Write},
+    raft::{
+        HardState, Kind, Lineage, Log, LogIndex, ReplicaId, Run, Snapshot, StorageId, Stored, Write,
+    },
     rng::Rng,
     wire,
 };
@@ -18,15 +20,15 @@ pub(super) enum Change {
     /// Compacts the log up to this snapshot and keeps the later entries.
     Base(Box<Snapshot>, Bytes),
     Boot(u64),
-    Seen(Seat, u64),
+    Seen(ReplicaId, u64),
 }
 
 /// All that a store holds. Clones share the bytes of entries.
 #[derive(Clone, Debug)]
 pub struct Contents {
-    seat: SeatId,
+    storage_id: StorageId,
     boot: u64,
-    boots: Vec<(Seat, u64)>,
+    boots: Vec<(ReplicaId, u64)>,
     hard: HardState,
     base: Snapshot,
     /// The entries, which may begin before the base.
@@ -39,10 +41,10 @@ pub struct Contents {
 impl Contents {
     /// Creates empty contents with a new replica id.
     pub(super) fn new(rng: &mut Rng) -> Self {
-        let mut seat = [0; 16];
-        seat.copy_from_slice(&rng.bytes()[..16]);
+        let mut storage_id = [0; 16];
+        storage_id.copy_from_slice(&rng.bytes()[..16]);
         Self {
-            seat: SeatId(seat),
+            storage_id: StorageId(storage_id),
             boot: 0,
             boots: Vec::new(),
             hard: HardState::default(),
@@ -55,8 +57,8 @@ impl Contents {
 
     /// Returns the id of the replica that owns the store.
     #[must_use]
-    pub const fn seat(&self) -> SeatId {
-        self.seat
+    pub const fn storage_id(&self) -> StorageId {
+        self.storage_id
     }
 
     /// Returns the lineage of the log, or the default lineage if the log is empty.
@@ -83,8 +85,8 @@ impl Contents {
 
     /// Returns the highest boot number recorded for another replica.
     #[must_use]
-    pub fn seen(&self, seat: &Seat) -> Option<u64> {
-        self.boots.iter().find(|(known, _)| known == seat).map(|(_, boot)| *boot)
+    pub fn seen(&self, replica: &ReplicaId) -> Option<u64> {
+        self.boots.iter().find(|(known, _)| known == replica).map(|(_, boot)| *boot)
     }
 
     /// The snapshot that the log begins with.
@@ -114,7 +116,7 @@ impl Contents {
 
     pub(super) fn loaded(&self) -> Loaded {
         Loaded {
-            seat: self.seat,
+            storage_id: self.storage_id,
             boot: self.boot,
             boots: self.boots.clone(),
             stored: self.stored(),
@@ -142,7 +144,7 @@ impl Contents {
                 (self.base, self.snapshot) = (*base, Some(snapshot));
             }
             Change::Boot(boot) => (self.boot, self.released) = (boot, None),
-            Change::Seen(seat, boot) => self.remember(seat, boot),
+            Change::Seen(replica, boot) => self.remember(replica, boot),
         }
     }
 
@@ -164,12 +166,12 @@ impl Contents {
         self.hard = write.hard.unwrap_or(self.hard);
     }
 
-    fn remember(&mut self, seat: Seat, boot: u64) {
-        let at = self.boots.iter().position(|(known, _)| *known == seat);
+    fn remember(&mut self, replica: ReplicaId, boot: u64) {
+        let at = self.boots.iter().position(|(known, _)| *known == replica);
         let before = at.map(|at| self.boots.remove(at).1);
         if self.boots.len() == limits::REMEMBERED_BOOTS {
             self.boots.remove(0);
         }
-        self.boots.push((seat, before.map_or(boot, |before| before.max(boot))));
+        self.boots.push((replica, before.map_or(boot, |before| before.max(boot))));
     }
 }

@@ -1,7 +1,7 @@
 //! Tasks and reports of a simulated store.
 
 use bytes::Bytes;
-use mosaik_proto::raft::{Position, Seat, SeatId, Snapshot, Stored, Ticket, Write};
+use mosaik_proto::raft::{Position, ReplicaId, Snapshot, StorageId, Stored, Ticket, Write};
 
 /// A request to a store. Requests are carried out in their order.
 #[derive(Clone, Debug)]
@@ -9,7 +9,7 @@ pub enum Task {
     /// Make this write durable.
     Write(Ticket, Write),
     /// Record the highest boot number seen for a replica. It becomes durable with the next write.
-    RememberBoot(Seat, u64),
+    RememberBoot(ReplicaId, u64),
     /// Start writing a new snapshot, keeping the current one.
     BeginSnapshot(Snapshot),
     /// Append these bytes to the snapshot that was begun.
@@ -49,11 +49,11 @@ pub enum Report {
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The id of the replica that owns the store.
-    pub seat: SeatId,
+    pub storage_id: StorageId,
     /// The number of this start, from 1.
     pub boot: u64,
     /// The highest boot number seen for each other replica, most recently updated last.
-    pub boots: Vec<(Seat, u64)>,
+    pub boots: Vec<(ReplicaId, u64)>,
     /// The state that the Raft core starts with.
     pub stored: Stored,
     /// The snapshot that the log begins with.

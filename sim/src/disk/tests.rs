@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use mosaik_proto::{
     PeerId, limits,
-    raft::{HardState, Kind, LogIndex, Position, Run, Seat, SeatId, Snapshot, Term, Ticket, Write},
+    raft::{
+        HardState, Kind, LogIndex, Position, ReplicaId, Run, Snapshot, StorageId, Term, Ticket,
+        Write,
+    },
     rng::Rng,
     time::Instant,
 };
@@ -25,10 +28,10 @@ impl Bench {
     }
 
     /// Returns a disk with a new, open store, and the store's replica id.
-    fn opened(seed: u8) -> (Self, SeatId) {
+    fn opened(seed: u8) -> (Self, StorageId) {
         let mut bench = Self::new(seed);
-        let seat = bench.open().unwrap().seat;
-        (bench, seat)
+        let storage_id = bench.open().unwrap().storage_id;
+        (bench, storage_id)
     }
 
     fn submit(&mut self, task: Task) {
@@ -103,17 +106,17 @@ fn what_is_written_is_there_after_a_start() {
     let first = bench.open().unwrap();
     assert!(first.fresh && first.boot == 1 && last(&first) == 0);
     let hard = HardState { term: Term(3), vote: None };
-    let seat = Seat { peer: PeerId::from_bytes([7; 32]), id: SeatId([7; 16]) };
-    bench.submit(Task::RememberBoot(seat, 5));
-    bench.submit(Task::RememberBoot(seat, 4));
+    let replica = ReplicaId { peer: PeerId::from_bytes([7; 32]), id: StorageId([7; 16]) };
+    bench.submit(Task::RememberBoot(replica, 5));
+    bench.submit(Task::RememberBoot(replica, 4));
     bench.submit(Task::Write(Ticket(1), Write { hard: Some(hard), ..entry(1, 1) }));
     bench.write(2);
     bench.submit(Task::Write(Ticket(3), Write { truncate: Some(LogIndex(2)), ..entry(2, 2) }));
     assert_eq!(tickets(&bench.run()), [(1, None), (2, None), (3, None)]);
     bench.disk.close();
     let second = bench.open().unwrap();
-    assert_eq!((second.seat, second.boot, second.fresh), (first.seat, 2, false));
-    assert_eq!((second.stored.hard, second.boots.clone()), (hard, vec![(seat, 5)]));
+    assert_eq!((second.storage_id, second.boot, second.fresh), (first.storage_id, 2, false));
+    assert_eq!((second.stored.hard, second.boots.clone()), (hard, vec![(replica, 5)]));
     assert_eq!(second.stored.runs.last().unwrap().end(), position(2, 2));
 }
 
@@ -175,7 +178,7 @@ fn reports_come_late_and_in_any_order() {
 #[test]
 fn store_07_what_an_error_stopped_is_written_when_the_device_works() {
     for (seed, error) in (0..16).zip([DiskError::Full, DiskError::Io].into_iter().cycle()) {
-        let (mut bench, seat) = Bench::opened(seed);
+        let (mut bench, storage_id) = Bench::opened(seed);
         bench.write(1);
         bench.run();
         bench.disk.fail(error);
@@ -192,13 +195,13 @@ fn store_07_what_an_error_stopped_is_written_when_the_device_works() {
         bench.disk.mend();
         let loaded = bench.open().unwrap();
         let left = last(&loaded);
-        assert!(loaded.seat == seat && (left == 3 || seed >= 8 && left >= 1), "{left}");
+        assert!(loaded.storage_id == storage_id && (left == 3 || seed >= 8 && left >= 1), "{left}");
     }
 }
 
 #[test]
 fn a_store_on_a_broken_device_is_opened_or_wiped_when_that_works() {
-    let (mut bench, seat) = Bench::opened(5);
+    let (mut bench, storage_id) = Bench::opened(5);
     bench.write(1);
     bench.run();
     bench.disk.crash();
@@ -213,7 +216,7 @@ fn a_store_on_a_broken_device_is_opened_or_wiped_when_that_works() {
         assert!(matches!(take(&mut bench.reports)[..], [Report::Loaded(Err(DiskError::Full))]));
         bench.disk.mend();
         let Some(Report::Loaded(Ok(loaded))) = bench.run().pop() else { panic!("it is opened") };
-        assert_eq!((loaded.seat != seat, last(&loaded)), (wipes, u64::from(!wipes)));
+        assert_eq!((loaded.storage_id != storage_id, last(&loaded)), (wipes, u64::from(!wipes)));
     }
 }
 
@@ -221,7 +224,7 @@ fn a_store_on_a_broken_device_is_opened_or_wiped_when_that_works() {
 fn store_14_a_flipped_bit_is_damage_until_the_store_is_wiped() {
     let mut bench = Bench::new(6);
     bench.disk.flip(Part::Log);
-    let seat = bench.open().unwrap().seat;
+    let storage_id = bench.open().unwrap().storage_id;
     bench.write(1);
     bench.run();
     bench.disk.flip(Part::Log);
@@ -237,12 +240,12 @@ fn store_14_a_flipped_bit_is_damage_until_the_store_is_wiped() {
     bench.open().unwrap_err();
     bench.submit(Task::Wipe);
     let Some(Report::Loaded(Ok(loaded))) = bench.run().pop() else { panic!("wiped") };
-    assert!(loaded.fresh && loaded.seat != seat && loaded.boot == 1);
+    assert!(loaded.fresh && loaded.storage_id != storage_id && loaded.boot == 1);
 }
 
 #[test]
 fn store_16_a_copy_comes_back_with_an_old_boot_number() {
-    let (mut bench, seat) = Bench::opened(7);
+    let (mut bench, storage_id) = Bench::opened(7);
     bench.write(1);
     bench.run();
     let copy = bench.disk.copy();
@@ -254,22 +257,22 @@ fn store_16_a_copy_comes_back_with_an_old_boot_number() {
     bench.disk.roll_back(copy);
     let loaded = bench.open().unwrap();
     assert_eq!(
-        (loaded.seat, loaded.boot, last(&loaded)),
-        (seat, 2, 1),
+        (loaded.storage_id, loaded.boot, last(&loaded)),
+        (storage_id, 2, 1),
         "boot number 2 must be reused"
     );
 }
 
 #[test]
 fn a_deleted_directory_is_empty_for_the_next_process() {
-    let (mut bench, seat) = Bench::opened(8);
+    let (mut bench, storage_id) = Bench::opened(8);
     bench.disk.delete();
     bench.write(1);
     assert_eq!(tickets(&bench.run()), [(1, None)], "writes to deleted files must still succeed");
     assert!(bench.disk.copy().is_none());
     bench.disk.crash();
     let loaded = bench.open().unwrap();
-    assert!(loaded.fresh && loaded.seat != seat && last(&loaded) == 0);
+    assert!(loaded.fresh && loaded.storage_id != storage_id && last(&loaded) == 0);
 }
 
 #[test]
@@ -326,7 +329,7 @@ fn a_snapshot_that_cannot_be_written_leaves_the_log_alone() {
 fn whatever_is_under_way_a_crash_leaves_the_old_or_the_new() {
     let (mut olds, mut news) = (0, 0);
     for seed in 0..40 {
-        let (mut bench, seat) = Bench::opened(seed);
+        let (mut bench, storage_id) = Bench::opened(seed);
         (1..=4).for_each(|index| bench.write(index));
         bench.stage(&snapshot(1, 3), b"three");
         bench.run();
@@ -334,7 +337,11 @@ fn whatever_is_under_way_a_crash_leaves_the_old_or_the_new() {
         bench.submit(if wipe { Task::Wipe } else { Task::Compact(position(1, 3)) });
         bench.disk.crash();
         let loaded = bench.open().unwrap();
-        let is_new = if wipe { loaded.seat != seat } else { loaded.stored.base.last.index.0 == 3 };
+        let is_new = if wipe {
+            loaded.storage_id != storage_id
+        } else {
+            loaded.stored.base.last.index.0 == 3
+        };
         assert_eq!(last(&loaded), if wipe && is_new { 0 } else { 4 });
         assert_eq!(loaded.fresh, wipe && is_new);
         (olds, news) = (olds + u32::from(!is_new), news + u32::from(is_new));

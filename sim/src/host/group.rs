@@ -72,13 +72,13 @@ pub(crate) struct Used {
 
 /// A snapshot that can be read, or is being fetched.
 #[derive(Clone, Debug)]
-pub(crate) struct Frozen {
+pub(crate) struct StoredSnapshot {
     pub(crate) snapshot: Snapshot,
     /// The snapshot header followed by the encoded state machine.
     pub(crate) bytes: Bytes,
 }
 
-impl Frozen {
+impl StoredSnapshot {
     /// Decodes the state machine in this snapshot.
     pub(crate) fn machine(&self) -> Option<Machine> {
         Machine::decode(&self.bytes[head_length(&self.bytes)?..])
@@ -105,11 +105,11 @@ pub(crate) struct GroupApp {
     pub(crate) window: Used,
     pub(crate) used: Used,
     /// The snapshot that others may read.
-    pub(crate) frozen: Option<Frozen>,
+    pub(crate) taken: Option<StoredSnapshot>,
     /// The snapshot being fetched, with the bytes received so far.
     pub(crate) fetched: Option<(Snapshot, BytesMut)>,
     /// A snapshot that the store has not confirmed.
-    pub(crate) staging: Option<Frozen>,
+    pub(crate) staging: Option<StoredSnapshot>,
     pub(crate) status: Option<Status>,
     /// The pending requests to confirm redundancy, with the times of their calls.
     pub(crate) redundancy: SortedMap<RequestId, Instant>,
@@ -134,7 +134,7 @@ impl GroupApp {
             clients: Clients::new(&spec, rng.fork("clients")),
             window: Used::default(),
             used: Used::default(),
-            frozen: None,
+            taken: None,
             fetched: None,
             staging: None,
             status: None,

@@ -142,7 +142,7 @@ impl JsonUsers {
     async fn read_own_writes_elsewhere(&self, node: &Node) {
         let map = self.open_map(node);
         for voter in &map.admin().status().voters {
-            let client = client(node).with_members(Audience::only(voter.seat.peer));
+            let client = client(node).with_members(Audience::only(voter.replica.peer));
             // The read must not have to wait for a connection.
             if client.kind(&self.home.name).await.is_err() {
                 continue;

@@ -11,7 +11,7 @@ pub use self::clients::Answer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    groups::{Fact, FrozenHead, Input, MemberOptions, Output},
+    groups::{Fact, Input, MemberOptions, Output, SnapshotHead},
     ids::{GroupId, RequestId},
     limits,
     node::Event,
@@ -22,7 +22,7 @@ use super::{Fault, Task, World};
 use crate::{
     disk::{Disk, Report, Task as DiskTask},
     failure::Failure,
-    host::{Frozen, GroupApp, GroupSpec, Job, fault},
+    host::{GroupApp, GroupSpec, Job, StoredSnapshot, fault},
     net::{HostId, Process},
 };
 
@@ -148,11 +148,11 @@ impl World {
             Output::Persist { ticket, write } => {
                 self.persist(process, group, DiskTask::Write(ticket, *write));
             }
-            Output::RememberBoot { seat, boot } => {
-                self.submit(process, group, DiskTask::RememberBoot(seat, boot));
+            Output::RememberBoot { replica, boot } => {
+                self.submit(process, group, DiskTask::RememberBoot(replica, boot));
             }
             Output::Wipe => {
-                app.frozen = None;
+                app.taken = None;
                 self.submit(process, group, DiskTask::Wipe);
             }
             Output::Compact(position) if app.spec.config.durable => {
@@ -171,8 +171,8 @@ impl World {
                 self.enqueue(process, group, Job::Read(of, read));
             }
             Output::ReadFailed(read) => self.read_failed(process, group, read),
-            Output::Freeze { snapshot, head } => {
-                self.enqueue(process, group, Job::Freeze(snapshot, head));
+            Output::TakeSnapshot { snapshot, head } => {
+                self.enqueue(process, group, Job::TakeSnapshot(snapshot, head));
             }
             Output::Install { snapshot, head: _, bytes, digest } => {
                 self.enqueue(process, group, Job::Install { snapshot, bytes, digest });
@@ -180,7 +180,7 @@ impl World {
             Output::TakeDigest(at) => self.enqueue(process, group, Job::Digest(at)),
             Output::Reset => self.enqueue(process, group, Job::Reset),
             Output::ReadChunk { read, last, chunk } => {
-                let data = read_chunk(app.frozen.as_ref(), last, chunk);
+                let data = read_chunk(app.taken.as_ref(), last, chunk);
                 self.feed_group(process, group, Input::Chunk { read, data });
             }
             Output::FetchBegin { snapshot, bytes: _ } => {
@@ -297,20 +297,22 @@ impl World {
         let input = match report {
             Report::Loaded(Ok(loaded)) => {
                 let mut stored = loaded.stored;
-                app.frozen =
-                    loaded.snapshot.map(|bytes| Frozen { snapshot: stored.base.clone(), bytes });
+                app.taken = loaded
+                    .snapshot
+                    .map(|bytes| StoredSnapshot { snapshot: stored.base.clone(), bytes });
                 // A machine whose store was wiped has been reset, or is about to be.
-                if let Some(machine) = app.frozen.as_ref().and_then(Frozen::machine) {
+                if let Some(machine) = app.taken.as_ref().and_then(StoredSnapshot::machine) {
                     app.machine = machine;
                 }
-                let snapshot = app.frozen.as_ref().map(|frozen| FrozenHead {
-                    head: frozen.head(),
-                    bytes: frozen.bytes.len() as u64,
-                    digest: frozen.digest(),
+                let snapshot = app.taken.as_ref().map(|taken| SnapshotHead {
+                    head: taken.head(),
+                    bytes: taken.bytes.len() as u64,
+                    digest: taken.digest(),
                 });
                 self.unload(process, group, &mut stored);
-                let (seat, boot, boots) = (loaded.seat, loaded.boot, loaded.boots);
-                let loaded = mosaik_proto::groups::Loaded { seat, boot, boots, stored, snapshot };
+                let (storage_id, boot, boots) = (loaded.storage_id, loaded.boot, loaded.boots);
+                let loaded =
+                    mosaik_proto::groups::Loaded { storage_id, boot, boots, stored, snapshot };
                 self.feed_group(process, group, Input::Loaded(Box::new(loaded)));
                 return self.restore_commit_point(process, group);
             }
@@ -336,9 +338,9 @@ impl World {
 }
 
 /// A chunk of the snapshot that ends at an entry.
-fn read_chunk(frozen: Option<&Frozen>, last: LogIndex, chunk: u64) -> Option<Bytes> {
-    let frozen = frozen.filter(|frozen| frozen.snapshot.last.index == last)?;
+fn read_chunk(taken: Option<&StoredSnapshot>, last: LogIndex, chunk: u64) -> Option<Bytes> {
+    let taken = taken.filter(|taken| taken.snapshot.last.index == last)?;
     let from = usize::try_from(chunk).ok()?.checked_mul(limits::SNAPSHOT_CHUNK)?;
-    let to = frozen.bytes.len().min(from + limits::SNAPSHOT_CHUNK);
-    (from < to).then(|| frozen.bytes.slice(from..to))
+    let to = taken.bytes.len().min(from + limits::SNAPSHOT_CHUNK);
+    (from < to).then(|| taken.bytes.slice(from..to))
 }

@@ -13,8 +13,8 @@ use mosaik_proto::{
     limits,
     node::{Action, Event},
     raft::{
-        Kind, Lineage, LogIndex, Membership, Origin, Role, Run, Seat, SeatId, Snapshot, Stored,
-        Term, Ticket, Voters, Write,
+        Kind, Lineage, LogIndex, Membership, Origin, ReplicaId, Role, Run, Snapshot, StorageId,
+        Stored, Term, Ticket, Voters, Write,
     },
     streams::item,
     time::Instant,
@@ -40,13 +40,13 @@ const fn process(host: usize) -> Process {
     Process { host: HostId(host), boot: 1 }
 }
 
-fn seat(host: usize) -> Seat {
+fn replica_id(host: usize) -> ReplicaId {
     let name = host as u8 + 1;
-    Seat { peer: PeerId::from_bytes([name; 32]), id: SeatId([name; 16]) }
+    ReplicaId { peer: PeerId::from_bytes([name; 32]), id: StorageId([name; 16]) }
 }
 
 fn voters(hosts: &[usize]) -> Voters {
-    Voters::new(hosts.iter().map(|host| seat(*host)))
+    Voters::new(hosts.iter().map(|host| replica_id(*host)))
 }
 
 fn says(checkers: &mut Checkers, host: usize, output: Output) -> Checked {
@@ -64,7 +64,8 @@ fn begins(checkers: &mut Checkers, host: usize, durable: bool, stored: Stored) {
     hears(checkers, host, Input::Join(Box::new(config)));
     if durable {
         let boots = Vec::new();
-        let loaded = Loaded { seat: seat(host).id, boot: 1, boots, stored, snapshot: None };
+        let loaded =
+            Loaded { storage_id: replica_id(host).id, boot: 1, boots, stored, snapshot: None };
         hears(checkers, host, Input::Loaded(Box::new(loaded)));
     }
 }
@@ -75,13 +76,13 @@ fn hears(checkers: &mut Checkers, host: usize, input: Input) {
 }
 
 fn status(host: usize, role: Role, term: u64, committed: u64) -> Output {
-    let member = |host| Member { seat: seat(host), linked: true, lag: None };
+    let member = |host| Member { replica: replica_id(host), linked: true, lag: None };
     Output::Status(Box::new(Status {
         role,
         can_vote: true,
         term: Term(term),
         leader: None,
-        seat: Some(seat(host)),
+        replica: Some(replica_id(host)),
         lineage: Some(L),
         forked_from: None,
         voters: [0, 1, 2].map(member).to_vec(),
@@ -235,16 +236,16 @@ fn monotonic_commit_refuses_a_decreasing_index() {
 
 /// A new replica may replay the lineage from the start, but a replica's commit index never drops.
 #[test]
-fn monotonic_commit_is_that_of_a_seat() {
-    let after = |of: Seat| {
+fn monotonic_commit_is_that_of_a_replica() {
+    let after = |of: ReplicaId| {
         let mut checkers = group_of(false);
         says(&mut checkers, 0, status(0, Role::Follower, 5, 3)).unwrap();
         let Output::Status(mut next) = status(0, Role::Follower, 0, 0) else { unreachable!() };
-        next.seat = Some(of);
+        next.replica = Some(of);
         says(&mut checkers, 0, Output::Status(next))
     };
-    assert!(after(Seat { id: SeatId([9; 16]), ..seat(0) }).is_ok());
-    assert!(after(seat(0)).is_err());
+    assert!(after(ReplicaId { id: StorageId([9; 16]), ..replica_id(0) }).is_ok());
+    assert!(after(replica_id(0)).is_err());
 }
 
 /// A sole in-memory voter may lose commands, but not after it has handed over, from {0} to {1}.
@@ -258,7 +259,7 @@ fn a_second_voter_counts_also_in_place_of_the_first() {
                 unreachable!()
             };
             said.lineage = Some(of);
-            said.voters.retain(|voter| voter.seat == seat(*host));
+            said.voters.retain(|voter| voter.replica == replica_id(*host));
             says(&mut checkers, *host, Output::Status(said)).unwrap();
         }
         checkers.groups.had_second_voter(of)
@@ -329,7 +330,7 @@ fn a_sole_voter_may_leave_with_the_change() {
         });
         assert_eq!(written, Ok(()));
         let in_memory = after_one(to, false, &|checkers, run| write(checkers, 1, 2, run));
-        assert_eq!(in_memory, Ok(()), "its seat ends with what it knows");
+        assert_eq!(in_memory, Ok(()), "its replica id ends with what it knows");
         let found = after_one(to, true, &|checkers, run| {
             write(checkers, 0, 2, run)?;
             checkers.ended(process(0));

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use mosaik_driver::streams::{StreamEvent, producer::Producer, worker::Worker};
-use mosaik_proto::limits::{CREW_AWAY, CREWS};
+use mosaik_proto::limits::{CONSUMER_GROUP_IDLE, CONSUMER_GROUPS};
 use mosaik_sim::{
     Failure,
     level2::{Host, Network, World},
@@ -140,12 +140,12 @@ fn str_46_a_new_group_evicts_an_abandoned_one() -> Result<(), Failure> {
     run(|host, a, b| async move {
         let (producer, mut live) = (producer(&a), worker(&b, "live"));
         live.when().subscribed().await;
-        for release in 1..CREWS {
+        for release in 1..CONSUMER_GROUPS {
             abandon(&producer, &b, &format!("release {release}"), 1).await;
             live.next().await.expect("the node is running").confirm();
         }
         let (mut events, new) = (producer.events(), worker(&b, "new"));
-        host.sleep(CREW_AWAY / 2).await;
+        host.sleep(CONSUMER_GROUP_IDLE / 2).await;
         for node in [&a, &b] {
             let why = node.why("jobs").await.to_string();
             assert!(why.contains("or of consumer groups"), "{why}");
@@ -156,7 +156,7 @@ fn str_46_a_new_group_evicts_an_abandoned_one() -> Result<(), Failure> {
                 break items;
             }
         };
-        assert_eq!(undone, CREWS as u64 - 1, "the first release has missed the most");
+        assert_eq!(undone, CONSUMER_GROUPS as u64 - 1, "the first release has missed the most");
         let mut returned = worker(&b, "release 1");
         returned.when().subscribed().await;
         producer.send("last".into()).await.expect("the node is running");
@@ -176,7 +176,7 @@ fn str_32_jobs_wait_for_workers_that_are_away() -> Result<(), Failure> {
         abandon(&producer, &b, "workers", 1).await;
         let mut flush = Box::pin(producer.flush());
         assert!((&mut flush).now_or_never().is_none());
-        host.sleep(5 * CREW_AWAY).await;
+        host.sleep(5 * CONSUMER_GROUP_IDLE).await;
         assert!((&mut flush).now_or_never().is_none(), "the flush hides an unconfirmed job");
         let mut worker = worker(&b, "workers");
         assert_eq!(worker.next().await.expect("the node is running").confirm(), "x");
@@ -204,7 +204,7 @@ fn str_32_a_group_that_blocks_another_consumer_is_abandoned() -> Result<(), Fail
                 }
             });
             abandon(&producer, &b, "retired", 1).await;
-            host.sleep(2 * CREW_AWAY).await;
+            host.sleep(2 * CONSUMER_GROUP_IDLE).await;
             assert_eq!(producer.missed(), 0, "it has blocked nobody yet");
             for _ in 0..further_items {
                 producer.send("x".repeat(MIB / 8)).await.expect("the node is running");

@@ -8,7 +8,7 @@ use mosaik_proto::{
     groups::{Blocked, Cursor, GroupConfig, Index, Input, Member, Output, Status, StoreFault},
     ids::RequestId,
     node::{Action, Event},
-    raft::{Lag, Lineage, LogIndex, Role, Seat, SeatId, Term, Ticket},
+    raft::{Lag, Lineage, LogIndex, ReplicaId, Role, StorageId, Term, Ticket},
     time::Instant,
 };
 use mosaik_sim::{
@@ -32,8 +32,8 @@ fn peer(host: usize) -> PeerId {
     key(host).public()
 }
 
-fn seat(host: usize) -> Seat {
-    Seat { peer: peer(host), id: SeatId([host as u8 + 1; 16]) }
+fn replica_id(host: usize) -> ReplicaId {
+    ReplicaId { peer: peer(host), id: StorageId([host as u8 + 1; 16]) }
 }
 
 fn id(host: usize) -> MemberId {
@@ -47,10 +47,12 @@ fn status(host: usize) -> Status {
         can_vote: true,
         term: Term(1),
         leader: Some(peer(0)),
-        seat: Some(seat(host)),
+        replica: Some(replica_id(host)),
         lineage: Some(L),
         forked_from: None,
-        voters: [0, 1, 2].map(|host| Member { seat: seat(host), linked: true, lag: None }).to_vec(),
+        voters: [0, 1, 2]
+            .map(|host| Member { replica: replica_id(host), linked: true, lag: None })
+            .to_vec(),
         learners: Vec::new(),
         bonds: (0..3).filter(|other| *other != host).map(peer).collect(),
         log: Cursor::default(),
@@ -244,7 +246,8 @@ fn positions_are_in_the_log_and_on_the_disk() {
     is_false("log", cluster.0.logged(id(1), Index(6)));
     let (received, durable) = (LogIndex(9), LogIndex(9));
     let mut ahead = status(0);
-    ahead.voters[1].lag = Some(Lag { seat: seat(1), voter: true, linked: true, received, durable });
+    ahead.voters[1].lag =
+        Some(Lag { replica: replica_id(1), voter: true, linked: true, received, durable });
     is_false("lag", cluster.shows(3, 0, &ahead));
 }
 
@@ -265,9 +268,9 @@ fn reasons_and_members_are_not_invented() {
     let shows = |status| cluster.shows(2, 1, &status);
     is_false("blocked", shows(Status { online: false, ..status(1) }));
     is_false("blocked", shows(Status { blocked: Some(Blocked::Conflict(other)), ..status(1) }));
-    is_false("voters", shows(Status { seat: Some(seat(2)), ..status(1) }));
+    is_false("voters", shows(Status { replica: Some(replica_id(2)), ..status(1) }));
     is_false("voters", shows(Status { forked_from: Some((other, Index(1))), ..status(1) }));
     let mut invented = status(1);
-    invented.voters[2].seat.id = SeatId([9; 16]);
+    invented.voters[2].replica.id = StorageId([9; 16]);
     is_false("voters", shows(invented));
 }

@@ -132,7 +132,8 @@ fn a_crash_loop_does_not_stop_two_healthy_voters() {
 #[test]
 fn learners_keep_their_replicas_through_a_long_partition() {
     let mut group = Group::new(7, Role::Client);
-    let learners = group.hosts(|it| it.voters.iter().all(|voter| Some(voter.seat) != it.seat));
+    let learners =
+        group.hosts(|it| it.voters.iter().all(|voter| Some(voter.replica) != it.replica));
     let (island, rest): (Vec<_>, Vec<_>) = (0..8).partition(|it| learners.contains(&HostId(*it)));
     assert_eq!(island.len(), 2);
     group.cluster.world().inject(Fault::Cut(between(&island, &rest)));
@@ -242,7 +243,7 @@ fn the_winner_of_a_split_brain_keeps_its_writes_through_elections() {
     let loser = group.followers()[1];
     let heal = group.cluster.isolate(loser);
     group.pass(secs(15));
-    let gone = winners.map(|host| group.status(host).seat.unwrap().peer);
+    let gone = winners.map(|host| group.status(host).replica.unwrap().peer);
     let admin = group.maps[&loser].admin();
     group.cluster.wait(admin.recover(gone)).unwrap();
     group.assert_writes(winners[0], ENTRIES, secs(10));
@@ -297,7 +298,7 @@ fn votes_of_many_maps(
     for status in maps.iter().map(|handles| handles[0].admin().status()) {
         *leads.entry(status.leader.expect("a leader")).or_default() += 1;
         for voter in &status.voters {
-            *votes.entry(voter.seat.peer).or_default() += 1;
+            *votes.entry(voter.replica.peer).or_default() += 1;
         }
     }
     // The means are 4 and 20. A uniform choice exceeds these bounds less than once in 100 runs.

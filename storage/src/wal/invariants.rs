@@ -46,7 +46,7 @@ fn check_active(active: &Active) {
 
 fn check_segments(open: &Open, check: &Check) {
     let Open { state, active, sealed, .. } = open;
-    assert_eq!(active.header.seat, state.seat, "the replica id of the active segment");
+    assert_eq!(active.header.storage_id, state.storage_id, "the replica id of the active segment");
     let mut next = active.header.number;
     let mut highest = active.highest.max(state.base.last.index);
     for (number, last) in check.each(sealed.iter().rev()) {
@@ -61,7 +61,7 @@ fn check_segments(open: &Open, check: &Check) {
 
 #[cfg(test)]
 mod tests {
-    use mosaik_proto::raft::Seat;
+    use mosaik_proto::raft::ReplicaId;
 
     use super::*;
     use crate::LogStore;
@@ -69,9 +69,9 @@ mod tests {
     fn check_after(corrupt: impl FnOnce(&mut Open)) {
         let dir = mosaik_testkit::TempDir::new();
         let mut wal = Wal::new(dir.join("log"));
-        let id = wal.load().unwrap().seat;
+        let id = wal.load().unwrap().storage_id;
         let peer = mosaik_proto::PeerId::from_bytes([1; 32]);
-        wal.remember_boot(Seat { peer, id }, 1).unwrap();
+        wal.remember_boot(ReplicaId { peer, id }, 1).unwrap();
         wal.check_invariants(&Check::default());
         corrupt(wal.open.as_mut().unwrap());
         wal.check_invariants(&Check::default());

@@ -136,7 +136,7 @@ impl Replacement {
     fn write(disk: &dyn Disk, open: &Open, number: u64, runs: &[Run]) -> Result<Self, StoreError> {
         let mut state = open.state.clone();
         state.empty();
-        let active = create_temporary(disk, Header::first(number, state.seat), &state)?;
+        let active = create_temporary(disk, Header::first(number, state.storage_id), &state)?;
         let mut this = Self { active, state, index: RecordIndex::default() };
         let last = open.state.last().index;
         while this.state.last().index < last {

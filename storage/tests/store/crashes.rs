@@ -235,7 +235,7 @@ fn a_start_never_has_two_unsynced_marks() {
 fn a_crash_at_every_call_of_a_wipe() {
     let disk = after_workload();
     let mut store = wal(&disk);
-    let seat = store.load().unwrap().seat;
+    let storage_id = store.load().unwrap().storage_id;
     drop(store);
     let first = disk.contents().keys().find(|name| name.ends_with(".wal")).unwrap().clone();
     disk.flip(&first, 12_400, 1);
@@ -251,7 +251,7 @@ fn a_crash_at_every_call_of_a_wipe() {
         match store.load() {
             Err(StoreError::Damaged { .. }) if !done => {}
             Ok(loaded) => {
-                assert!(loaded.seat != seat && loaded.boot == 0);
+                assert!(loaded.storage_id != storage_id && loaded.boot == 0);
                 assert_eq!(found(&mut store, &loaded).unwrap(), Model::default());
             }
             other => panic!("call {call}: {other:?}"),

@@ -53,7 +53,7 @@ fn a_kill_after_each_step_loses_nothing() {
         let copied = copy(&dir);
         let mut again = wal(&copied);
         let after = again.load().unwrap();
-        assert!(!after.fresh && after.seat == loaded.seat);
+        assert!(!after.fresh && after.storage_id == loaded.storage_id);
         assert_eq!(found(&mut again, &after).unwrap(), model);
     }
     drop(store);
@@ -101,7 +101,7 @@ fn boots(count: u64, open: impl Fn() -> Wal) {
 fn a_wiped_store_has_a_new_replica_id() {
     let dir = store_dir();
     let mut store = wal(&dir);
-    let seat = store.load().unwrap().seat;
+    let storage_id = store.load().unwrap().storage_id;
     store.raise_boot().unwrap();
     let mut model = Model::default();
     model.step(&Step::Append { count: 3, size: 10, terms: 1 }, &mut store).unwrap();
@@ -117,7 +117,7 @@ fn a_wiped_store_has_a_new_replica_id() {
     assert!(matches!(store.raise_boot(), Err(StoreError::Poisoned)));
     store.wipe().unwrap();
     let loaded = store.load().unwrap();
-    assert!(loaded.seat != seat && loaded.boot == 0 && loaded.stored.runs.is_empty());
+    assert!(loaded.storage_id != storage_id && loaded.boot == 0 && loaded.stored.runs.is_empty());
     assert_eq!(file_names(&dir), ["0000000000000002.wal", "lock"]);
 }
 
@@ -128,7 +128,7 @@ fn store_14_files_of_a_lost_store_are_kept() {
     let mut store = wal(&dir);
     for round in 1..=4 {
         let loaded = store.load().unwrap();
-        let lost = loaded.boots.iter().any(|(seat, _)| *seat == LOST_STORE);
+        let lost = loaded.boots.iter().any(|(id, _)| *id == LOST_STORE);
         assert_eq!((loaded.stored.runs.len(), lost), (0, round > 1), "{round}");
         let mut model = Model::default();
         model.step(&Step::Append { count: 3, size: 10, terms: 1 }, &mut store).unwrap();

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use mosaik_proto::{
     PeerId,
     raft::{
-        HardState, Kind, Lineage, LogIndex, Origin, Position, Run, Seat, SeatId, Snapshot, Term,
-        Write, sole,
+        HardState, Kind, Lineage, LogIndex, Origin, Position, ReplicaId, Run, Snapshot, StorageId,
+        Term, Write, sole,
     },
     streams::item,
 };
@@ -26,7 +26,7 @@ pub(crate) struct Model {
     pub(crate) snapshot: Option<Vec<u8>>,
     pub(crate) entries: BTreeMap<u64, Entry>,
     pub(crate) boot: u64,
-    pub(crate) boots: Vec<(Seat, u64)>,
+    pub(crate) boots: Vec<(ReplicaId, u64)>,
 }
 
 /// An operation that is applied to both the store and the model.
@@ -92,8 +92,8 @@ pub(crate) fn without_restarts(steps: &[Step]) -> impl Iterator<Item = &Step> {
     steps.iter().filter(|step| !matches!(step, Step::Reopen | Step::Crash { .. }))
 }
 
-pub(crate) fn seat(n: u8) -> Seat {
-    Seat { peer: PeerId::from_bytes([n; 32]), id: SeatId([n; 16]) }
+pub(crate) fn replica_id(n: u8) -> ReplicaId {
+    ReplicaId { peer: PeerId::from_bytes([n; 32]), id: StorageId([n; 16]) }
 }
 
 /// Builds a run of `count` commands of this size.
@@ -154,10 +154,10 @@ impl Model {
         (self.base, self.snapshot) = (base, Some(bytes));
     }
 
-    fn remember(&mut self, seat: Seat, boot: u64) {
-        let before = self.boots.iter().position(|(known, _)| *known == seat);
+    fn remember(&mut self, replica: ReplicaId, boot: u64) {
+        let before = self.boots.iter().position(|(known, _)| *known == replica);
         let before = before.map_or(0, |at| self.boots.remove(at).1);
-        self.boots.push((seat, before.max(boot)));
+        self.boots.push((replica, before.max(boot)));
     }
 
     /// Applies steps that must succeed to the model and the store.
@@ -218,8 +218,8 @@ impl Model {
                 return Ok(Durable::Yes);
             }
             Step::Seen { who, boot } => {
-                self.remember(seat(*who), (*boot).into());
-                store.remember_boot(seat(*who), (*boot).into())?;
+                self.remember(replica_id(*who), (*boot).into());
+                store.remember_boot(replica_id(*who), (*boot).into())?;
                 return Ok(Durable::No);
             }
             Step::Sync => {
@@ -271,7 +271,7 @@ impl Model {
 
     fn vote(&self, terms: u8) -> Write {
         let term = Term(self.hard.term.0 + u64::from(terms));
-        Write { hard: Some(HardState { term, vote: Some(seat(terms)) }), ..Write::default() }
+        Write { hard: Some(HardState { term, vote: Some(replica_id(terms)) }), ..Write::default() }
     }
 
     fn marker(&self) -> Write {
@@ -325,7 +325,7 @@ pub(crate) fn snapshot(index: u64) -> Snapshot {
 }
 
 fn base(last: Position, voter: u8, commands: u64) -> Snapshot {
-    Snapshot { lineage: LINEAGE, last, membership: sole(seat(voter)), commands }
+    Snapshot { lineage: LINEAGE, last, membership: sole(replica_id(voter)), commands }
 }
 
 /// Whether a step makes all earlier changes durable.

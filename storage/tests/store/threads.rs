@@ -18,7 +18,7 @@ use mosaik_storage::{Loaded, LogStore, Report, StoreError, StoreThread, Task, Wa
 
 use crate::{
     files::store_dir,
-    model::{commands, content, seat, snapshot},
+    model::{commands, content, replica_id, snapshot},
 };
 
 /// The result that the test chooses for a sync.
@@ -259,7 +259,7 @@ fn snapshots_boots_and_damage() {
         write(1),
         write(2),
         write(3),
-        Task::RememberBoot(seat(2), 7),
+        Task::RememberBoot(replica_id(2), 7),
         Task::BeginSnapshot(snapshot.clone()),
         Task::SnapshotChunk(bytes[..200_000].to_vec().into()),
         Task::SnapshotChunk(bytes[200_000..].to_vec().into()),
@@ -289,8 +289,8 @@ fn snapshots_boots_and_damage() {
 
     let (thread, reports) = start(Wal::new(dir.path()));
     let second = loaded(&reports);
-    assert_eq!((second.seat, first.boot, second.boot), (first.seat, 1, 2));
-    assert_eq!((second.stored.base, second.boots), (snapshot, vec![(seat(2), 7)]));
+    assert_eq!((second.storage_id, first.boot, second.boot), (first.storage_id, 1, 2));
+    assert_eq!((second.stored.base, second.boots), (snapshot, vec![(replica_id(2), 7)]));
     assert_eq!(second.stored.runs, [commands(1, 3, 1, 16), commands(1, 4, 1, 16)]);
     drop(thread);
 
@@ -305,5 +305,5 @@ fn snapshots_boots_and_damage() {
     assert_eq!(persisted(&reports), None);
     thread.submit(Task::Wipe).unwrap();
     let third = loaded(&reports);
-    assert!(third.fresh && third.seat != first.seat && third.boot == 1);
+    assert!(third.fresh && third.storage_id != first.storage_id && third.boot == 1);
 }

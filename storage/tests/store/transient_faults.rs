@@ -8,14 +8,14 @@ use mosaik_storage::{LogStore, Report, StoreThread, Task};
 use mosaik_testkit::timeout;
 
 use crate::{
-    model::{commands, content, seat, snapshot},
+    model::{commands, content, replica_id, snapshot},
     random_steps::wal,
     sim_disk::{Fault, Rng, SimDisk},
     threads::start,
 };
 
 fn entries(ticket: u64, term: u64, first: u64, count: u8, size: u16) -> Task {
-    let vote = Some(seat(ticket as u8));
+    let vote = Some(replica_id(ticket as u8));
     let hard = Some(HardState { term: Term(ticket), vote });
     let runs = vec![commands(term, first, count, size)];
     Task::Write(Ticket(ticket), Write { runs, hard, ..Write::default() })
@@ -32,7 +32,7 @@ fn workload() -> [(Option<u64>, Vec<Task>); 5] {
     let reset =
         Write { reset: Some(snapshot(30)), runs: vec![commands(3, 31, 2, 60)], ..Write::default() };
     let compact = Task::Compact(snapshot(5).last);
-    let seen = Task::RememberBoot(seat(4), 9);
+    let seen = Task::RememberBoot(replica_id(4), 9);
     [
         (None, vec![entries(1, 1, 1, 4, 1400), entries(2, 1, 5, 6, 1400)]),
         (None, vec![Task::Write(Ticket(3), cut)]),
@@ -93,8 +93,8 @@ fn fail_at(call: u64, fault: Fault) -> bool {
     assert_eq!(loaded.stored.base, snapshot(30), "call {call}");
     let last = loaded.stored.runs.last().map(|run| run.end().index);
     assert_eq!(last, Some(LogIndex(40)), "call {call}: {:?}", loaded.stored.runs);
-    let hard = HardState { term: Term(8), vote: Some(seat(8)) };
-    assert_eq!((loaded.stored.hard, loaded.boots), (hard, vec![(seat(4), 9)]), "call {call}");
+    let hard = HardState { term: Term(8), vote: Some(replica_id(8)) };
+    assert_eq!((loaded.stored.hard, loaded.boots), (hard, vec![(replica_id(4), 9)]), "call {call}");
     happened
 }
 
@@ -119,7 +119,7 @@ fn store_07_a_single_io_error_loses_nothing() {
 /// STORE-40: the log has preallocated space, so only a write to a new file shows a full disk.
 #[test]
 fn store_40_restating_the_term_and_vote_needs_free_space() {
-    let hard = Some(HardState { term: Term(1), vote: Some(seat(1)) });
+    let hard = Some(HardState { term: Term(1), vote: Some(replica_id(1)) });
     let write = Write { hard, ..Write::default() };
     for full in [false, true] {
         let disk = SimDisk::default();

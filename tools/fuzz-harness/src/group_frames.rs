@@ -110,12 +110,12 @@ fn sealed(input: &mut Input<'_>, world: &GroupWorld, peer: usize, end: u8) -> Ve
 }
 
 fn announcement(input: &mut Input<'_>, world: &GroupWorld) -> Vec<u8> {
-    let (lineage, seat) = (lineage(input, world), [input.below(4); 16]);
+    let (lineage, storage_id) = (lineage(input, world), [input.below(4); 16]);
     let (boot, start) = (input.below(4), input.below(3));
     let flags = input.byte();
     let flag = |at: u8| flags >> at & 1 == 1;
     let follows = flag(4).then(|| who(input, world));
-    let said = (lineage, seat, boot, start, flag(0), flag(1), flag(2), follows, flag(3));
+    let said = (lineage, storage_id, boot, start, flag(0), flag(1), flag(2), follows, flag(3));
     let rest = (input.number(), input.number(), input.number(), flag(5).then_some([9u8; 16]));
     let mut bytes = encode(&said).to_vec();
     bytes.extend(encode(&rest));
@@ -136,7 +136,7 @@ fn who(input: &mut Input<'_>, world: &GroupWorld) -> PeerId {
     [world.me, world.peers[0], world.peers[1]][input.index(3)]
 }
 
-fn seat(input: &mut Input<'_>, world: &GroupWorld) -> (PeerId, [u8; 16]) {
+fn replica_id(input: &mut Input<'_>, world: &GroupWorld) -> (PeerId, [u8; 16]) {
     let who = who(input, world);
     (who, if who == world.me { world.mine.1 } else { [input.below(4); 16] })
 }
@@ -206,9 +206,10 @@ fn append(input: &mut Input<'_>, world: &GroupWorld, heard: u32) -> Vec<u8> {
             0 => Vec::new(),
             1 => {
                 let set = |many: u8, input: &mut Input<'_>| {
-                    let mut seats: Vec<_> = (0..many).map(|_| seat(input, world)).collect();
-                    seats.sort_unstable();
-                    seats
+                    let mut replicas: Vec<_> =
+                        (0..many).map(|_| replica_id(input, world)).collect();
+                    replicas.sort_unstable();
+                    replicas
                 };
                 let leaving = input.flag().then(|| set(2, input));
                 let many = input.below(4);
@@ -237,7 +238,7 @@ fn snapshot(input: &mut Input<'_>, world: &GroupWorld) -> Vec<u8> {
         0 => framed(32, Vec::new()),
         1 => {
             let lineage = lineage(input, world).unwrap_or_default();
-            let voters = (None::<Vec<(PeerId, [u8; 16])>>, vec![seat(input, world)]);
+            let voters = (None::<Vec<(PeerId, [u8; 16])>>, vec![replica_id(input, world)]);
             let last = (input.number(), input.number());
             let covers = (lineage, last, voters, input.number());
             let rest = (input.number() as u32, input.number(), Digest::zero());

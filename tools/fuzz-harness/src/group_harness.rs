@@ -51,7 +51,7 @@ pub(crate) struct GroupWorld {
     pub(crate) peers: [PeerId; 2],
     entries: [LocalEntry; 2],
     pub(crate) channels: BTreeMap<ChannelId, Channel>,
-    /// The lineage and seat of the node's last announcement.
+    /// The lineage and storage id of the node's last announcement.
     pub(crate) mine: (Option<[u8; 16]>, [u8; 16]),
     ids: u64,
     joined: bool,
@@ -271,8 +271,8 @@ impl GroupWorld {
             Output::ReadReady(read) | Output::ReadFailed(read) => {
                 assert!(self.reads.remove(&read), "a read ends once");
             }
-            Output::Freeze { snapshot, .. } => {
-                answers.push(Input::FreezeFailed(snapshot.last.index));
+            Output::TakeSnapshot { snapshot, .. } => {
+                answers.push(Input::SnapshotFailed(snapshot.last.index));
             }
             Output::ReadChunk { read, .. } => answers.push(Input::Chunk { read, data: None }),
             Output::FetchBegin { .. } | Output::FetchCancel => self.chunks = 0,

@@ -12,7 +12,7 @@ pub(crate) enum InitialState {
     Fresh(Box<dyn ErasedMachine>),
     /// A snapshot of the state machine that the group was joined with, if `fresh` returned `None`.
     /// It is serialized only when it is needed.
-    Frozen(Image),
+    Snapshot(Image),
     Serialized(Vec<u8>),
     Unknown,
 }
@@ -20,11 +20,11 @@ pub(crate) enum InitialState {
 impl InitialState {
     /// Captures the state of a machine that has applied nothing.
     pub(crate) fn of(machine: &dyn ErasedMachine, sync: &dyn ErasedSync) -> Self {
-        let frozen = || {
+        let snapshot = || {
             let image = sync.has_snapshots().then(|| guarded(|| sync.freeze(machine)))?;
-            image.ok()?.ok().map(Self::Frozen)
+            image.ok()?.ok().map(Self::Snapshot)
         };
-        machine.fresh().map(Self::Fresh).or_else(frozen).unwrap_or(Self::Unknown)
+        machine.fresh().map(Self::Fresh).or_else(snapshot).unwrap_or(Self::Unknown)
     }
 
     pub(crate) const fn is_known(&self) -> bool {
@@ -43,7 +43,7 @@ impl InitialState {
                     guarded(|| machine.fresh()).ok().flatten().map_or(Self::Unknown, Self::Fresh);
                 Some(machine)
             }
-            Self::Frozen(image) => {
+            Self::Snapshot(image) => {
                 let bytes = guarded(|| image.into_pieces().collect::<Vec<_>>().concat()).ok()?;
                 *self = Self::Serialized(bytes);
                 self.create(current, sync)

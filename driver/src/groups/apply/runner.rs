@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mosaik_host::internal::allocator;
 use mosaik_proto::{
     Digest,
-    groups::{Applying, Cursor, Fact, FrozenHead, Index, Input, InstallFault},
+    groups::{Applying, Cursor, Fact, Index, Input, InstallFault, SnapshotHead},
     internal::{invariants::Pace, last_command},
     limits,
     raft::{LogIndex, Snapshot},
@@ -61,7 +61,7 @@ pub(crate) struct Runner {
 
 /// A state machine that was restored from a snapshot.
 struct Restored {
-    head: FrozenHead,
+    head: SnapshotHead,
     machine: Box<dyn ErasedMachine>,
     last: LogIndex,
     at: Cursor,
@@ -265,7 +265,7 @@ impl Runner {
         };
         let image = match image {
             Ok(image) => image,
-            Err(why) => return env.snapshots.freeze_failed(last, &why),
+            Err(why) => return env.snapshots.snapshot_failed(last, &why),
         };
         let mut answers = Vec::new();
         self.answers.trim();

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, Read};
 
 use bytes::{Buf as _, Bytes};
 use mosaik_proto::{
-    groups::{FrozenHead, SnapshotDigest, head_length},
+    groups::{SnapshotDigest, SnapshotHead, head_length},
     limits,
 };
 
@@ -30,7 +30,7 @@ struct SnapshotStream<'a> {
 
 /// The decoded parts of a snapshot.
 pub(super) struct Decoded<M> {
-    pub(super) head: FrozenHead,
+    pub(super) head: SnapshotHead,
     pub(super) machine: M,
     pub(super) answers: ResponseCache,
 }
@@ -78,7 +78,7 @@ impl SnapshotStream<'_> {
         // The digest covers the bytes that the state machine has not read.
         io::copy(self, &mut io::sink())?;
         let (_, answers) = ResponseCache::split(self.part(answers)?).map_err(io::Error::other)?;
-        let head = FrozenHead { head, bytes, digest: self.digest.finish() };
+        let head = SnapshotHead { head, bytes, digest: self.digest.finish() };
         Ok(Decoded { head, machine, answers })
     }
 

@@ -65,7 +65,7 @@ impl Audit<'_> {
         let mut voters = BTreeSet::new();
         for member in self.registry.members() {
             let status = member.published.view.read(|view| Arc::clone(&view.status));
-            voters.extend(status.voters.iter().map(|voter| voter.seat.peer));
+            voters.extend(status.voters.iter().map(|voter| voter.replica.peer));
             // A group has only one voter before its first write.
             voters.extend(status.bonds.iter().filter(|_| status.log.index().is_zero()));
         }

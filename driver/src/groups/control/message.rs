@@ -223,11 +223,14 @@ impl Request {
 impl GroupState {
     pub(super) fn of(admin: &Admin) -> Self {
         let status = admin.status();
-        let voter =
-            |it: &Member| MemberState { id: it.seat.peer, voter: true, reachable: Some(it.linked) };
+        let voter = |it: &Member| MemberState {
+            id: it.replica.peer,
+            voter: true,
+            reachable: Some(it.linked),
+        };
         let mut members: Vec<_> = status.voters.iter().map(voter).collect();
         for &id in status.bonds.iter().chain([&admin.member.me]) {
-            if !status.voters.iter().any(|it| it.seat.peer == id && it.linked) {
+            if !status.voters.iter().any(|it| it.replica.peer == id && it.linked) {
                 members.push(MemberState { id, voter: false, reachable: Some(true) });
             }
         }

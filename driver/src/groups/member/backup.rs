@@ -103,7 +103,7 @@ impl Registry {
         };
         Ok(match index {
             Some(Index(index)) => {
-                let has_other_voter = status.voters.iter().any(|it| it.seat.peer != member.me);
+                let has_other_voter = status.voters.iter().any(|it| it.replica.peer != member.me);
                 Flushed::Confirmed(Confirmation {
                     id,
                     lineage: status.lineage,
@@ -119,7 +119,7 @@ impl Registry {
     /// Describes a connected member of another cluster, which the status of the winner does not show.
     pub(crate) async fn split_brain_warning(&self, id: GroupId, status: &Status) -> Option<String> {
         // The members of another cluster are not among the connected voters.
-        let is_voter = |peer| status.voters.iter().any(|it| it.seat.peer == peer && it.linked);
+        let is_voter = |peer| status.voters.iter().any(|it| it.replica.peer == peer && it.linked);
         if status.bonds.iter().copied().all(is_voter) {
             return None;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{groups::Status, internal::sorted::SortedMap, raft::Seat, time::Instant};
+use mosaik_proto::{groups::Status, internal::sorted::SortedMap, raft::ReplicaId, time::Instant};
 
 /// The absence after which a removed voter counts as failed. An online member may be 6 s behind, so
 /// it can see a voter disconnect before it learns that the voter has handed over.
@@ -11,7 +11,7 @@ const MIN_ABSENCE: Duration = Duration::from_secs(6);
 /// Tells the removal of unreachable voters from a graceful departure, by one member's statuses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LostVoters {
-    absent: SortedMap<Seat, Absence>,
+    absent: SortedMap<ReplicaId, Absence>,
     /// The number of voters before the loss, or zero if there is none.
     expected: usize,
     voters: usize,
@@ -34,11 +34,11 @@ impl LostVoters {
             return;
         }
         for voter in &status.voters {
-            let earlier = before.remove(&voter.seat);
+            let earlier = before.remove(&voter.replica);
             if !voter.linked {
                 let mut absence = earlier.unwrap_or(Absence { since: now, voters: self.voters });
                 absence.voters = absence.voters.min(self.voters);
-                self.absent.insert(voter.seat, absence);
+                self.absent.insert(voter.replica, absence);
             }
         }
         let failed = before.values().filter(|removed| now.since(removed.since) >= MIN_ABSENCE);

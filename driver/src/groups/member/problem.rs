@@ -106,7 +106,7 @@ pub(crate) const fn timeout_cause(status: &Status) -> Rejection {
 }
 
 pub(crate) fn unreachable_voters(status: &Status) -> Vec<PeerId> {
-    status.voters.iter().filter(|voter| !voter.linked).map(|voter| voter.seat.peer).collect()
+    status.voters.iter().filter(|voter| !voter.linked).map(|voter| voter.replica.peer).collect()
 }
 
 /// Formats peers with their full ids, which `recover` and `remove_member` need.

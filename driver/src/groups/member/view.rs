@@ -285,7 +285,7 @@ impl View {
             can_vote: config.can_vote,
             term: Term(0),
             leader: None,
-            seat: None,
+            replica: None,
             lineage: None,
             forked_from: None,
             voters: Vec::new(),
@@ -331,7 +331,7 @@ impl View {
         status.bonds.clear();
         status.learners.clear();
         for voter in &mut status.voters {
-            voter.linked &= Some(voter.seat) == status.seat;
+            voter.linked &= Some(voter.replica) == status.replica;
             voter.lag = None;
         }
         status.blocked.get_or_insert(Blocked::LoopStalled);
@@ -340,7 +340,7 @@ impl View {
 
     /// Returns true if this member is the only voter, so that nothing is committed without it.
     pub(crate) fn is_sole_voter(&self) -> bool {
-        matches!(&*self.status.voters, [only] if Some(only.seat) == self.status.seat)
+        matches!(&*self.status.voters, [only] if Some(only.replica) == self.status.replica)
     }
 
     /// The reason why the member is offline, including a failure that the core has not seen yet.
@@ -379,10 +379,10 @@ impl View {
     /// has no other member to take over.
     pub(crate) fn is_released(&self) -> bool {
         let status = &self.status;
-        let listed = status.voters.iter().any(|voter| Some(voter.seat) == status.seat);
+        let listed = status.voters.iter().any(|voter| Some(voter.replica) == status.replica);
         let alone = status.voters.len() == 1 && status.bonds.is_empty();
         let idle = matches!(status.blocked, Some(Blocked::StoreFailed(_) | Blocked::Timing(_)));
-        let known = status.seat.is_some() && !status.can_vote;
+        let known = status.replica.is_some() && !status.can_vote;
         self.closed || idle || known && (!listed || alone)
     }
 

@@ -1,7 +1,7 @@
 //! Manages a group's snapshots: stores new ones, fetches them from other members and serves them.
 //!
 //! ```text
-//!   take:    executor (Image) ─► blocking thread (chunks) ─► store ─► Frozen
+//!   take:    executor (Image) ─► blocking thread (chunks) ─► store ─► SnapshotTaken
 //!   fetch:   chunks ─► store ─► verify ─► executor (restore) ─► Installed
 //!   startup: store ─► executor (restore) ─► Loaded
 //! ```
@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     Digest,
-    groups::{Fact, FrozenHead, Input, InstallFault, Loaded, StoreFault},
+    groups::{Fact, Input, InstallFault, Loaded, SnapshotHead, StoreFault},
     raft::{LogIndex, Position, Snapshot},
 };
 use mosaik_storage::internal::Request;
@@ -155,13 +155,13 @@ impl Snapshots {
             std::iter::from_fn(|| chunker.next_chunk().transpose()).inspect(count).collect();
         let chunks = match chunks {
             Ok(chunks) => chunks,
-            Err(why) => return self.freeze_failed(snapshot.last.index, &why),
+            Err(why) => return self.snapshot_failed(snapshot.last.index, &why),
         };
         let (bytes, digest) = chunker.checksum.finish();
         let state = &mut *self.state();
         if state.epoch == epoch {
             self.serve(state, Some(Arc::new(ChunkList { snapshot: snapshot.clone(), chunks })));
-            self.out.report(Input::Frozen { snapshot: Box::new(snapshot), bytes, digest });
+            self.out.report(Input::SnapshotTaken { snapshot: Box::new(snapshot), bytes, digest });
         }
     }
 
@@ -196,16 +196,16 @@ impl Snapshots {
                     let last = snapshot.last.index;
                     self.abandon(state);
                     self.drop_later(chunker);
-                    return self.freeze_failed(last, &why);
+                    return self.snapshot_failed(last, &why);
                 }
             }
         }
     }
 
     /// Reports that the snapshot up to `last` was not taken.
-    pub(crate) fn freeze_failed(&self, last: LogIndex, why: &str) {
+    pub(crate) fn snapshot_failed(&self, last: LogIndex, why: &str) {
         tracing::warn!(group = %title(&self.out.group), %why, "failed to take a snapshot; the log is not compacted");
-        self.out.report(Input::FreezeFailed(last));
+        self.out.report(Input::SnapshotFailed(last));
     }
 
     // --- fetching --------------------------------------------------------------------------
@@ -301,7 +301,7 @@ impl Snapshots {
         match replace(&mut state.phase, Phase::Idle) {
             Phase::Taken { snapshot, bytes, digest } => {
                 state.staged = opened.ok().flatten();
-                self.out.report(Input::Frozen { snapshot, bytes, digest });
+                self.out.report(Input::SnapshotTaken { snapshot, bytes, digest });
             }
             Phase::Fetched { last, digest, copy } => {
                 state.phase = Phase::Restoring;
@@ -377,7 +377,7 @@ impl Snapshots {
         match &state.phase {
             Phase::Taking(snapshot, _) | Phase::Taken { snapshot, .. } => {
                 tracing::warn!(group = %title(&self.out.group), %why, "failed to write a snapshot; the log is not compacted");
-                self.out.report(Input::FreezeFailed(snapshot.last.index));
+                self.out.report(Input::SnapshotFailed(snapshot.last.index));
             }
             Phase::Fetching { .. } => self.out.report(Input::FetchFailed(why)),
             &Phase::Fetched { last, .. } => {
@@ -443,12 +443,15 @@ impl Snapshots {
     // --- startup ---------------------------------------------------------------------------
 
     /// Passes the loaded log and the header of its snapshot to the core.
-    pub(crate) fn report_loaded(&self, loaded: storage::Loaded, snapshot: Option<FrozenHead>) {
-        let storage::Loaded { seat, boot, boots, stored, .. } = loaded;
+    pub(crate) fn report_loaded(&self, loaded: storage::Loaded, snapshot: Option<SnapshotHead>) {
+        let storage::Loaded { storage_id, boot, boots, stored, .. } = loaded;
         if self.store.is_new_copy() {
             self.out.fact(Fact::Copied { group: self.out.group });
         }
-        self.out.loaded(Loaded { seat, boot, boots, stored, snapshot }, self.store.saved_commit());
+        self.out.loaded(
+            Loaded { storage_id, boot, boots, stored, snapshot },
+            self.store.saved_commit(),
+        );
     }
 
     /// Reports that the state machine was not restored from the stored snapshot.

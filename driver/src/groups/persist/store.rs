@@ -10,7 +10,7 @@ use metrics::Counter;
 use mosaik_proto::{
     groups::{CommitPoint, Index, LOST_STORE},
     limits,
-    raft::{Lineage, LogIndex, Position, Run, Seat, Ticket, Write},
+    raft::{Lineage, LogIndex, Position, ReplicaId, Run, Ticket, Write},
 };
 use mosaik_storage::internal::{Background, Hints, Request, Space, Work, last_command};
 
@@ -194,8 +194,8 @@ impl Store {
         }
     }
 
-    pub(crate) fn remember_boot(&self, seat: Seat, boot: u64) {
-        self.submit(Task::RememberBoot(seat, boot));
+    pub(crate) fn remember_boot(&self, replica: ReplicaId, boot: u64) {
+        self.submit(Task::RememberBoot(replica, boot));
     }
 
     /// Makes the next wipe keep the old files, because the store was corrupt or rolled back.
@@ -425,7 +425,7 @@ impl Store {
         // Only a restore puts entries into a store before its first start.
         let is_new = loaded.fresh | std::mem::take(&mut state.is_replaced);
         let restored = is_new && !loaded.stored.runs.is_empty();
-        let is_replacement = loaded.boots.iter().any(|(seat, _)| *seat == LOST_STORE);
+        let is_replacement = loaded.boots.iter().any(|(id, _)| *id == LOST_STORE);
         state.is_empty_replacement = is_replacement && last_command(loaded).is_zero();
         let copied = state.hints.copied.is_some_and(|copied| copied.first_start);
         state.restored = (restored || copied).then(|| last_command(loaded));

@@ -233,7 +233,7 @@ impl ConsumerState {
             let types = named.into_iter().chain(self.layouts.clone().map(layouts));
             events.extend(types.map(node::Event::Streams));
             if let Some(job_queue) = &self.job_queue {
-                let share = Request::Share { consumer, crew: job_queue.group().to_owned() };
+                let share = Request::Share { consumer, group: job_queue.group().to_owned() };
                 events.extend([share, Request::Track(consumer)].map(node::Event::Streams));
             }
             events.extend(

@@ -39,7 +39,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// ```
     pub fn shared(self, name: impl AsRef<str>) -> WorkerBuilder<'a, D> {
         let name = name.as_ref();
-        let fits = name.len() <= limits::CREW_NAME;
+        let fits = name.len() <= limits::CONSUMER_GROUP_NAME;
         let group = if fits { name.to_owned() } else { Digest::hash(name.as_bytes()).to_string() };
         let config = WorkerConfig { group, ack_timeout: None, stage: None };
         WorkerBuilder { consumer: self.with_worker_window(), config }

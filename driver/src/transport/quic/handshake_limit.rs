@@ -8,7 +8,7 @@ use std::{
 
 use mosaik_proto::{
     internal::sorted::SortedMap,
-    links::{LinkLimits, Seat as Verdict},
+    links::{HandshakeSlot, LinkLimits},
     wire::CloseCode,
 };
 
@@ -33,7 +33,7 @@ impl From<IpAddr> for Origin {
     }
 }
 
-/// Issues permits for incoming handshakes according to [`LinkLimits::seat`] (LINK-16).
+/// Issues permits for incoming handshakes according to [`LinkLimits::slot`] (LINK-16).
 #[derive(Default)]
 pub(super) struct Handshakes {
     table: Mutex<Table>,
@@ -67,10 +67,10 @@ impl Handshakes {
         let origin = Origin::from(ip);
         let mut table = lock(&self.table);
         let of_origin = table.by_origin.get(&origin).copied().unwrap_or(0);
-        match table.limits.seat(table.taken, of_origin) {
-            Verdict::Taken => return Err(Refusal::Busy),
-            Verdict::Prove if !validated => return Err(Refusal::Unvalidated),
-            Verdict::Prove | Verdict::Free => {}
+        match table.limits.slot(table.taken, of_origin) {
+            HandshakeSlot::Taken => return Err(Refusal::Busy),
+            HandshakeSlot::Prove if !validated => return Err(Refusal::Unvalidated),
+            HandshakeSlot::Prove | HandshakeSlot::Free => {}
         }
         table.taken += 1;
         table.by_origin.insert(origin, of_origin + 1);

@@ -54,7 +54,7 @@ use crate::{
     ids::{GroupId, PeerId},
     limits,
     raft::{
-        Lineage, LogIndex, Message, Refused, Seat, SeatId, Snapshot, Term,
+        Lineage, LogIndex, Message, Refused, ReplicaId, Snapshot, StorageId, Term,
         codec::{self, is_in_range, valid_number},
     },
     schema::layout::history::LayoutHistory,
@@ -215,7 +215,7 @@ pub(in crate::groups) enum Signal {
     /// Which of the sender's sessions are alive (COL-18).
     Sessions(SessionState),
     /// Asks for a proof of this replica's death (GRP-140).
-    Missing(Seat),
+    Missing(ReplicaId),
     /// An operator is transferring leadership (GRP-141).
     Transferring,
     /// The memory that the sender has left, or `None` without a limit (MEM-04).
@@ -289,7 +289,7 @@ pub(in crate::groups) enum Frame {
         lineage: Lineage,
         /// The replica id of the other end: the receiver when sending, and the sender when
         /// receiving.
-        seat: SeatId,
+        storage_id: StorageId,
         message: Message,
     },
     /// The digest of the sender's state after applying an entry.

@@ -110,14 +110,14 @@ impl Bonds {
         let mut since = self.liveness.begin_probe(&peer, heard, now);
         self.ping_if_quiet(&peer, cx);
         if now.since(since) >= limits::MEMBER_PROBE_GAP / 2 {
-            voters.seats().iter().for_each(|seat| self.ping_if_quiet(&seat.peer, cx));
+            voters.replicas().iter().for_each(|id| self.ping_if_quiet(&id.peer, cx));
         }
         // A partitioned leader hears from no peer, yet a removal that it proposes could commit
         // later.
         let recent = |at: Instant| now.since(at) <= limits::MEMBER_PROBE_GAP;
         let responds = |peer: &PeerId| *peer == cx.me || self.last_data(peer).is_some_and(recent);
         if now.since(since) >= limits::MEMBER_PROBE_GAP
-            && !voters.has_majority(|seat| responds(&seat.peer), |_| false)
+            && !voters.has_majority(|id| responds(&id.peer), |_| false)
         {
             since = now;
         }

@@ -13,7 +13,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{Lineage, Seat},
+    raft::{Lineage, ReplicaId},
     time::Instant,
     wire::CloseCode,
 };
@@ -141,8 +141,8 @@ impl Bonds {
     }
 
     /// GRP-140: closes the bond with a replica that is proven dead, and stops waiting for it.
-    pub(in crate::groups) fn on_death(&mut self, replica: Seat, cx: &mut Cx<'_>) {
-        if self.get(&replica.peer).is_some_and(|it| it.seat == replica.id && !it.left) {
+    pub(in crate::groups) fn on_death(&mut self, replica: ReplicaId, cx: &mut Cx<'_>) {
+        if self.get(&replica.peer).is_some_and(|it| it.storage_id == replica.id && !it.left) {
             self.end(&replica.peer, CloseCode::GROUP_TIMEOUT, cx);
         }
         self.awaited.remove(&replica.peer);

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use crate::{groups::bonds::frames::BootId, limits, raft::Seat, support::sorted::SortedMap};
+use crate::{groups::bonds::frames::BootId, limits, raft::ReplicaId, support::sorted::SortedMap};
 
 /// The latest boot seen from one replica.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ pub(in crate::groups) enum BootCheck {
 /// The highest boot number seen from each replica.
 #[derive(Debug)]
 pub(in crate::groups) struct BootNumbers {
-    seen: SortedMap<Seat, LastBoot>,
+    seen: SortedMap<ReplicaId, LastBoot>,
     changes: u64,
 }
 
@@ -41,10 +41,10 @@ impl BootNumbers {
     }
 
     /// Creates the table from the boot numbers in storage.
-    pub(super) fn stored(stored: Vec<(Seat, u64)>) -> Self {
+    pub(super) fn stored(stored: Vec<(ReplicaId, u64)>) -> Self {
         let mut boots = Self::new();
-        for (seat, boot) in stored {
-            boots.remember(seat, boot, None);
+        for (replica, boot) in stored {
+            boots.remember(replica, boot, None);
         }
         boots
     }
@@ -52,10 +52,10 @@ impl BootNumbers {
     /// Compares the boot that a member announced with the one seen before, and records it.
     pub(in crate::groups) fn meet(
         &mut self,
-        seat: Seat,
+        replica: ReplicaId,
         BootId { boot, start }: BootId,
     ) -> BootCheck {
-        let met = match self.seen.get(&seat) {
+        let met = match self.seen.get(&replica) {
             Some(seen) if boot < seen.boot => return BootCheck::RolledBack,
             Some(seen) if boot == seen.boot => match seen.start {
                 Some(known) if known != start => return BootCheck::RolledBack,
@@ -64,25 +64,26 @@ impl BootNumbers {
             },
             _ => BootCheck::Later,
         };
-        self.remember(seat, boot, Some(start));
+        self.remember(replica, boot, Some(start));
         met
     }
 
     /// Returns true if this replica has announced a boot number, which only durable ones have.
-    pub(super) fn is_durable(&self, seat: &Seat) -> bool {
-        self.seen.get(seat).is_some_and(|last| last.boot > 0)
+    pub(super) fn is_durable(&self, replica: &ReplicaId) -> bool {
+        self.seen.get(replica).is_some_and(|last| last.boot > 0)
     }
 
-    pub(super) fn accept(&mut self, seat: Seat, id: BootId) {
-        self.remember(seat, id.boot, Some(id.start));
+    pub(super) fn accept(&mut self, replica: ReplicaId, id: BootId) {
+        self.remember(replica, id.boot, Some(id.start));
     }
 
-    fn remember(&mut self, seat: Seat, boot: u64, start: Option<u64>) {
+    fn remember(&mut self, replica: ReplicaId, boot: u64, start: Option<u64>) {
         self.changes += 1;
-        self.seen.insert(seat, LastBoot { boot, start, at: self.changes });
+        self.seen.insert(replica, LastBoot { boot, start, at: self.changes });
         if self.seen.len() > limits::REMEMBERED_BOOTS {
-            let oldest = self.seen.iter().min_by_key(|(_, seen)| seen.at).map(|(seat, _)| *seat);
-            oldest.map(|seat| self.seen.remove(&seat));
+            let oldest =
+                self.seen.iter().min_by_key(|(_, seen)| seen.at).map(|(replica, _)| *replica);
+            oldest.map(|replica| self.seen.remove(&replica));
         }
     }
 }
@@ -90,21 +91,21 @@ impl BootNumbers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{raft::SeatId, support::fixtures::seat};
+    use crate::{raft::StorageId, support::fixtures::replica_id};
 
     #[test]
     fn grp_18_a_reused_boot_number_reveals_a_rollback() {
-        let mut boots = BootNumbers::stored(Vec::from([(seat(1), 3)]));
+        let mut boots = BootNumbers::stored(Vec::from([(replica_id(1), 3)]));
         assert_eq!(
-            boots.meet(seat(1), BootId { boot: 3, start: 70 }),
+            boots.meet(replica_id(1), BootId { boot: 3, start: 70 }),
             BootCheck::Known,
             "the start seen before ours"
         );
-        assert_eq!(boots.meet(seat(1), BootId { boot: 3, start: 71 }), BootCheck::RolledBack);
-        assert_eq!(boots.meet(seat(1), BootId { boot: 4, start: 71 }), BootCheck::Later);
-        assert_eq!(boots.meet(seat(1), BootId { boot: 4, start: 71 }), BootCheck::Known);
-        assert_eq!(boots.meet(seat(1), BootId { boot: 3, start: 70 }), BootCheck::RolledBack);
-        assert_eq!(boots.meet(seat(2), BootId { boot: 0, start: 1 }), BootCheck::Later);
+        assert_eq!(boots.meet(replica_id(1), BootId { boot: 3, start: 71 }), BootCheck::RolledBack);
+        assert_eq!(boots.meet(replica_id(1), BootId { boot: 4, start: 71 }), BootCheck::Later);
+        assert_eq!(boots.meet(replica_id(1), BootId { boot: 4, start: 71 }), BootCheck::Known);
+        assert_eq!(boots.meet(replica_id(1), BootId { boot: 3, start: 70 }), BootCheck::RolledBack);
+        assert_eq!(boots.meet(replica_id(2), BootId { boot: 0, start: 1 }), BootCheck::Later);
     }
 
     #[test]
@@ -113,7 +114,10 @@ mod tests {
         for at in 0..limits::REMEMBERED_BOOTS as u32 + 9 {
             let mut id = [0; 16];
             id[..4].copy_from_slice(&at.to_be_bytes());
-            boots.meet(Seat { id: SeatId(id), ..seat(1) }, BootId { boot: 1, start: 1 });
+            boots.meet(
+                ReplicaId { id: StorageId(id), ..replica_id(1) },
+                BootId { boot: 1, start: 1 },
+            );
         }
         assert_eq!(boots.seen.len(), limits::REMEMBERED_BOOTS);
     }

@@ -9,7 +9,7 @@ use super::ClusterState;
 use crate::{
     groups::{bonds::Bonds, store_marks::Mark},
     ids::PeerId,
-    raft::{LogIndex, Position, Seat, Term},
+    raft::{LogIndex, Position, ReplicaId, Term},
 };
 
 /// A position that no log reaches.
@@ -45,24 +45,21 @@ impl ClusterState {
         let Some(raft) = self.raft().filter(|_| self.store.copied) else {
             return Position::default();
         };
-        let end = |seat: &Seat| match bonds.get(&seat.peer) {
+        let end = |replica: &ReplicaId| match bonds.get(&replica.peer) {
             // The replica that could have more entries is gone.
-            Some(it) if it.seat != seat.id => Position::default(),
+            Some(it) if it.storage_id != replica.id => Position::default(),
             // Only a member without a leader announces where its log ends.
             Some(it) if !it.leads && it.follows.is_none() => it.end,
             _ => UNREACHABLE,
         };
-        let voters = raft.membership().seats();
-        voters.iter().filter(|seat| seat.peer != self.me).map(end).max().unwrap_or_default()
+        let voters = raft.membership().replicas();
+        voters.iter().filter(|replica| replica.peer != self.me).map(end).max().unwrap_or_default()
     }
 
     /// Returns the voters whose absence keeps this copy from voting.
     pub(in crate::groups) fn copy_awaits(&self, bonds: &Bonds) -> Vec<PeerId> {
         let raft = self.raft().filter(|_| self.store.copied);
-        let voters = raft.into_iter().flat_map(|raft| raft.membership().seats());
-        voters
-            .map(|seat| seat.peer)
-            .filter(|it| *it != self.me && bonds.get(it).is_none())
-            .collect()
+        let voters = raft.into_iter().flat_map(|raft| raft.membership().replicas());
+        voters.map(|id| id.peer).filter(|it| *it != self.me && bonds.get(it).is_none()).collect()
     }
 }

@@ -4,7 +4,7 @@ use super::ClusterState;
 use crate::{
     groups::bonds::{Bonds, frames::Announcement},
     ids::PeerId,
-    raft::{Position, RaftCore, Seat},
+    raft::{Position, RaftCore, ReplicaId},
     time::Instant,
 };
 
@@ -36,7 +36,7 @@ pub(in crate::groups) enum Vote {
     Resigning,
     /// The member is not a voter according to its own log, and asked this leader to confirm that at
     /// this log position.
-    Confirming(Seat, Position),
+    Confirming(ReplicaId, Position),
     /// The leader confirmed that the member is not a voter, or cannot be asked.
     Released,
 }
@@ -49,7 +49,7 @@ pub(in crate::groups) enum Departure {
     /// Transfer leadership to another member.
     HandOver,
     /// Ask this leader for confirmation: it may have promoted this member a moment ago.
-    Confirm(Seat, Position),
+    Confirm(ReplicaId, Position),
     /// Close now, because no member depends on this one.
     Now,
 }
@@ -95,7 +95,7 @@ impl Leaving {
         let met = || bonds.peers().map(|(_, announced)| announced);
         let deserted = met().count() > 0 && met().all(|announced| announced.left);
         // Another member may need this one's vote to lead.
-        let succeeded = raft.leader().is_some_and(|leader| leader != raft.seat());
+        let succeeded = raft.leader().is_some_and(|leader| leader != raft.id());
         let kept = keeps && led && !succeeded;
         if let Some(leader) = raft.leader().filter(|_| !raft.holds() && !deserted) {
             let last = raft.log().last();
@@ -124,7 +124,7 @@ impl ClusterState {
         let Some(raft) = self.raft().filter(|raft| raft.holds()) else { return true };
         let voters = &raft.membership().voters;
         let heir = |(peer, announced): (_, &Announcement)| {
-            let next = voters.len() == 1 || voters.contains(&Seat { peer, id: announced.seat });
+            let next = voters.len() == 1 || voters.contains(&announced.replica_id(peer));
             next && announced.lineage == Some(raft.lineage())
                 && announced.can_vote
                 && announced.is_durable()
@@ -154,15 +154,15 @@ fn is_released(raft: &RaftCore, bonds: &Bonds) -> bool {
     if !raft.holds() {
         return true;
     }
-    let me = raft.seat();
+    let me = raft.id();
     let would_vote = |announced: &Announcement| !announced.left && announced.can_vote;
-    let announced = |seat: &Seat| bonds.get(&seat.peer);
-    let mut others = raft.membership().seats().into_iter().filter(|seat| *seat != me).peekable();
+    let announced = |id: &ReplicaId| bonds.get(&id.peer);
+    let mut others = raft.membership().replicas().into_iter().filter(|id| *id != me).peekable();
     if others.peek().is_none() {
         // A sole voter with commands stays until another member can take over.
         return successors(raft, bonds).next().is_none();
     }
     // If all members leave, the voter set stays unchanged, because none could take over.
     !bonds.peers().any(|(_, announced)| would_vote(announced))
-        && others.all(|seat| announced(&seat).is_some())
+        && others.all(|id| announced(&id).is_some())
 }

@@ -14,7 +14,7 @@ use crate::{
         precedence::Beginning,
     },
     ids::PeerId,
-    raft::{Founders, RaftCore, Role, Seat},
+    raft::{Founders, RaftCore, ReplicaId, Role},
 };
 
 impl ClusterState {
@@ -31,7 +31,7 @@ impl ClusterState {
             self.guard.meet();
         }
         let Some((raft, leader)) = self.raft().zip(self.leader()) else { return };
-        let voters = raft.membership().seats();
+        let voters = raft.membership().replicas();
         // Silence alone removes nobody. But a working cluster shows who has no vote, and the catalog
         // whom no other node hears either.
         self.roster.forget_absent(config.timing.dead_voter_timeout, cx.now(), |peer| {
@@ -53,7 +53,7 @@ impl ClusterState {
     ) -> View {
         let present = bonds.peers().filter(|(_, announced)| !announced.left);
         let peers: Vec<_> = present.map(|(peer, it)| state_of(peer, it)).collect();
-        let voters = self.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
+        let voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         let waits = Waits {
             knows_cluster: self.is_refilling() || self.guard.has_met(),
             // GRP-165: data of this very group, even in a cache, is no reason to start it again.
@@ -73,9 +73,10 @@ impl ClusterState {
                 .is_lacking(cx.shared.confirmations.as_ref()),
         };
         let writers = || peers.iter().chain([&own]).filter(|it| it.can_vote).map(|it| it.peer);
-        let votes = |seat: &Seat| bonds.get(&seat.peer).is_some_and(|announced| announced.can_vote);
+        let votes =
+            |id: &ReplicaId| bonds.get(&id.peer).is_some_and(|announced| announced.can_vote);
         let caught_up = self.raft().into_iter().flat_map(RaftCore::caught_up).filter(votes);
-        let caught_up: Vec<_> = caught_up.map(|seat| seat.peer).collect();
+        let caught_up: Vec<_> = caught_up.map(|id| id.peer).collect();
         let census = Census {
             is_calling_roll: self.raft().is_some_and(RaftCore::is_calling_roll),
             lacks_founders: match &config.founders {
@@ -108,7 +109,7 @@ impl ClusterState {
     ) -> ReplicaState {
         let raft = replica.raft();
         let membership = raft.membership();
-        let fate = |voter: &Seat| self.fate(voter, config, bonds);
+        let fate = |voter: &ReplicaId| self.fate(voter, config, bonds);
         let gone = membership.voters.iter().filter(|voter| fate(voter).is_gone());
         let mut abandoned_by: Vec<PeerId> = gone.map(|voter| voter.peer).collect();
         if replica.commands_at_risk() > 0 || abandoned_by.len() * 2 < membership.voters.len() {
@@ -135,15 +136,15 @@ impl ClusterState {
         }
     }
 
-    fn fate(&self, voter: &Seat, config: &GroupConfig, bonds: &Bonds) -> Fate {
+    fn fate(&self, voter: &ReplicaId, config: &GroupConfig, bonds: &Bonds) -> Fate {
         let lost = |had_disk| if had_disk { Fate::LostDisk } else { Fate::Dead };
         let lineage = self.replica().map(Replica::lineage);
         match bonds.get(&voter.peer) {
-            _ if self.store.seat == Some(*voter) => Fate::Connected,
+            _ if self.store.replica == Some(*voter) => Fate::Connected,
             _ if self.roster.proof(voter).is_some() => Fate::Dead,
             _ if voter.peer == self.me => lost(config.durable),
             // Replica ids have no order, so this proof holds only while the bond does.
-            Some(it) if it.seat != voter.id => {
+            Some(it) if it.storage_id != voter.id => {
                 lost(it.is_durable() || self.roster.had_disk(&voter.peer))
             }
             Some(it) if it.lineage == lineage && !it.left => Fate::Connected,

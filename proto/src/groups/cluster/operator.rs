@@ -12,7 +12,7 @@ use crate::{
         lifecycle::{Blocker, Decision},
     },
     ids::{PeerId, RequestId},
-    raft::{Lineage, Role, Seat},
+    raft::{Lineage, ReplicaId, Role},
     time::Instant,
 };
 
@@ -135,18 +135,19 @@ impl ClusterState {
         &self,
         to: Option<PeerId>,
         bonds: &Bonds,
-    ) -> Result<Option<Seat>, OperatorError> {
+    ) -> Result<Option<ReplicaId>, OperatorError> {
         let leads = self.raft().filter(|raft| raft.role() == Role::Leader);
         let raft = leads.ok_or(OperatorError::NotLeader)?;
-        let able = |seat: &Seat| {
-            let announced = bonds.get(&seat.peer);
-            announced.is_some_and(|announced| announced.seat == seat.id && announced.can_vote)
+        let able = |replica: &ReplicaId| {
+            let announced = bonds.get(&replica.peer);
+            announced
+                .is_some_and(|announced| announced.storage_id == replica.id && announced.can_vote)
         };
-        let mut able = raft.membership().seats().into_iter().filter(able);
+        let mut able = raft.membership().replicas().into_iter().filter(able);
         match to {
             Some(peer) => {
-                let seat = able.find(|seat| seat.peer == peer);
-                seat.map(Some).ok_or(OperatorError::NotAVoter(peer))
+                let replica = able.find(|replica| replica.peer == peer);
+                replica.map(Some).ok_or(OperatorError::NotAVoter(peer))
             }
             None => able.next().map(|_| None).ok_or(OperatorError::NotAVoter(self.me)),
         }
@@ -161,19 +162,19 @@ impl ClusterState {
         let raft = self.raft().ok_or(OperatorError::NothingToRecover)?;
         // A repeated request must not replace the snapshot from which the first fork has just begun.
         let elects_itself =
-            raft.membership().seats() == [raft.seat()] && !raft.leadership_blocked();
+            raft.membership().replicas() == [raft.id()] && !raft.leadership_blocked();
         if raft.leader().is_some() || elects_itself || raft.log().last().index.0 == 0 {
             return Err(OperatorError::NothingToRecover);
         }
-        let seats = self.seats(bonds);
-        for seat in raft.membership().seats() {
+        let replicas = self.replica_ids(bonds);
+        for replica in raft.membership().replicas() {
             // A peer that reconnected with a new replica id has certainly lost the old replica.
-            if seats.is_superseded(&seat) {
+            if replicas.is_superseded(&replica) {
                 continue;
             }
-            match (gone.contains(&seat.peer), seats.is_linked(&seat)) {
-                (true, true) => return Err(OperatorError::NotGone(seat.peer)),
-                (false, false) => return Err(OperatorError::NotLinked(seat.peer)),
+            match (gone.contains(&replica.peer), replicas.is_linked(&replica)) {
+                (true, true) => return Err(OperatorError::NotGone(replica.peer)),
+                (false, false) => return Err(OperatorError::NotLinked(replica.peer)),
                 _ => {}
             }
         }

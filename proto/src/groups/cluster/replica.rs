@@ -13,8 +13,8 @@ use crate::{
     ids::PeerId,
     limits,
     raft::{
-        Action, Founders, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore, Role,
-        Run, Seat, SeatId, Snapshot,
+        Action, Founders, Input, Lineage, LogIndex, Membership, Message, Position, RaftCore,
+        ReplicaId, Role, Run, Snapshot, StorageId,
     },
     support::sorted::{SortedMap, sort},
     time::Instant,
@@ -65,11 +65,11 @@ pub(in crate::groups) struct Replica {
     /// The voter set as of the last entry dispatched to the state machine.
     voters: Membership,
     /// The connected members of this lineage as last reported to Raft, and whether each may vote.
-    linked: Vec<(Seat, bool)>,
+    linked: Vec<(ReplicaId, bool)>,
     /// True if other members have joined, so that copies of the log may exist elsewhere.
     shared: bool,
     /// The replica ids of all connected members, as last reported to Raft.
-    met: Vec<Seat>,
+    met: Vec<ReplicaId>,
     heard: LeaderProgress,
     pub(in crate::groups) freshness: Freshness,
     /// The redundancy checks that this member answers.
@@ -89,14 +89,14 @@ pub(in crate::groups) enum StaleCopy {
 /// Facts about the leader that Raft does not keep.
 #[derive(Debug, Default)]
 struct LeaderProgress {
-    leader: Option<Seat>,
+    leader: Option<ReplicaId>,
     /// The first commit index received from the leader since this member last had none, or needed
     /// a snapshot. It is catching up until it reaches that index.
     goal: Option<LogIndex>,
     /// The highest index that the leader has reported as committed.
     commit: LogIndex,
     /// The sender of a large message that is still arriving, and when Raft was last told about it.
-    receiving: Option<(Seat, Instant)>,
+    receiving: Option<(ReplicaId, Instant)>,
 }
 
 impl Replica {
@@ -207,7 +207,7 @@ impl Replica {
     /// True if a committed or later voter set lists the peer.
     pub(in crate::groups) fn lists(&self, peer: &PeerId) -> bool {
         let mut sets = self.voters.sets().chain(self.raft.membership().sets());
-        sets.any(|set| set.iter().any(|seat| seat.peer == *peer))
+        sets.any(|set| set.iter().any(|id| id.peer == *peer))
     }
 
     /// Returns true if no other member can have this log: this member bootstrapped, and no other
@@ -279,11 +279,16 @@ impl Replica {
 
     /// Returns true if nothing can be committed without this member.
     pub(super) fn is_sole_voter(&self) -> bool {
-        self.raft.membership().seats().iter().eq([&self.raft.seat()])
+        self.raft.membership().replicas().iter().eq([&self.raft.id()])
     }
 
     /// Handles a change of role or leader.
-    pub(in crate::groups) fn on_role(&mut self, role: Role, leader: Option<Seat>, now: Instant) {
+    pub(in crate::groups) fn on_role(
+        &mut self,
+        role: Role,
+        leader: Option<ReplicaId>,
+        now: Instant,
+    ) {
         if role == Role::Leader || leader.is_none() {
             self.heard = LeaderProgress { leader, ..LeaderProgress::default() };
         }
@@ -291,14 +296,14 @@ impl Replica {
     }
 
     /// Returns true if the last append came from this replica, and Raft follows it.
-    pub(in crate::groups) fn has_heard(&self, peer: &PeerId, id: SeatId) -> bool {
-        let sender = Some(Seat { peer: *peer, id });
+    pub(in crate::groups) fn has_heard(&self, peer: &PeerId, id: StorageId) -> bool {
+        let sender = Some(ReplicaId { peer: *peer, id });
         self.heard.leader == sender && self.raft.leader() == sender
     }
 
     /// Records the first commit index from a new leader, which this member must reach to count as
     /// up to date.
-    pub(in crate::groups) fn hear(&mut self, leader: Seat, message: &Message, now: Instant) {
+    pub(in crate::groups) fn hear(&mut self, leader: ReplicaId, message: &Message, now: Instant) {
         if message.term() < self.raft.term() {
             return;
         }
@@ -325,11 +330,11 @@ impl Replica {
     /// if Raft should be told.
     pub(in crate::groups) fn on_receiving(
         &mut self,
-        from: Seat,
+        from: ReplicaId,
         now: Instant,
         pause: Duration,
     ) -> bool {
-        let lately = |(last, at): (Seat, Instant)| last == from && now.since(at) < pause;
+        let lately = |(last, at): (ReplicaId, Instant)| last == from && now.since(at) < pause;
         let tell = !self.heard.receiving.is_some_and(lately);
         if tell {
             self.heard.receiving = Some((from, now));
@@ -344,8 +349,8 @@ impl Replica {
     /// they changed. A voter that returned empty loses its vote even if it joined another lineage
     /// first.
     pub(in crate::groups) fn meet(&mut self, bonds: &Bonds) -> Option<Input> {
-        let met = bonds.peers().map(|(peer, announced)| Seat { peer, id: announced.seat });
-        let met: Vec<Seat> = met.collect();
+        let met = bonds.peers().map(|(peer, announced)| announced.replica_id(peer));
+        let met: Vec<ReplicaId> = met.collect();
         let changed = self.met != met;
         changed.then(|| {
             self.met.clone_from(&met);
@@ -364,20 +369,21 @@ impl Replica {
         let lineage = Some(self.lineage());
         let members =
             bonds.peers().filter(|(_, announced)| announced.lineage == lineage && !announced.left);
-        let mut wanted: Vec<(Seat, bool)> = members
+        let mut wanted: Vec<(ReplicaId, bool)> = members
             .filter(|(peer, _)| admits(peer) && !self.stale_copies.contains_key(peer))
-            .map(|(peer, announced)| (Seat { peer, id: announced.seat }, announced.can_vote))
+            .map(|(peer, announced)| (announced.replica_id(peer), announced.can_vote))
             .collect();
         sort(&mut wanted);
         self.shared |= !wanted.is_empty();
         let known = core::mem::replace(&mut self.linked, wanted);
-        let stays = |seat: &Seat| self.linked.iter().any(|(linked, _)| linked == seat);
-        let gone = known.iter().filter(|(seat, _)| !stays(seat));
-        let mut events: Vec<Input> = gone.map(|(seat, _)| Input::Unlinked(*seat)).collect();
+        let stays = |replica: &ReplicaId| self.linked.iter().any(|(linked, _)| linked == replica);
+        let gone = known.iter().filter(|(replica, _)| !stays(replica));
+        let mut events: Vec<Input> = gone.map(|(replica, _)| Input::Unlinked(*replica)).collect();
         let new = self.linked.iter().filter(|member| !known.contains(member));
-        events.extend(new.map(|&(seat, can_vote)| Input::Linked { seat, can_vote }));
-        let heartbeat = |seat: Seat| Some(Input::Heartbeat(seat, bonds.heartbeat(&seat.peer)?));
-        events.extend(self.linked.iter().filter_map(|(seat, _)| heartbeat(*seat)));
+        events.extend(new.map(|&(replica, can_vote)| Input::Linked { replica, can_vote }));
+        let heartbeat =
+            |replica: ReplicaId| Some(Input::Heartbeat(replica, bonds.heartbeat(&replica.peer)?));
+        events.extend(self.linked.iter().filter_map(|(replica, _)| heartbeat(*replica)));
         events
     }
 

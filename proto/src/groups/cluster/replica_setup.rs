@@ -18,7 +18,9 @@ use crate::{
         store_marks::StoreMarks,
     },
     ids::PeerId,
-    raft::{self, Lineage, Membership, RaftCore, Run, Seat, SeatId, Snapshot, Stored, sole},
+    raft::{
+        self, Lineage, Membership, RaftCore, ReplicaId, Run, Snapshot, StorageId, Stored, sole,
+    },
     rng::Rng,
     time::{Instant, Now},
 };
@@ -32,15 +34,16 @@ impl ClusterState {
         has_absent_data: bool,
         now: Now,
     ) -> Option<Replica> {
-        let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
+        let (Phase::Empty, Some(replica)) = (&self.phase, self.store.replica) else { return None };
         self.timer = DelayTimer::default();
         let mut lineage = Lineage::new(half(&mut self.rng), now.wall);
         if has_absent_data {
             lineage = Beginning::DespiteStore.mark(lineage);
         }
-        let raft = RaftCore::found(raft_config(config, seat, lineage), self.fresh_rng(), now.mono);
+        let raft =
+            RaftCore::found(raft_config(config, replica, lineage), self.fresh_rng(), now.mono);
         self.known_members.forget_unreachable();
-        Some(Replica::new(raft, sole(seat), 0).founded())
+        Some(Replica::new(raft, sole(replica), 0).founded())
     }
 
     /// GRP-15: creates an empty replica in another member's lineage.
@@ -50,8 +53,8 @@ impl ClusterState {
         config: &GroupConfig,
         now: Instant,
     ) -> Option<Replica> {
-        let (Phase::Empty, Some(seat)) = (&self.phase, self.store.seat) else { return None };
-        let config = raft_config(config, seat, lineage);
+        let (Phase::Empty, Some(replica)) = (&self.phase, self.store.replica) else { return None };
+        let config = raft_config(config, replica, lineage);
         let raft = RaftCore::new(config, Stored::default(), self.fresh_rng(), now);
         Some(Replica::new(raft, Membership::default(), 0))
     }
@@ -61,20 +64,25 @@ impl ClusterState {
         let lineage = self.successor_lineage(beginning)?;
         let log = self.raft()?.log();
         let commands = log.commands() - log.runs().map(Run::commands).sum::<u64>();
-        Some(Snapshot { lineage, last: log.base(), membership: sole(self.store.seat?), commands })
+        Some(Snapshot {
+            lineage,
+            last: log.base(),
+            membership: sole(self.store.replica?),
+            commands,
+        })
     }
 
     /// Returns the log base for a recovery that starts from a snapshot at log index `dispatched`.
-    pub(in crate::groups) fn frozen_base(
+    pub(in crate::groups) fn snapshot_base(
         &mut self,
         dispatched: raft::LogIndex,
         commands: Index,
         beginning: Beginning,
     ) -> Option<Snapshot> {
         let lineage = self.successor_lineage(beginning)?;
-        let (raft, seat) = (self.raft()?, self.store.seat?);
+        let (raft, replica) = (self.raft()?, self.store.replica?);
         let last = raft::Position { term: raft.log().term_at(dispatched)?, index: dispatched };
-        Some(Snapshot { lineage, last, membership: sole(seat), commands: commands.0 })
+        Some(Snapshot { lineage, last, membership: sole(replica), commands: commands.0 })
     }
 
     /// GRP-16, GRP-17: creates the replica for a new lineage that inherits this member's log after
@@ -86,13 +94,13 @@ impl ClusterState {
         config: &GroupConfig,
         now: Instant,
     ) -> Option<Replica> {
-        let seat = self.store.seat?;
+        let replica = self.store.replica?;
         let (parent, commands) =
             self.replica().map(|it| (it.lineage(), it.raft().log().commands()))?;
         let extent = self.replica()?.extent();
         let marks = [Control::Inherited { from: parent, extent }, Control::Fork { from: parent }];
         let marks = marks.map(|mark| mark.encode());
-        let (config, rng) = (raft_config(config, seat, base.lineage), self.fresh_rng());
+        let (config, rng) = (raft_config(config, replica, base.lineage), self.fresh_rng());
         let raft =
             RaftCore::fork_with_gap(config, self.raft()?, base.clone(), &marks, gap, rng, now);
         self.known_members.forget_unreachable();
@@ -111,7 +119,7 @@ impl ClusterState {
         now: Instant,
     ) -> Option<Replica> {
         let Snapshot { lineage, membership, commands, .. } = stored.base.clone();
-        let config = raft_config(config, self.store.seat?, lineage);
+        let config = raft_config(config, self.store.replica?, lineage);
         let raft = RaftCore::new(config, stored, self.fresh_rng(), now);
         Some(Replica::new(raft, membership, commands).resumed())
     }
@@ -126,8 +134,13 @@ impl ClusterState {
 
     /// Adopts the replica id and boot numbers from opened storage. Its log is loaded separately by
     /// [`resume`](Self::resume).
-    pub(in crate::groups) fn open(&mut self, seat: SeatId, boot: u64, boots: Vec<(Seat, u64)>) {
-        self.store.seat = Some(Seat { peer: self.me, id: seat });
+    pub(in crate::groups) fn open(
+        &mut self,
+        id: StorageId,
+        boot: u64,
+        boots: Vec<(ReplicaId, u64)>,
+    ) {
+        self.store.replica = Some(ReplicaId { peer: self.me, id });
         self.store.life.boot = boot;
         let marks = StoreMarks::decode(&boots);
         if let Some(loss) = marks.loss {
@@ -147,7 +160,7 @@ impl ClusterState {
             let given_up = matches!(self.phase, Phase::Loading { given_up: true, .. });
             self.phase = Phase::Loading { anew: true, given_up };
         } else {
-            self.store.seat = Some(new_seat(self.me, self.process, &mut self.rng));
+            self.store.replica = Some(new_replica_id(self.me, self.process, &mut self.rng));
             self.phase = Phase::Empty;
         }
     }
@@ -203,10 +216,10 @@ impl ClusterState {
     }
 }
 
-fn raft_config(config: &GroupConfig, seat: Seat, lineage: Lineage) -> raft::Config {
+fn raft_config(config: &GroupConfig, replica: ReplicaId, lineage: Lineage) -> raft::Config {
     let timing = &config.timing;
     raft::Config {
-        seat,
+        replica,
         lineage,
         can_vote: config.can_vote,
         durable: config.durable,
@@ -220,9 +233,13 @@ fn raft_config(config: &GroupConfig, seat: Seat, lineage: Lineage) -> raft::Conf
 }
 
 /// Generates a random id for a diskless replica.
-pub(in crate::groups) fn new_seat(me: PeerId, process: Option<ProcessId>, rng: &mut Rng) -> Seat {
-    let id = SeatId(half(rng));
-    Seat { peer: me, id: process.map_or(id, |process| process.mark(id)) }
+pub(in crate::groups) fn new_replica_id(
+    me: PeerId,
+    process: Option<ProcessId>,
+    rng: &mut Rng,
+) -> ReplicaId {
+    let id = StorageId(half(rng));
+    ReplicaId { peer: me, id: process.map_or(id, |process| process.mark(id)) }
 }
 
 /// Returns 128 random bits.

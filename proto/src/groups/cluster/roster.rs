@@ -10,7 +10,7 @@ use crate::{
     groups::{bonds::Bonds, death::Death},
     ids::PeerId,
     limits,
-    raft::{Seat, SeatId},
+    raft::{ReplicaId, StorageId},
     support::sorted::SortedMap,
     time::Instant,
 };
@@ -24,23 +24,23 @@ pub(in crate::groups) struct Roster {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    replica: SeatId,
+    replica: StorageId,
     /// True if this or an earlier replica of the peer was durable.
     had_disk: bool,
     absent_since: Option<Instant>,
 }
 
 impl Roster {
-    pub(in crate::groups) fn proof(&self, replica: &Seat) -> Option<&Death> {
+    pub(in crate::groups) fn proof(&self, replica: &ReplicaId) -> Option<&Death> {
         self.dead.iter().find(|death| death.replica == *replica)
     }
 
-    pub(in crate::groups) fn dead(&self) -> impl Iterator<Item = Seat> {
+    pub(in crate::groups) fn dead(&self) -> impl Iterator<Item = ReplicaId> {
         self.dead.iter().map(|death| death.replica)
     }
 
-    pub(in crate::groups) fn members(&self) -> impl Iterator<Item = Seat> {
-        self.members.iter().map(|(peer, entry)| Seat { peer: *peer, id: entry.replica })
+    pub(in crate::groups) fn members(&self) -> impl Iterator<Item = ReplicaId> {
+        self.members.iter().map(|(peer, entry)| ReplicaId { peer: *peer, id: entry.replica })
     }
 
     pub(in crate::groups) fn had_disk(&self, peer: &PeerId) -> bool {
@@ -53,7 +53,7 @@ impl Roster {
 
     /// Records which members are connected now. The `durable_voters` may have been replaced before
     /// this process has seen them.
-    pub(super) fn note(&mut self, bonds: &Bonds, durable_voters: &[Seat], now: Instant) {
+    pub(super) fn note(&mut self, bonds: &Bonds, durable_voters: &[ReplicaId], now: Instant) {
         for entry in self.members.values_mut() {
             entry.absent_since.get_or_insert(now);
         }
@@ -63,12 +63,15 @@ impl Roster {
                     self.members.remove(&peer);
                 }
             } else if announced.can_vote || announced.holds || self.members.contains_key(&peer) {
-                let replaces_voter =
-                    || durable_voters.iter().any(|it| it.peer == peer && it.id != announced.seat);
+                let replaces_voter = || {
+                    durable_voters.iter().any(|it| it.peer == peer && it.id != announced.storage_id)
+                };
                 let had_disk = announced.is_durable()
                     || self.members.get(&peer).map_or_else(replaces_voter, |entry| entry.had_disk);
-                self.members
-                    .insert(peer, Entry { replica: announced.seat, had_disk, absent_since: None });
+                self.members.insert(
+                    peer,
+                    Entry { replica: announced.storage_id, had_disk, absent_since: None },
+                );
             }
         }
         // Those that remain still prevent a recovery.
@@ -98,9 +101,9 @@ impl Roster {
         death: Death,
         me: PeerId,
         now: Instant,
-        is_voter: impl Fn(&Seat) -> bool,
+        is_voter: impl Fn(&ReplicaId) -> bool,
     ) {
-        let Seat { peer, id } = death.replica;
+        let ReplicaId { peer, id } = death.replica;
         if self.members.get(&peer).is_some_and(|entry| entry.replica == id) {
             self.members.remove(&peer);
         }
@@ -119,7 +122,7 @@ impl Roster {
     }
 
     /// Drops the proof about a replica that has shown itself to be alive.
-    pub(super) fn retract(&mut self, replica: &Seat) {
+    pub(super) fn retract(&mut self, replica: &ReplicaId) {
         self.dead.retain(|death| death.replica != *replica);
     }
 }

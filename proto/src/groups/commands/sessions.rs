@@ -202,7 +202,7 @@ const SPLIT_BRAIN_PREFIX: [u8; 10] = *b"mosaik say";
 /// field for it.
 fn encode_split_brain(split_brain: &SplitBrainState) -> Vec<(u64, Session)> {
     let weights = [(1, split_brain.claimed), (2, split_brain.stopped)];
-    let freeze = |(kind, weight): (u8, Option<Weight>)| {
+    let encode = |(kind, weight): (u8, Option<Weight>)| {
         let Weight { said, several, standing, lineage: Reverse(lineage) } = weight?;
         let mut peer = [0; 32];
         peer[..10].copy_from_slice(&SPLIT_BRAIN_PREFIX);
@@ -214,7 +214,7 @@ fn encode_split_brain(split_brain: &SplitBrainState) -> Vec<(u64, Session)> {
             Session { peer, nonce: standing, next: 0, used, ranges: SequenceRanges::default() };
         Some((u64::MAX - 2 + u64::from(kind), session))
     };
-    weights.into_iter().filter_map(freeze).collect()
+    weights.into_iter().filter_map(encode).collect()
 }
 
 /// Removes the pseudo-sessions from the table and returns the split-brain state that they encode.
@@ -356,7 +356,7 @@ mod tests {
                 cuts.open(LogIndex(at), peer(who), 0);
                 at += 1;
             }
-            for (who, count, freeze) in entries {
+            for (who, count, takes_snapshot) in entries {
                 let id = u64::from(who) + 1;
                 let number = whole.next(id, LogIndex(at)).map_or(0, |(_, next)| next);
                 let origin = Origin { session: id, number };
@@ -373,7 +373,7 @@ mod tests {
                 }
                 at += u64::from(count);
                 index += u64::from(count);
-                if freeze {
+                if takes_snapshot {
                     cuts = Sessions::decode(&cuts.encode(position(1, at))).unwrap();
                 }
                 prop_assert_eq!(whole.encode(position(1, at)), cuts.encode(position(1, at)));

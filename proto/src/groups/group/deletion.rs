@@ -22,7 +22,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{Action, Lineage, Message, RaftCore, Seat, Term},
+    raft::{Action, Lineage, Message, RaftCore, Term},
     support::retention::{Release, Retention},
     time::{Instant, UnixMillis, earliest},
 };
@@ -104,8 +104,8 @@ impl Deletion {
         let outdated = |peer: &PeerId| {
             cx.lacks_deletion(peer) || known.contains(peer) && !cx.supports_deletion(peer)
         };
-        let voters = raft.membership().seats();
-        self.outdated = voters.iter().map(|seat| seat.peer).filter(outdated).collect();
+        let voters = raft.membership().replicas();
+        self.outdated = voters.iter().map(|id| id.peer).filter(outdated).collect();
     }
 
     /// Applies the tombstones and claims that concern this member, and advances its requests.
@@ -174,8 +174,8 @@ impl Deletion {
     fn announce_commit(member: &mut LocalMember, cx: &mut Cx<'_>) {
         let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else { return };
         let message = Message::Commit { term: raft.term(), commit: raft.commit() };
-        let seats = member.bonds.peers().map(|(peer, it)| Seat { peer, id: it.seat });
-        for to in seats.collect::<Vec<_>>() {
+        let replicas = member.bonds.peers().map(|(peer, it)| it.replica_id(peer));
+        for to in replicas.collect::<Vec<_>>() {
             member.execute(Action::Send { to, message: message.clone() }, cx);
         }
     }

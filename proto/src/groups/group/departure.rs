@@ -11,7 +11,7 @@ use crate::{
         member::LocalMember,
     },
     limits,
-    raft::{self, MIN_VOTERS_KEPT, Seat},
+    raft::{self, MIN_VOTERS_KEPT},
     support::retention::Release,
     time::Instant,
 };
@@ -154,7 +154,7 @@ fn awaits_replacement(member: &LocalMember) -> bool {
     }
     let voters = &raft.membership().voters;
     let has_spare = successors(raft, bonds)
-        .any(|(peer, it)| it.is_durable() && !voters.contains(&Seat { peer, id: it.seat }));
+        .any(|(peer, it)| it.is_durable() && !voters.contains(&it.replica_id(peer)));
     // The members of both sets vote until a change is committed.
     has_spare
         || raft.is_changing_voters()

@@ -126,7 +126,7 @@ impl Group {
                 let snapshot = replica.snapshot(run.end(), index);
                 let sessions = member.commands.encoded_sessions(snapshot.last);
                 let (_, snapshots, mut step) = member.parts(cx);
-                snapshots.freeze(snapshot, &sessions, &mut step);
+                snapshots.take(snapshot, &sessions, &mut step);
             }
             Control::Compare => {
                 let tenure = member.cluster.tenure();

@@ -8,7 +8,7 @@ use crate::{
     discovery::Abilities,
     groups::{OperatorError, context::Cx, dirty_flags::Changes, member::LocalMember},
     ids::{GroupId, PeerId},
-    raft::{self, Intake, Placement, Profile, Seat},
+    raft::{self, Intake, Placement, Profile},
     support::title::Title,
 };
 
@@ -51,7 +51,7 @@ impl Eligibility {
                 domain: announced.details.domain,
                 preference: preference(&group, &peer),
             };
-            (Seat { peer, id: announced.seat }, profile)
+            (announced.replica_id(peer), profile)
         });
         let own = Profile {
             is_diskless: !member.config.durable,
@@ -65,7 +65,7 @@ impl Eligibility {
         };
         let placement = Placement {
             autopilot: member.options.autopilot,
-            members: others.chain([(raft.seat(), own)]).collect(),
+            members: others.chain([(raft.id(), own)]).collect(),
             dead: member.cluster.roster().dead().collect(),
         };
         if *raft.placement() != placement {
@@ -117,8 +117,8 @@ impl Eligibility {
             return Err(OperatorError::Outdated(cx.me));
         }
         // A voter that is down may have been upgraded since its last record.
-        let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().seats();
-        let voters = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me);
+        let voters = member.cluster.raft().ok_or(OperatorError::NoQuorum)?.membership().replicas();
+        let voters = voters.iter().map(|id| id.peer).filter(|peer| *peer != cx.me);
         let mut others = connected().chain(voters);
         let unknown = others.find(|peer| !cx.has_ability(peer, abilities));
         unknown.map_or(Ok(()), |peer| Err(OperatorError::VersionUnknown(peer)))

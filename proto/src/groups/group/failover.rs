@@ -9,7 +9,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{self, RaftCore, Seat},
+    raft::{self, RaftCore, ReplicaId},
 };
 
 /// The leader that is being probed for one group.
@@ -23,8 +23,8 @@ impl Failover {
     /// none.
     pub(super) fn watch_voters(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         let voters =
-            member.cluster.raft().map(|raft| raft.membership().seats()).unwrap_or_default();
-        let others = voters.iter().map(|seat| seat.peer).filter(|peer| *peer != cx.me).collect();
+            member.cluster.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
+        let others = voters.iter().map(|id| id.peer).filter(|peer| *peer != cx.me).collect();
         member.bonds.pin(others, cx);
         let fast = member.config.timing.has_fast_failover() && member.cluster.holds();
         // Fewer than three voters cannot replace their leader.
@@ -60,20 +60,20 @@ impl Failover {
         if raft.leader().is_some() || !member.votes() {
             return false;
         }
-        let leaderless = |seat: &Seat| {
-            let announced = member.bonds.get(&seat.peer)?;
-            let ours = announced.seat == seat.id
+        let leaderless = |replica: &ReplicaId| {
+            let announced = member.bonds.get(&replica.peer)?;
+            let ours = announced.storage_id == replica.id
                 && announced.lineage == Some(raft.lineage())
                 && !announced.left;
             (ours && !announced.leads && announced.follows.is_none()).then_some((
                 announced.end,
                 announced.can_vote,
-                Reverse(seat.peer),
+                Reverse(replica.peer),
             ))
         };
-        let (me, voters) = (raft.seat(), raft.membership());
+        let (me, voters) = (raft.id(), raft.membership());
         let mine = (raft.log().last(), true, Reverse(me.peer));
-        voters.has_majority(|seat| *seat == me || leaderless(seat).is_some(), |_| false)
-            && voters.seats().iter().filter_map(leaderless).all(|other| other < mine)
+        voters.has_majority(|replica| *replica == me || leaderless(replica).is_some(), |_| false)
+            && voters.replicas().iter().filter_map(leaderless).all(|other| other < mine)
     }
 }

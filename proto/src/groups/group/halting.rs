@@ -20,7 +20,7 @@ use crate::{
         snapshots::SnapshotLimit,
     },
     limits,
-    raft::{LogIndex, Position, RaftCore, Seat, Term},
+    raft::{LogIndex, Position, RaftCore, ReplicaId, Term},
     time::{Backoff, Instant},
 };
 
@@ -140,7 +140,7 @@ impl Halting {
     pub(super) fn is_exempt(&self, member: &LocalMember) -> bool {
         member.cluster.raft().is_some_and(|raft| {
             self.forced_term == Some(raft.term())
-                || raft.membership().sets().all(|set| set.iter().eq([&raft.seat()]))
+                || raft.membership().sets().all(|set| set.iter().eq([&raft.id()]))
         })
     }
 
@@ -274,10 +274,9 @@ impl Halting {
         let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
             return false;
         };
-        let is_halted =
-            |seat: &Seat| *seat == raft.seat() || member.bonds.halt(&seat.peer).is_some();
+        let is_halted = |id: &ReplicaId| *id == raft.id() || member.bonds.halt(&id.peer).is_some();
         halted.reviews_as_leader > HANDOVER_REVIEWS
-            || raft.membership().seats().iter().all(is_halted)
+            || raft.membership().replicas().iter().all(is_halted)
     }
 
     fn quorum_needs(member: &LocalMember, cx: &Cx<'_>) -> bool {

@@ -17,7 +17,7 @@ use crate::{
         dirty_flags::Changes,
     },
     ids::{ChannelId, PeerId},
-    raft::{self, Lineage, Message, Seat},
+    raft::{self, Lineage, Message, ReplicaId},
 };
 
 impl Group {
@@ -95,13 +95,13 @@ impl Group {
 
     /// Returns true for the frames that only carry commands and reads, or replicate them.
     fn is_routine(&self, peer: &PeerId, frame: &Frame) -> bool {
-        let Frame::Raft { seat, message, .. } = frame else {
+        let Frame::Raft { storage_id, message, .. } = frame else {
             return frame.class() == Class::Commands;
         };
         match message {
             // The first append of a leader decides whether this member is catching up.
             Message::Append(_) => {
-                self.member.cluster.replica().is_some_and(|it| it.has_heard(peer, *seat))
+                self.member.cluster.replica().is_some_and(|it| it.has_heard(peer, *storage_id))
             }
             Message::Commit { .. }
             | Message::Ack(_)
@@ -113,8 +113,8 @@ impl Group {
 
     fn on_frame(&mut self, peer: PeerId, frame: Frame, cx: &mut Cx<'_>) {
         match frame {
-            Frame::Raft { lineage, seat, message } => {
-                self.on_message(Seat { peer, id: seat }, lineage, message, cx);
+            Frame::Raft { lineage, storage_id, message } => {
+                self.on_message(ReplicaId { peer, id: storage_id }, lineage, message, cx);
             }
             Frame::Told(Told::RolledBack) => self.member.on_rollback_warning(peer, cx),
             Frame::Signal(signal) => self.on_signal(peer, signal, cx),
@@ -144,7 +144,7 @@ impl Group {
         }
     }
 
-    fn on_message(&mut self, from: Seat, lineage: Lineage, message: Message, cx: &mut Cx<'_>) {
+    fn on_message(&mut self, from: ReplicaId, lineage: Lineage, message: Message, cx: &mut Cx<'_>) {
         // Process pending announcements first, because the previous frame may have changed the
         // sender's.
         self.sync_members(cx);
@@ -171,9 +171,9 @@ impl Group {
             Signal::Remove(voter) => drop(member.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {
                 let known = member.bonds.get(&peer).zip(member.cluster.raft());
-                if known.is_some_and(|(announced, raft)| {
-                    !raft.is_voter(&Seat { peer, id: announced.seat })
-                }) {
+                if known
+                    .is_some_and(|(announced, raft)| !raft.is_voter(&announced.replica_id(peer)))
+                {
                     member.bonds.signal(&peer, Signal::Released, cx);
                 }
             }

@@ -14,7 +14,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::Seat,
+    raft::ReplicaId,
     time::Instant,
 };
 
@@ -27,7 +27,7 @@ pub(super) struct Inquiries {
     /// True if a bond has come or gone since the last look.
     has_new_bonds: bool,
     /// The latest replicas about which other members have asked.
-    requested: VecDeque<Seat>,
+    requested: VecDeque<ReplicaId>,
 }
 
 impl Inquiries {
@@ -87,7 +87,7 @@ impl Inquiries {
         &mut self,
         member: &mut LocalMember,
         peer: PeerId,
-        replica: Seat,
+        replica: ReplicaId,
         cx: &mut Cx<'_>,
     ) {
         if let Some(death) = member.cluster.roster().proof(&replica) {
@@ -132,7 +132,7 @@ impl Inquiries {
         else {
             return;
         };
-        let replica = Seat { peer, id: announced.seat };
+        let replica = announced.replica_id(peer);
         if member.cluster.possible_voters().contains(&replica) {
             let successors =
                 announced.details.successors.iter().take(limits::VOTERS).copied().collect();
@@ -153,15 +153,15 @@ impl Inquiries {
 }
 
 /// Returns the replicas whose death would matter to this member, and could be proven.
-fn suspects(member: &LocalMember) -> Vec<Seat> {
+fn suspects(member: &LocalMember) -> Vec<ReplicaId> {
     let cluster = &member.cluster;
     if !member.config.can_vote {
         return Vec::new();
     }
-    let is_missing = |replica: &Seat| match (member.bonds.get(&replica.peer), cluster.raft()) {
+    let is_missing = |replica: &ReplicaId| match (member.bonds.get(&replica.peer), cluster.raft()) {
         (None, _) => true,
         // A connection outlives its process by seconds.
-        (Some(announced), Some(raft)) if announced.seat == replica.id => {
+        (Some(announced), Some(raft)) if announced.storage_id == replica.id => {
             raft.has_missed_roll_call(replica) || raft.leader().is_none() && raft.is_voter(replica)
         }
         (Some(_), _) => false,
@@ -174,7 +174,7 @@ fn suspects(member: &LocalMember) -> Vec<Seat> {
     suspects
 }
 
-fn check_on_host(replica: Seat, cx: &mut Cx<'_>) {
+fn check_on_host(replica: ReplicaId, cx: &mut Cx<'_>) {
     if cx.shared.process.is_some() {
         let process = ProcessId::of(replica.id);
         cx.shared.reports.push(Report::CheckProcess { peer: replica.peer, process });

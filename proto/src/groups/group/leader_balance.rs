@@ -6,7 +6,7 @@
 use crate::{
     groups::{context::Cx, member::LocalMember},
     limits,
-    raft::{self, MIN_VOTERS_KEPT, Seat, Term},
+    raft::{self, MIN_VOTERS_KEPT, ReplicaId, Term},
     time::Instant,
 };
 
@@ -61,13 +61,13 @@ impl LeaderBalance {
 }
 
 /// GRP-143: returns a voter that is clearly more willing to lead than this member.
-fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<Seat> {
+fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<ReplicaId> {
     // A transfer would restart a singleton's task.
     if member.options.retires_on_leave || member.leaving.has_begun() {
         return None;
     }
     let limit = member.reluctance() / limits::RELUCTANCE_FACTOR;
-    let is_willing = |voter: &Seat| {
+    let is_willing = |voter: &ReplicaId| {
         let announced = member.bonds.get(&voter.peer);
         announced.is_some_and(|it| it.details.reluctance <= limit)
     };
@@ -75,11 +75,11 @@ fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<Seat> {
 }
 
 /// GRP-141: returns the voter that takes this group if the node leads others too.
-fn balancing_voter(member: &LocalMember, cx: &Cx<'_>) -> Option<Seat> {
+fn balancing_voter(member: &LocalMember, cx: &Cx<'_>) -> Option<ReplicaId> {
     if cx.shared.led.len() <= 1 || !cx.shared.led.contains(&member.config.id) {
         return None;
     }
-    let shares = |voter: &Seat| {
+    let shares = |voter: &ReplicaId| {
         let announced = member.bonds.get(&voter.peer);
         voter.peer == cx.me || announced.is_some_and(|it| it.details.shares_leadership)
     };

@@ -17,7 +17,7 @@ use crate::{
     },
     ids::PeerId,
     limits,
-    raft::{Intake, LogIndex, RaftCore, Seat},
+    raft::{Intake, LogIndex, RaftCore, ReplicaId},
     support::sorted::sort,
     time::Instant,
 };
@@ -166,7 +166,7 @@ impl MemoryRooms {
 
     fn report_least_room(&mut self, member: &LocalMember, cx: &mut Cx<'_>) {
         let raft = member.cluster.raft();
-        let is_present = |seat: &Seat| seat.peer == cx.me || member.bonds.get(&seat.peer).is_some();
+        let is_present = |id: &ReplicaId| id.peer == cx.me || member.bonds.get(&id.peer).is_some();
         // Voters that fail together time out one by one. Only a commit shows that a quorum was left.
         let commit = raft.map(RaftCore::commit);
         if replace(&mut self.lost_at, commit) != commit {
@@ -228,9 +228,7 @@ pub(super) fn of_voters(member: &LocalMember) -> impl Iterator<Item = (PeerId, M
         let room = member.bonds.memory(&peer).filter(|_| announced.can_vote)?;
         // A member that is catching up does not know the voters yet, but each of them knows its own vote.
         let votes = match member.cluster.replica() {
-            Some(it) if !it.is_catching_up() => {
-                it.raft().is_voter(&Seat { peer, id: announced.seat })
-            }
+            Some(it) if !it.is_catching_up() => it.raft().is_voter(&announced.replica_id(peer)),
             Some(it) => announced.holds && announced.lineage == Some(it.lineage()),
             None => announced.holds,
         };
@@ -272,17 +270,17 @@ pub(super) fn intake_of(member: &LocalMember, peer: &PeerId, is_voter: bool) -> 
 
 /// Returns true if the usable voters are no quorum. `counts_self` if this member is one of them.
 pub(super) fn lacks_quorum(member: &LocalMember, raft: &RaftCore, counts_self: bool) -> bool {
-    let seats = member.cluster.seats(&member.bonds);
-    let is_usable = |seat: &Seat| {
-        if *seat == raft.seat() {
+    let replicas = member.cluster.replica_ids(&member.bonds);
+    let is_usable = |id: &ReplicaId| {
+        if *id == raft.id() {
             counts_self
         } else {
-            seats.is_linked(seat) && member.bonds.is_usable(&seat.peer)
+            replicas.is_linked(id) && member.bonds.is_usable(&id.peer)
         }
     };
     !raft.membership().has_majority(is_usable, |_| false)
 }
 
 fn lists(raft: &RaftCore, peer: &PeerId) -> bool {
-    raft.membership().sets().any(|set| set.iter().any(|seat| seat.peer == *peer))
+    raft.membership().sets().any(|set| set.iter().any(|id| id.peer == *peer))
 }

@@ -8,7 +8,7 @@ use super::{reclaim::Reclaim, recovery::Recovery};
 use crate::{
     groups::{Report, cluster::Replica, context::Cx, dirty_flags::Changes, member::LocalMember},
     limits,
-    raft::{self, LogIndex, RaftCore, Seat, Term, Ticket},
+    raft::{self, LogIndex, RaftCore, ReplicaId, Term, Ticket},
     time::Instant,
 };
 
@@ -174,7 +174,7 @@ impl Postponement {
         let is_limited = member.options.postpones_entries
             && member.config.snapshots
             && garbage.has_room_to_keep()
-            && raft.membership().lists(&raft.seat())
+            && raft.membership().lists(&raft.id())
             && (replica.known_commit() > raft.log().last().index || is_spare(member, raft));
         let unapplied = || raft.log().weight_after(member.commands.dispatched());
         let budget = is_limited.then(|| garbage.write_budget(unapplied()));
@@ -201,7 +201,7 @@ impl Postponement {
 
 /// Returns true if the other usable voters are a quorum.
 fn is_spare(member: &LocalMember, raft: &RaftCore) -> bool {
-    let (voters, seats) = (raft.membership(), member.cluster.seats(&member.bonds));
-    let is_usable = |seat: &Seat| seats.is_linked(seat) && member.bonds.is_usable(&seat.peer);
+    let (voters, replicas) = (raft.membership(), member.cluster.replica_ids(&member.bonds));
+    let is_usable = |id: &ReplicaId| replicas.is_linked(id) && member.bonds.is_usable(&id.peer);
     voters.has_majority(is_usable, |_| false)
 }

@@ -10,7 +10,7 @@ use crate::{
         context::Cx,
     },
     ids::PeerId,
-    raft::{self, Kind, LogIndex, Origin, Seat},
+    raft::{self, Kind, LogIndex, Origin},
 };
 
 /// The owner of the client sessions in which leaders append commands of their own. No node has this id.
@@ -45,7 +45,7 @@ impl Group {
         if kind == Kind::Commands && self.credit.limits_leader() {
             self.admit_proposal(&data)?;
         }
-        let asker = self.member.bonds.get(&peer).map(|it| Seat { peer, id: it.seat });
+        let asker = self.member.bonds.get(&peer).map(|it| it.replica_id(peer));
         let appended =
             self.member.raft(raft::Input::Propose { kind, count, origin, data, asker }, cx);
         appended.ok_or(RefusalReason::NotLeader)?.map_err(RefusalReason::from)
@@ -74,7 +74,7 @@ impl Group {
     /// GRP-50: returns true if this member is the only voter and its storage is failing. Commands
     /// then stay out of the log, so their outcome is never in doubt.
     fn is_stalled(&self) -> bool {
-        let alone = |raft: &raft::RaftCore| raft.membership().seats().len() == 1;
+        let alone = |raft: &raft::RaftCore| raft.membership().replicas().len() == 1;
         self.member.faults.store().is_some() && self.member.cluster.raft().is_some_and(alone)
     }
 

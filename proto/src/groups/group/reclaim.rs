@@ -10,7 +10,7 @@ use crate::{
     groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
     ids::{PeerId, RequestId},
     limits,
-    raft::{LogIndex, Run, Seat},
+    raft::{LogIndex, ReplicaId, Run},
     time::{Instant, earliest},
 };
 
@@ -217,14 +217,14 @@ impl Reclaim {
     fn quorum_room(member: &LocalMember, me: PeerId) -> Option<u64> {
         let voters = member.cluster.raft()?.membership();
         let bonds = &member.bonds;
-        let is_present = |seat: &Seat| seat.peer == me || bonds.get(&seat.peer).is_some();
+        let is_present = |id: &ReplicaId| id.peer == me || bonds.get(&id.peer).is_some();
         let has_quorum = voters.has_majority(is_present, |_| false);
         // This member's own disk is left to the driver, which measures it afresh.
-        let room = |seat: &Seat| match has_quorum && !is_present(seat) {
+        let room = |id: &ReplicaId| match has_quorum && !is_present(id) {
             true => 0,
-            false => bonds.room(&seat.peer).unwrap_or(u64::MAX),
+            false => bonds.room(&id.peer).unwrap_or(u64::MAX),
         };
-        (!voters.seats().is_empty()).then(|| voters.agreed(room, |_| false))
+        (!voters.replicas().is_empty()).then(|| voters.agreed(room, |_| false))
     }
 
     /// Ends requests, and asks the leader for the snapshots that are due. Returns true if this

@@ -5,7 +5,7 @@ use alloc::{boxed::Box, collections::BTreeSet};
 use crate::{
     Digest,
     groups::{
-        FrozenHead, OperatorError, Output, Report, context::Cx, dirty_flags::Changes,
+        OperatorError, Output, Report, SnapshotHead, context::Cx, dirty_flags::Changes,
         lifecycle::Discard, member::LocalMember, precedence::Beginning, snapshots::header,
     },
     ids::{PeerId, RequestId},
@@ -123,7 +123,7 @@ impl Recovery {
             }
             return self.reply_when_stored(member, &cause, cx);
         }
-        match self.freeze_for_fork(member, cause.beginning(), cx) {
+        match self.snapshot_for_fork(member, cause.beginning(), cx) {
             Some(snapshot) => self.freezing = Some((cause, snapshot)),
             None => cause.reply(member, Err(OperatorError::TimedOut), cx),
         }
@@ -169,19 +169,19 @@ impl Recovery {
         member.reply(request, result, cx);
     }
 
-    fn freeze_for_fork(
+    fn snapshot_for_fork(
         &self,
         member: &mut LocalMember,
         beginning: Beginning,
         cx: &mut Cx<'_>,
     ) -> Option<Snapshot> {
         let (dispatched, commands) = (member.commands.dispatched(), member.commands.index());
-        let snapshot = member.cluster.frozen_base(dispatched, commands, beginning)?;
+        let snapshot = member.cluster.snapshot_base(dispatched, commands, beginning)?;
         let head = header::encode(&snapshot, &member.commands.encoded_sessions(snapshot.last))?;
         if member.snapshots.is_busy() || self.freezing.is_some() {
             return None;
         }
-        member.output(Output::Freeze { snapshot: Box::new(snapshot.clone()), head }, cx);
+        member.output(Output::TakeSnapshot { snapshot: Box::new(snapshot.clone()), head }, cx);
         Some(snapshot)
     }
 
@@ -202,7 +202,7 @@ impl Recovery {
         let head = header::encode(snapshot, &member.commands.encoded_sessions(snapshot.last));
         let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
         member.fork(snapshot.clone(), cx);
-        member.snapshots.begin_with(snapshot.clone(), &FrozenHead { head, bytes, digest });
+        member.snapshots.begin_with(snapshot.clone(), &SnapshotHead { head, bytes, digest });
         Ok(())
     }
 
@@ -230,7 +230,7 @@ impl Recovery {
     }
 
     /// Completes the recovery that waits for this snapshot. Returns false if there is none.
-    pub(super) fn on_frozen(
+    pub(super) fn on_snapshot_taken(
         &mut self,
         member: &mut LocalMember,
         snapshot: &Snapshot,
@@ -248,7 +248,12 @@ impl Recovery {
         true
     }
 
-    pub(super) fn on_freeze_failed(&mut self, member: &LocalMember, at: LogIndex, cx: &mut Cx<'_>) {
+    pub(super) fn on_snapshot_failed(
+        &mut self,
+        member: &LocalMember,
+        at: LogIndex,
+        cx: &mut Cx<'_>,
+    ) {
         if let Some((cause, _)) = self.freezing.take_if(|(_, it)| it.last.index == at) {
             cause.reply(member, Err(OperatorError::SnapshotFailed), cx);
         }

@@ -14,7 +14,7 @@ use crate::{
     },
     ids::{PeerId, RequestId},
     limits,
-    raft::{self, FailureDomain, RaftCore, Seat},
+    raft::{self, FailureDomain, RaftCore, ReplicaId},
     time::Instant,
 };
 
@@ -51,29 +51,29 @@ impl RedundancyChecks {
     ) {
         let id = cx.next_serial();
         let voters = Self::candidates(member);
-        for seat in &voters {
-            if seat.peer == cx.me {
-                Self::on_check(member, seat.peer, id);
+        for replica in &voters {
+            if replica.peer == cx.me {
+                Self::on_check(member, replica.peer, id);
             } else {
-                member.bonds.signal(&seat.peer, Signal::Check(id), cx);
+                member.bonds.signal(&replica.peer, Signal::Check(id), cx);
             }
         }
-        let voters = voters.iter().map(|seat| (seat.peer, false)).collect();
+        let voters = voters.iter().map(|replica| (replica.peer, false)).collect();
         let until = cx.now() + limits::REDUNDANCY_CHECK.max(member.config.timing.election_timeout);
         self.running.push(Check { request, id, until, voters });
     }
 
     /// Returns the voters or, before the first command, the members that it will make voters.
-    fn candidates(member: &LocalMember) -> Vec<Seat> {
+    fn candidates(member: &LocalMember) -> Vec<ReplicaId> {
         let Some(raft) = member.cluster.raft() else { return Vec::new() };
         if raft.log().commands() > 0 {
-            return raft.membership().seats();
+            return raft.membership().replicas();
         }
         let writers = member.bonds.peers().filter(|(_, announced)| {
             announced.can_vote && announced.lineage == Some(raft.lineage())
         });
-        let others = writers.map(|(peer, announced)| Seat { peer, id: announced.seat });
-        others.chain(member.votes().then(|| raft.seat())).collect()
+        let others = writers.map(|(peer, announced)| announced.replica_id(peer));
+        others.chain(member.votes().then(|| raft.id())).collect()
     }
 
     pub(super) fn on_checked(&mut self, peer: PeerId, id: u64) {
@@ -114,19 +114,19 @@ impl RedundancyChecks {
         cx: &Cx<'_>,
     ) -> Result<(), OperatorError> {
         let raft = member.cluster.raft().ok_or(OperatorError::NoQuorum)?;
-        let seats = member.cluster.seats(&member.bonds);
-        let counts = |seat: &Seat| {
-            let usable = if seat.peer == cx.me {
+        let replicas = member.cluster.replica_ids(&member.bonds);
+        let counts = |id: &ReplicaId| {
+            let usable = if id.peer == cx.me {
                 readiness.was_usable()
             } else {
-                member.bonds.is_usable(&seat.peer)
+                member.bonds.is_usable(&id.peer)
             };
-            let shown = check.voters.get(&seat.peer) == Some(&true);
-            seats.is_linked(seat) && usable && shown
+            let shown = check.voters.get(&id.peer) == Some(&true);
+            replicas.is_linked(id) && usable && shown
         };
         let candidates = Self::candidates(member);
         let redundant = match raft.log().commands() {
-            0 => candidates.iter().filter(|seat| counts(seat)).count() >= 3,
+            0 => candidates.iter().filter(|id| counts(id)).count() >= 3,
             // The status lists the voters of both sets, and one of them is about to end.
             _ if raft.is_changing_voters() => false,
             _ => spare(raft.membership(), counts) > 0 && Self::is_spread(raft, counts),
@@ -134,13 +134,13 @@ impl RedundancyChecks {
         if redundant && readiness.is_online() {
             return Ok(());
         }
-        let missing = candidates.iter().filter(|seat| !counts(seat)).map(|seat| seat.peer);
+        let missing = candidates.iter().filter(|id| !counts(id)).map(|id| id.peer);
         Err(OperatorError::NotRedundant { voters: candidates.len(), missing: missing.collect() })
     }
 
     /// Returns true if the working voters would outlast any one failure domain, or the writers that
     /// could take their votes are in too few domains for that.
-    fn is_spread(raft: &RaftCore, works: impl Fn(&Seat) -> bool) -> bool {
+    fn is_spread(raft: &RaftCore, works: impl Fn(&ReplicaId) -> bool) -> bool {
         let members = &raft.placement().members;
         let voters = &raft.membership().voters;
         let working = || voters.iter().filter(|it| works(it)).filter_map(|it| members.get(it));

@@ -13,7 +13,7 @@ use crate::{
     groups::{Report, SessionState, context::Cx, member::LocalMember},
     ids::PeerId,
     limits,
-    raft::{self, Lineage, LogIndex, Message, Seat, Term},
+    raft::{self, Lineage, LogIndex, Message, ReplicaId, Term},
     streams::item,
     support::{sorted::SortedMap, title::Title},
     time::Instant,
@@ -29,7 +29,7 @@ pub(super) struct SessionEnds {
     /// Since when each stalled writer has had no read passed on. That outlasts its bond.
     stalls: SortedMap<PeerId, Instant>,
     /// The read-index requests that must not be answered yet. A member has one at a time.
-    reads: SortedMap<PeerId, (Seat, Message)>,
+    reads: SortedMap<PeerId, (ReplicaId, Message)>,
 }
 
 impl SessionEnds {
@@ -60,7 +60,7 @@ impl SessionEnds {
     pub(super) fn on_read(
         &mut self,
         member: &mut LocalMember,
-        from: Seat,
+        from: ReplicaId,
         message: Message,
         cx: &mut Cx<'_>,
     ) {

@@ -7,7 +7,7 @@ use super::Delay;
 use crate::{
     groups::log_extent::LogExtent,
     ids::PeerId,
-    raft::{Lineage, Membership, Position, Seat},
+    raft::{Lineage, Membership, Position, ReplicaId},
 };
 
 /// All that a member knows about its group's life cycle.
@@ -189,18 +189,21 @@ pub(in crate::groups) enum Quorum {
 }
 
 impl Quorum {
-    pub(in crate::groups) fn of(membership: &Membership, fate: impl Fn(&Seat) -> Fate) -> Self {
-        let is_gone = |seat: &Seat| fate(seat).is_gone();
-        if membership.has_majority(|seat| fate(seat) == Fate::Connected, is_gone) {
+    pub(in crate::groups) fn of(
+        membership: &Membership,
+        fate: impl Fn(&ReplicaId) -> Fate,
+    ) -> Self {
+        let is_gone = |id: &ReplicaId| fate(id).is_gone();
+        if membership.has_majority(|id| fate(id) == Fate::Connected, is_gone) {
             return Self::Connected;
         }
         if membership.voters.is_empty() || membership.has_majority(|it| !is_gone(it), is_gone) {
             return Self::Possible;
         }
-        let voters = membership.seats();
+        let voters = membership.replicas();
         Self::Lost {
             has_survivor: !voters.iter().all(is_gone),
-            has_lost_disk: voters.iter().any(|seat| fate(seat) == Fate::LostDisk),
+            has_lost_disk: voters.iter().any(|id| fate(id) == Fate::LostDisk),
         }
     }
 }

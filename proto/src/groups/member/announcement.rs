@@ -114,7 +114,7 @@ impl LocalMember {
         };
         Some(Announcement {
             lineage: state.lineage,
-            seat: self.cluster.seat()?.id,
+            storage_id: self.cluster.replica_id()?.id,
             life: self.cluster.boot(),
             can_vote: state.can_vote,
             holds: state.holds,

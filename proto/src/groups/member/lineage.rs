@@ -239,7 +239,7 @@ impl LocalMember {
     pub(in crate::groups) fn discard_replica(&mut self, reason: Discard, cx: &mut Cx<'_>) {
         self.report_discarded(reason, cx);
         self.cluster.keep_loss();
-        self.wiped = self.cluster.replica().map(|replica| replica.raft().seat());
+        self.wiped = self.cluster.replica().map(|replica| replica.raft().id());
         self.replaced_by = None;
         self.commit_reports = CommitReports::default();
         self.write_time = WriteTime::default();

@@ -11,7 +11,7 @@ use crate::{
         lifecycle::Discard,
     },
     ids::PeerId,
-    raft::{self, Fault, Seat},
+    raft::{self, Fault},
     wire::CloseCode,
 };
 
@@ -47,7 +47,7 @@ impl LocalMember {
         let leader = announced.follows.filter(|leader| *leader != cx.me);
         if leader.is_some() && leader == self.cluster.leader() {
             // The common leader has matched both logs.
-            self.cluster.accept_boot(Seat { peer, id: announced.seat }, announced.life);
+            self.cluster.accept_boot(announced.replica_id(peer), announced.life);
             return self.set_stale(peer, None);
         }
         let log = replica.raft().log();
@@ -146,10 +146,10 @@ impl LocalMember {
         self.changes |= Changes::BONDS;
         self.cluster.forget(&peer);
         let Some(announced) = self.bonds.get(&peer) else { return };
-        let (seat, boot) = (Seat { peer, id: announced.seat }, announced.life.boot);
+        let (replica, boot) = (announced.replica_id(peer), announced.life.boot);
         match self.cluster.on_announcement(peer, announced) {
             BootCheck::Later if self.config.durable && boot > 0 => {
-                self.output(Output::RememberBoot { seat, boot }, cx);
+                self.output(Output::RememberBoot { replica, boot }, cx);
             }
             BootCheck::Known | BootCheck::Later => {}
             BootCheck::RolledBack => self.on_older_boot(peer, cx),

@@ -82,11 +82,11 @@ impl LocalMember {
         let snapshot = replica.snapshot(Position { term, index }, self.commands.index());
         let sessions = self.commands.encoded_sessions(snapshot.last);
         let (_, snapshots, mut step) = self.parts(cx);
-        snapshots.freeze(snapshot, &sessions, &mut step);
+        snapshots.take(snapshot, &sessions, &mut step);
     }
 
     /// Handles a snapshot that the driver took.
-    pub(in crate::groups) fn on_frozen(
+    pub(in crate::groups) fn on_snapshot_taken(
         &mut self,
         snapshot: &Snapshot,
         bytes: u64,
@@ -96,7 +96,7 @@ impl LocalMember {
         cx: &mut Cx<'_>,
     ) {
         let Some(raft) = self.cluster.raft() else { return };
-        if self.snapshots.on_frozen(snapshot, bytes, digest, is_tight, raft, cx.now()) {
+        if self.snapshots.on_snapshot_taken(snapshot, bytes, digest, is_tight, raft, cx.now()) {
             self.compact_store(snapshot, cx);
         }
         self.compact_log(unreadable, cx);

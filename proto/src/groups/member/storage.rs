@@ -32,17 +32,17 @@ impl LocalMember {
         if let Some(owner) = loaded.owner().filter(foreign) {
             return self.on_foreign_store(owner, cx);
         }
-        let Loaded { seat, boot, boots, stored, snapshot } = loaded;
+        let Loaded { storage_id, boot, boots, stored, snapshot } = loaded;
         // GRP-179: a salvaged log may keep the replica id, because it starts a new lineage.
         let is_empty = stored.base.lineage == Lineage::default();
-        if self.wiped.take().is_some_and(|wiped| wiped.id == seat) && is_empty {
+        if self.wiped.take().is_some_and(|wiped| wiped.id == storage_id) && is_empty {
             self.notice(Notice::ReplicaIdReused, cx);
         }
         // Only at the first load: a salvaged log may have the sessions of this run.
-        let is_first_load = self.cluster.seat().is_none();
+        let is_first_load = self.cluster.replica_id().is_none();
         let is_nonce_logged = logged_nonces(&stored, cx.me).any(|it| self.is_own_nonce(it));
         self.write_time = WriteTime::load(&boots);
-        self.cluster.open(seat, boot, boots);
+        self.cluster.open(storage_id, boot, boots);
         let fault = self.faults.on_loaded();
         self.update_rejection();
         self.changes |= Changes::ALL;

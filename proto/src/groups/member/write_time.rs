@@ -4,7 +4,7 @@ use super::LocalMember;
 use crate::{
     groups::{DeletionClaim, Index, WriteHistory, context::Cx, store_marks::Mark},
     ids::PeerId,
-    raft::{Seat, Term},
+    raft::{ReplicaId, Term},
     time::UnixMillis,
 };
 
@@ -23,7 +23,7 @@ pub(super) struct WriteTime {
 }
 
 impl WriteTime {
-    pub(super) fn load(boots: &[(Seat, u64)]) -> Self {
+    pub(super) fn load(boots: &[(ReplicaId, u64)]) -> Self {
         Self { stored: WriteHistory::stored_time(boots), ..Self::default() }
     }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Digest,
     core::Outbox,
-    groups::{FrozenHead, GroupConfig, Output, bonds::frames::Manifest},
+    groups::{GroupConfig, Output, SnapshotHead, bonds::frames::Manifest},
     ids::PeerId,
     limits,
     raft::{Log, LogIndex, Snapshot, Term},
@@ -63,9 +63,9 @@ impl LocalSnapshots {
     }
 
     /// Adopts the snapshot that the stored log starts from.
-    pub(super) fn loaded(&mut self, snapshot: Snapshot, frozen: &FrozenHead) {
-        let head = frozen.head.len() as u32;
-        let FrozenHead { bytes, digest, .. } = *frozen;
+    pub(super) fn loaded(&mut self, snapshot: Snapshot, stored: &SnapshotHead) {
+        let head = stored.head.len() as u32;
+        let SnapshotHead { bytes, digest, .. } = *stored;
         self.held = Some(Manifest { term: Term(0), snapshot, head, bytes, digest });
     }
 
@@ -175,7 +175,7 @@ impl LocalSnapshots {
 
     /// GRP-41: asks the host to take a snapshot at the marker that is applied next. `idle` is false
     /// while a snapshot is being fetched.
-    pub(super) fn freeze(
+    pub(super) fn take_snapshot(
         &mut self,
         snapshot: Snapshot,
         sessions: &[u8],
@@ -197,7 +197,7 @@ impl LocalSnapshots {
         };
         let snapshot = Box::new(snapshot);
         self.in_progress = Some((snapshot.clone(), head.len() as u32));
-        out.push(Effect::Output(Output::Freeze { snapshot, head }));
+        out.push(Effect::Output(Output::TakeSnapshot { snapshot, head }));
     }
 
     /// Counts a marker as a failed snapshot, so that a leader does not append the next one at once.
@@ -212,24 +212,24 @@ impl LocalSnapshots {
     }
 
     /// Handles a completed snapshot, and returns the index up to which Raft may compact the log.
-    pub(super) fn on_frozen(
+    pub(super) fn on_snapshot_taken(
         &mut self,
         snapshot: &Snapshot,
         bytes: u64,
         digest: Digest,
         log: &Log,
     ) -> Option<LogIndex> {
-        let (frozen, head) = self.in_progress.take_if(|(frozen, _)| **frozen == *snapshot)?;
+        let (requested, head) = self.in_progress.take_if(|(it, _)| **it == *snapshot)?;
         self.failures = 0;
-        let last = frozen.last;
-        self.held = Some(Manifest { term: Term(0), snapshot: *frozen, head, bytes, digest });
+        let last = requested.last;
+        self.held = Some(Manifest { term: Term(0), snapshot: *requested, head, bytes, digest });
         self.floor = last.index.min(log.before_tail(self.tail));
         Some(self.floor)
     }
 
     /// Records that taking a snapshot failed. The log is not compacted.
-    pub(super) fn on_freeze_failed(&mut self, at: LogIndex) {
-        if self.in_progress.take_if(|(frozen, _)| frozen.last.index == at).is_some() {
+    pub(super) fn on_snapshot_failed(&mut self, at: LogIndex) {
+        if self.in_progress.take_if(|(requested, _)| requested.last.index == at).is_some() {
             self.failures += 1;
         }
     }
@@ -275,7 +275,7 @@ impl LocalSnapshots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{Kind, Lineage, Position, Run, Seat, SeatId, sole};
+    use crate::raft::{Kind, Lineage, Position, ReplicaId, Run, StorageId, sole};
 
     /// A log with so many bytes of entries, 64 KiB each.
     fn log(bytes: u64) -> Log {
@@ -294,19 +294,21 @@ mod tests {
     }
 
     fn snapshot(last: u64) -> Snapshot {
-        let seat = Seat { peer: PeerId::from_bytes([1; 32]), id: SeatId([1; 16]) };
+        let replica = ReplicaId { peer: PeerId::from_bytes([1; 32]), id: StorageId([1; 16]) };
         let last = Position { term: Term(1), index: LogIndex(last) };
-        Snapshot { lineage: Lineage([1; 16]), last, membership: sole(seat), commands: 1 }
+        Snapshot { lineage: Lineage([1; 16]), last, membership: sole(replica), commands: 1 }
     }
 
-    fn freeze(snapshots: &mut LocalSnapshots, last: u64) -> bool {
+    fn take_snapshot(snapshots: &mut LocalSnapshots, last: u64) -> bool {
         let mut out = Outbox::new();
-        snapshots.freeze(snapshot(last), b"sessions", true, &mut out);
+        snapshots.take_snapshot(snapshot(last), b"sessions", true, &mut out);
         out.len() == 1
     }
 
-    fn frozen(snapshots: &mut LocalSnapshots, last: u64, log: &Log) -> Option<u64> {
-        snapshots.on_frozen(&snapshot(last), 10_000, Digest::from("it"), log).map(|index| index.0)
+    fn taken(snapshots: &mut LocalSnapshots, last: u64, log: &Log) -> Option<u64> {
+        snapshots
+            .on_snapshot_taken(&snapshot(last), 10_000, Digest::from("it"), log)
+            .map(|index| index.0)
     }
 
     const ENOUGH: u64 = limits::SNAPSHOT_AFTER_LEAST_BYTES + limits::LOG_TAIL_BYTES;
@@ -323,7 +325,7 @@ mod tests {
             );
             snapshots.loaded(
                 snapshot(1),
-                &FrozenHead { head: Bytes::new(), bytes, digest: "it".into() },
+                &SnapshotHead { head: Bytes::new(), bytes, digest: "it".into() },
             );
         }
     }
@@ -351,7 +353,7 @@ mod tests {
         snapshots.truncated(LogIndex(700));
         assert!(snapshots.wants_marker(&long, || false), "the marker was truncated");
         snapshots.marked(LogIndex(700));
-        assert!(freeze(&mut snapshots, 700));
+        assert!(take_snapshot(&mut snapshots, 700));
         assert!(!snapshots.wants_marker(&long, || false), "a snapshot is being taken");
     }
 
@@ -361,7 +363,7 @@ mod tests {
         let mut snapshots = with(true);
         let bytes = 4 * limits::SNAPSHOT_AFTER_LEAST_BYTES;
         let digest = Digest::from("it");
-        snapshots.loaded(snapshot(10), &FrozenHead { head: Bytes::new(), bytes, digest });
+        snapshots.loaded(snapshot(10), &SnapshotHead { head: Bytes::new(), bytes, digest });
         assert!(!snapshots.wants_marker(&log(ENOUGH), || false));
         assert!(snapshots.wants_marker(&log(ENOUGH + bytes / 2), || false));
     }
@@ -373,7 +375,7 @@ mod tests {
         let longest =
             log(limits::SNAPSHOT_AFTER_BYTES * limits::SNAPSHOT_PATIENCE + limits::LOG_TAIL_BYTES);
         assert!(!snapshots.wants_marker(&longest, || false));
-        assert!(!freeze(&mut snapshots, 500));
+        assert!(!take_snapshot(&mut snapshots, 500));
     }
 
     /// GRP-40: a leader that has no snapshot for entries that its log lacks makes a new one.
@@ -385,7 +387,7 @@ mod tests {
         assert!(snapshots.wants_marker(&compacted, || false));
         snapshots.loaded(
             snapshot(10),
-            &FrozenHead { head: Bytes::new(), bytes: 9, digest: Digest::from("it") },
+            &SnapshotHead { head: Bytes::new(), bytes: 9, digest: Digest::from("it") },
         );
         assert!(!snapshots.wants_marker(&compacted, || false));
     }
@@ -396,18 +398,18 @@ mod tests {
         let long = log(ENOUGH);
         let last = long.last().index.0;
         let mut snapshots = with(true);
-        assert_eq!(frozen(&mut snapshots, last, &long), None, "no snapshot was requested");
-        assert!(freeze(&mut snapshots, last));
-        assert!(!freeze(&mut snapshots, last), "one at a time");
-        let kept = frozen(&mut snapshots, last, &long);
+        assert_eq!(taken(&mut snapshots, last, &long), None, "no snapshot was requested");
+        assert!(take_snapshot(&mut snapshots, last));
+        assert!(!take_snapshot(&mut snapshots, last), "one at a time");
+        let kept = taken(&mut snapshots, last, &long);
         let mut shorter = long.clone();
         shorter.compact(LogIndex(kept.unwrap()));
         let tail = limits::LOG_TAIL_BYTES..limits::LOG_TAIL_BYTES + 128 * 1024;
         assert!(tail.contains(&shorter.weight()));
         assert_eq!(snapshots.held().unwrap().snapshot, snapshot(last));
         // The snapshot marker is older than the retained tail of the log.
-        assert!(freeze(&mut snapshots, 20));
-        assert_eq!(frozen(&mut snapshots, 20, &long), Some(20));
+        assert!(take_snapshot(&mut snapshots, 20));
+        assert_eq!(taken(&mut snapshots, 20, &long), Some(20));
     }
 
     /// GRP-41: a failed snapshot changes nothing, and is retried when the log has grown.
@@ -415,14 +417,14 @@ mod tests {
     fn grp_41_a_failed_snapshot_changes_nothing() {
         let long = log(ENOUGH);
         let mut snapshots = with(true);
-        assert!(freeze(&mut snapshots, 500));
-        snapshots.on_freeze_failed(LogIndex(499));
+        assert!(take_snapshot(&mut snapshots, 500));
+        snapshots.on_snapshot_failed(LogIndex(499));
         assert!(snapshots.is_taking(), "the failure was of a different snapshot");
-        snapshots.on_freeze_failed(LogIndex(500));
+        snapshots.on_snapshot_failed(LogIndex(500));
         assert!(!snapshots.is_taking() && snapshots.held().is_none());
         assert!(!snapshots.wants_marker(&long, || false));
         assert!(snapshots.wants_marker(&log(ENOUGH + limits::LOG_TAIL_BYTES), || false));
-        assert_eq!(frozen(&mut snapshots, 500, &long), None, "a late report");
+        assert_eq!(taken(&mut snapshots, 500, &long), None, "a late report");
     }
 
     /// No snapshot is taken while another is being fetched.
@@ -431,7 +433,7 @@ mod tests {
         let mut snapshots = with(true);
         snapshots.marked(LogIndex(500));
         let mut out = Outbox::new();
-        snapshots.freeze(snapshot(500), b"", false, &mut out);
+        snapshots.take_snapshot(snapshot(500), b"", false, &mut out);
         assert!(out.is_empty() && !snapshots.is_taking());
         assert!(snapshots.wants_marker(&log(ENOUGH), || false), "another marker is due");
     }
@@ -441,9 +443,9 @@ mod tests {
     fn a_new_lineage_starts_without_snapshots() {
         let long = log(ENOUGH);
         let mut snapshots = with(true);
-        assert!(freeze(&mut snapshots, 20));
+        assert!(take_snapshot(&mut snapshots, 20));
         snapshots.reset();
-        assert_eq!(frozen(&mut snapshots, 20, &long), None);
+        assert_eq!(taken(&mut snapshots, 20, &long), None);
         assert!(snapshots.held().is_none());
     }
 }

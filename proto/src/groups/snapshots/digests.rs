@@ -82,16 +82,15 @@ impl Digests {
             let of = |peer: &PeerId| {
                 if *peer == me { Some(mine) } else { self.theirs.get(peer)?.get(at) }
             };
-            let agree = |digest: &Digest| {
-                voters.has_majority(|seat| of(&seat.peer) == Some(digest), |_| false)
-            };
+            let agree =
+                |digest: &Digest| voters.has_majority(|id| of(&id.peer) == Some(digest), |_| false);
             let right = self.theirs.values().filter_map(|all| all.get(at)).chain([mine]);
             let right = right.copied().find(agree);
-            let reported = |seat: &crate::raft::Seat| of(&seat.peer).is_some();
-            let waits = |seat: &crate::raft::Seat| linked(&seat.peer) && !reported(seat);
+            let reported = |id: &crate::raft::ReplicaId| of(&id.peer).is_some();
+            let waits = |id: &crate::raft::ReplicaId| linked(&id.peer) && !reported(id);
             let right = match right {
                 Some(right) => right,
-                None if voters.seats().iter().any(waits) => continue,
+                None if voters.replicas().iter().any(waits) => continue,
                 None => *mine,
             };
             if right != *mine {
@@ -120,13 +119,13 @@ fn keep(all: &mut SortedMap<LogIndex, Digest>, at: LogIndex, digest: Digest) {
 mod tests {
     use super::*;
     use crate::{
-        raft::{Seat, SeatId, Voters},
+        raft::{ReplicaId, StorageId, Voters},
         support::fixtures::peer,
     };
 
     fn voters(names: &[u8]) -> Membership {
-        let seat = |name: &u8| Seat { peer: peer(*name), id: SeatId([0; 16]) };
-        Membership::single(Voters::new(names.iter().map(seat)))
+        let replica = |name: &u8| ReplicaId { peer: peer(*name), id: StorageId([0; 16]) };
+        Membership::single(Voters::new(names.iter().map(replica_id)))
     }
 
     /// Returns the members that the leader, member 1, finds to have diverged at entry 9.

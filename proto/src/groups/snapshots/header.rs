@@ -53,15 +53,15 @@ mod tests {
     use super::*;
     use crate::{
         ids::PeerId,
-        raft::{Lineage, LogIndex, Position, Seat, SeatId, Term, sole},
+        raft::{Lineage, LogIndex, Position, ReplicaId, StorageId, Term, sole},
     };
 
     fn snapshot() -> Snapshot {
-        let seat = Seat { peer: PeerId::from_bytes([1; 32]), id: SeatId([2; 16]) };
+        let replica = ReplicaId { peer: PeerId::from_bytes([1; 32]), id: StorageId([2; 16]) };
         Snapshot {
             lineage: Lineage([3; 16]),
             last: Position { term: Term(4), index: LogIndex(500) },
-            membership: sole(seat),
+            membership: sole(replica),
             commands: 490,
         }
     }

@@ -137,7 +137,11 @@ impl Retention {
         let (stage, until) = (Stage::Replaying { backlog: 0 }, now + limits::FETCH_SILENCE);
         for lag in lags.filter(|lag| lag.linked && (log.base().index..floor).contains(&lag.durable))
         {
-            self.members.entry(lag.seat.peer).or_insert(Hold { after: lag.durable, stage, until });
+            self.members.entry(lag.replica.peer).or_insert(Hold {
+                after: lag.durable,
+                stage,
+                until,
+            });
         }
     }
 
@@ -152,7 +156,7 @@ impl Retention {
         now: Instant,
     ) -> LogIndex {
         for lag in lags.filter(|lag| lag.linked) {
-            if let Some(hold) = self.members.get_mut(&lag.seat.peer) {
+            if let Some(hold) = self.members.get_mut(&lag.replica.peer) {
                 hold.advance(lag.durable, log, now);
             }
         }
@@ -208,7 +212,7 @@ mod tests {
     use super::*;
     use crate::{
         raft::{Kind, Run, Term},
-        support::fixtures::seat,
+        support::fixtures::replica_id,
     };
 
     const ENTRY: u64 = 1_000;
@@ -224,8 +228,13 @@ mod tests {
     }
 
     fn lag(durable: Option<u64>) -> impl Iterator<Item = Lag> {
-        let lag =
-            |durable| Lag { seat: seat(1), voter: false, linked: true, received: durable, durable };
+        let lag = |durable| Lag {
+            replica: replica_id(1),
+            voter: false,
+            linked: true,
+            received: durable,
+            durable,
+        };
         durable.map(LogIndex).map(lag).into_iter()
     }
 
@@ -233,7 +242,7 @@ mod tests {
         /// The member has installed the snapshot at entry 10 when the log ends at entry 50.
         fn replaying() -> Self {
             let mut leader = Self::default();
-            leader.retention.on_fetch(seat(1).peer, BOUNDS, &leader.log, leader.now);
+            leader.retention.on_fetch(replica_id(1).peer, BOUNDS, &leader.log, leader.now);
             assert_eq!(leader.kept(50, 10, Some(0)), 10);
             assert!(leader.retention.is_fetched());
             assert_eq!(leader.kept(50, 10, Some(10)), 10);
@@ -258,11 +267,11 @@ mod tests {
         leader.kept(limits::SNAPSHOT_AFTER_LEAST_BYTES / ENTRY + 20, 10, None);
         let Leader { retention, log, now } = &mut leader;
         assert!(!retention.wants_refresh());
-        retention.on_fetch(seat(2).peer, BOUNDS, log, *now);
+        retention.on_fetch(replica_id(2).peer, BOUNDS, log, *now);
         assert!(retention.wants_refresh());
         retention.on_marker();
         retention.on_snapshot(LogIndex(10), BOUNDS, log, lag(None), *now);
-        retention.on_fetch(seat(3).peer, BOUNDS, log, *now);
+        retention.on_fetch(replica_id(3).peer, BOUNDS, log, *now);
         assert!(!retention.wants_refresh(), "further members do not restart the fetch");
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     Digest, PeerId,
-    raft::{Kind, Membership, Seat, SeatId, Stored},
+    raft::{Kind, Membership, ReplicaId, StorageId, Stored},
 };
 
 /// The content of a store when it was opened.
@@ -14,21 +14,21 @@ use crate::{
 pub struct Loaded {
     /// The id of the store: random, and chosen again whenever storage is created or wiped. Members
     /// that share one take their storage for [foreign](StoreFault::Foreign).
-    pub seat: SeatId,
+    pub storage_id: StorageId,
     /// How many times the storage has been opened, including this time.
     pub boot: u64,
     /// The highest boot number seen for each other replica.
-    pub boots: Vec<(Seat, u64)>,
+    pub boots: Vec<(ReplicaId, u64)>,
     /// The state that Raft starts from. Its base snapshot contains the cluster id.
     pub stored: Stored,
     /// The header, size and digest of the snapshot that precedes the log
-    /// ([`Output::Freeze`](crate::groups::Output::Freeze)).
-    pub snapshot: Option<FrozenHead>,
+    /// ([`Output::TakeSnapshot`](crate::groups::Output::TakeSnapshot)).
+    pub snapshot: Option<SnapshotHead>,
 }
 
 /// The header, size and digest of a stored snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FrozenHead {
+pub struct SnapshotHead {
     /// The header that precedes the state machine's bytes.
     pub head: Bytes,
     /// The size of the whole snapshot.
@@ -63,9 +63,9 @@ impl Loaded {
         let memberships = self.stored.runs.iter().filter(|run| run.kind == Kind::Membership);
         let logged =
             memberships.filter_map(|run| crate::wire::decode::<Membership>(&run.data).ok());
-        let mut seats = self.stored.base.membership.seats();
-        seats.extend(logged.flat_map(|membership| membership.seats()));
-        seats.extend(self.stored.hard.vote);
-        seats.into_iter().find(|seat| seat.id == self.seat).map(|seat| seat.peer)
+        let mut replicas = self.stored.base.membership.replicas();
+        replicas.extend(logged.flat_map(|membership| membership.replicas()));
+        replicas.extend(self.stored.hard.vote);
+        replicas.into_iter().find(|it| it.id == self.storage_id).map(|it| it.peer)
     }
 }

@@ -1,7 +1,7 @@
 use alloc::{string::String, vec::Vec};
 
 use super::*;
-use crate::{rng::Rng, support::fixtures::seat};
+use crate::{rng::Rng, support::fixtures::replica_id};
 
 const MANUAL: VoterPolicy =
     VoterPolicy { max_voters: 5, founders: 1, autopilot: false, occasion: Occasion::Later };
@@ -12,7 +12,7 @@ const AUTOPILOT: VoterPolicy = VoterPolicy { autopilot: true, ..MANUAL };
 fn candidate(at: usize, text: &str) -> Candidate {
     let has = |flags: &str| text.chars().any(|it| flags.contains(it));
     Candidate {
-        seat: seat(at as u8 + 1),
+        replica: replica_id(at as u8 + 1),
         standing: match &text[..1] {
             "V" => Standing::Voter,
             "S" => Standing::Stable,
@@ -48,7 +48,7 @@ fn check(policy: &VoterPolicy, rows: &[(&str, &str)]) {
             for member in &mut all {
                 let without_vote = member.standing.max(Standing::Stable);
                 member.standing =
-                    if voters.contains(&member.seat) { Standing::Voter } else { without_vote };
+                    if voters.contains(&member.replica) { Standing::Voter } else { without_vote };
             }
         }
         let votes: String = all.iter().map(|it| if it.is_voter() { 'x' } else { '.' }).collect();
@@ -120,9 +120,9 @@ fn raft_41_only_the_second_writer_of_a_host_votes_at_once() {
         let all = Vec::from_iter(members.split(' ').enumerate().map(|(at, it)| candidate(at, it)));
         select_voters(&all, &AUTOPILOT)
     };
-    assert_eq!(pair("Vmh Nm Nmh Nmh"), Some(Voters::new([1, 3].map(seat))));
-    assert_eq!(pair("Vmhr Vmh Nmh"), Some(Voters::new([2, 3].map(seat))));
-    assert_eq!(pair("Vmh Nmh N"), Some(Voters::new([seat(3)])));
+    assert_eq!(pair("Vmh Nm Nmh Nmh"), Some(Voters::new([1, 3].map(replica_id))));
+    assert_eq!(pair("Vmhr Vmh Nmh"), Some(Voters::new([2, 3].map(replica_id))));
+    assert_eq!(pair("Vmh Nmh N"), Some(Voters::new([replica_id(3)])));
     for members in ["Vmh Nm", "Vmh Vmh Nmh", "Vmh Nmhl"] {
         assert_eq!(pair(members), None, "{members}");
     }
@@ -154,7 +154,7 @@ fn raft_19_the_choice_comes_to_rest() {
             for member in &mut all {
                 let without_vote = member.standing.max(Standing::Stable);
                 member.standing =
-                    if voters.contains(&member.seat) { Standing::Voter } else { without_vote };
+                    if voters.contains(&member.replica) { Standing::Voter } else { without_vote };
             }
             all.retain(|it| it.is_voter() || it.responds());
         }
@@ -164,7 +164,7 @@ fn raft_19_the_choice_comes_to_rest() {
 fn elect(all: &mut [Candidate], voters: &Voters) {
     for member in all {
         member.standing =
-            if voters.contains(&member.seat) { Standing::Voter } else { Standing::Stable };
+            if voters.contains(&member.replica) { Standing::Voter } else { Standing::Stable };
     }
 }
 
@@ -188,7 +188,7 @@ fn raft_43_only_an_equal_learner_takes_a_vote_of_a_sound_set() {
     }
     let mut all = parse("S V V V");
     all[3].standing = Standing::Leader;
-    assert_eq!(spread_votes(&all, &|_| true), Some(Voters::new([1, 2, 4].map(seat))));
+    assert_eq!(spread_votes(&all, &|_| true), Some(Voters::new([1, 2, 4].map(replica_id))));
     all[0].profile.is_weaker = true;
     assert_eq!(spread_votes(&all, &|_| true), None);
 }

@@ -42,7 +42,7 @@ impl Consumer {
         let wait = self.wait(peer, cx);
         let incoming = self.producers.get_mut(peer)?;
         let mut subscribe = incoming.subscribe(&self.config);
-        let Some(crew) = self.group.clone() else {
+        let Some(group) = self.group.clone() else {
             subscribe.wait = wait;
             if self.excluded.contains_key(peer) {
                 subscribe.replay = 0;
@@ -59,7 +59,7 @@ impl Consumer {
             stream: subscribe.stream,
             window: subscribe.window,
             known: subscribe.resume.map(|at| at.incarnation),
-            crew,
+            group,
             tracked,
             wait,
         }))

@@ -90,7 +90,7 @@ impl ConsumerGroups {
 
     /// Returns `true` if a worker of this group may still subscribe to a closing producer.
     pub(super) fn accepts_late(&self, name: &str) -> bool {
-        self.ended.len() < limits::CREWS && self.ended.iter().all(|it| **it != *name)
+        self.ended.len() < limits::CONSUMER_GROUPS && self.ended.iter().all(|it| **it != *name)
     }
 
     /// Returns `true` if a flush of the items before `upto` need not wait for any group.
@@ -120,7 +120,7 @@ impl ConsumerGroups {
         }
         // Making room may forget the oldest evicted group, which may be this one.
         let lost_from = self.evicted.lost_from(name);
-        if self.groups.len() >= limits::CREWS && !self.evict_one(log, cx) {
+        if self.groups.len() >= limits::CONSUMER_GROUPS && !self.evict_one(log, cx) {
             return None;
         }
         self.evicted.remove(name);
@@ -144,7 +144,8 @@ impl ConsumerGroups {
     /// waited for.
     fn evict_one(&mut self, log: &Log, cx: &mut Cx<'_>) -> bool {
         let end = log.next();
-        let is_overdue = |since| self.disconnects_lagging && since + limits::CREW_AWAY <= cx.now();
+        let is_overdue =
+            |since| self.disconnects_lagging && since + limits::CONSUMER_GROUP_IDLE <= cx.now();
         let candidates = self.groups.iter().filter(|(_, group)| {
             group.is_empty() && (group.has_done(end) || group.empty_since.is_some_and(is_overdue))
         });
@@ -360,13 +361,14 @@ impl ConsumerGroups {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Patience {
     Unlimited,
-    /// Other consumers wait. A group is evicted after [`limits::CREW_AWAY`] if it is at the position
-    /// that keeps the window shut, or holds up the flush of the items before `flushed`.
+    /// Other consumers wait. A group is evicted after [`limits::CONSUMER_GROUP_IDLE`] if it is
+    /// at the position that keeps the window shut, or holds up the flush of the items before
+    /// `flushed`.
     Blocking {
         slowest: Option<u64>,
         flushed: Option<u64>,
     },
-    /// The host has accepted its last item. The group ends after [`limits::CREW_AWAY`].
+    /// The host has accepted its last item. The group ends after [`limits::CONSUMER_GROUP_IDLE`].
     Sealed {
         total: u64,
     },
@@ -382,9 +384,9 @@ impl Patience {
             Self::Blocking { slowest, flushed } => {
                 let blocks = slowest == Some(group.cursor.seq)
                     || flushed.is_some_and(|upto| !group.has_done(upto));
-                blocks.then(|| since + limits::CREW_AWAY)
+                blocks.then(|| since + limits::CONSUMER_GROUP_IDLE)
             }
-            Self::Sealed { .. } => Some(since + limits::CREW_AWAY),
+            Self::Sealed { .. } => Some(since + limits::CONSUMER_GROUP_IDLE),
             Self::Closing => Some(since + limits::RETURN),
         }
     }

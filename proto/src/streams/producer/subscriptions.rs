@@ -68,9 +68,9 @@ impl Producer {
                     && self.disconnected.includes(peer)
             }
             // STR-33: a worker may return while its group has not finished.
-            SubscribeRequest::Worker(Share { known, crew, .. }) => {
+            SubscribeRequest::Worker(Share { known, group, .. }) => {
                 *known == Some(self.incarnation)
-                    && self.groups.by_name().contains_key(crew.as_str())
+                    && self.groups.by_name().contains_key(group.as_str())
             }
         }
     }
@@ -91,7 +91,7 @@ impl Producer {
                 all.wait.filter(|wait| is_new(wait) || rejoins)
             }
             SubscribeRequest::Worker(share) => {
-                share.wait.filter(|wait| is_new(wait) && self.groups.accepts_late(&share.crew))
+                share.wait.filter(|wait| is_new(wait) && self.groups.accepts_late(&share.group))
             }
         };
         !self.ending

@@ -28,7 +28,7 @@ impl Producer {
         let (stream, now) = (self.config.stream, cx.now());
         let (wait, group) = match request {
             SubscribeRequest::All(all) => (all.wait, None),
-            SubscribeRequest::Worker(share) => (share.wait, Some(Arc::from(share.crew.as_str()))),
+            SubscribeRequest::Worker(share) => (share.wait, Some(Arc::from(share.group.as_str()))),
         };
         let succession = &mut cx.shared.succession;
         // The consumer names an earlier producer than its record if `ACCEPT` was lost.

@@ -32,8 +32,8 @@ impl Producer {
         share: &Share,
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
-        let Share { stream, window, crew: ref group, tracked, .. } = *share;
-        if !is_worker_window(window) || group.len() > limits::CREW_NAME {
+        let Share { stream, window, ref group, tracked, .. } = *share;
+        if !is_worker_window(window) || group.len() > limits::CONSUMER_GROUP_NAME {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
         let start = self.start_for(&entry.id(), share.wait, cx);

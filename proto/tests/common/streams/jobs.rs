@@ -14,7 +14,7 @@ pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
 const SHARE_TRACKED: u8 = 12;
 
-/// Encodes a `SHARE` payload from `share CHANNEL STREAM CREW [window=I/B] [known=INCARNATION]`.
+/// Encodes a `SHARE` payload from `share CHANNEL STREAM GROUP [window=I/B] [known=INCARNATION]`.
 pub(super) fn share(args: &Args<'_>) -> Bytes {
     let window = args.key("window").map_or((2, 1_000), pair);
     let known = args.read_key::<u64>("known");
@@ -35,7 +35,7 @@ pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     [&head.concat()[..], &batch(count, args.read(3))].concat()
 }
 
-/// Parses a work queue request: `crew CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`
+/// Parses a work queue request: `group CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`
 /// or `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`.
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     let consumer = ConsumerId(args.read(0));
@@ -46,8 +46,8 @@ pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
         let producer = ProducerId(args.read(0));
         return Request::LimitDeliveries { producer, deliveries: args.read(1) };
     }
-    if verb == "crew" {
-        return Request::Share { consumer, crew: args.word(1).to_owned() };
+    if verb == "group" {
+        return Request::Share { consumer, group: args.word(1).to_owned() };
     }
     let (subscription, incarnation) = (SubscriptionId(args.read(1)), args.read(2));
     let (deliveries, (first, last)) = (args.read(3), args.pair(4));
@@ -69,10 +69,10 @@ pub(super) fn show_jobs(jobs: &Jobs) -> String {
 pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> String) -> String {
     match kind {
         SHARE => {
-            let (stream, window, known, crew): (StreamId, Pair, Option<u64>, String) =
+            let (stream, window, known, group): (StreamId, Pair, Option<u64>, String) =
                 wire::decode(payload).unwrap();
             let known = known.map(|known| format!(" known {known}")).unwrap_or_default();
-            format!("SHARE {} as {crew} window {}{known}", name(&stream), show_pair(window))
+            format!("SHARE {} as {group} window {}{known}", name(&stream), show_pair(window))
         }
         SHARE_TRACKED => format!("{}, tracked", show_frame(SHARE, payload, name)),
         JOBS => {

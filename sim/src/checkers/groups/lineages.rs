@@ -6,7 +6,7 @@ use mosaik_proto::{
     Digest,
     groups::{Applying, Index, Rejection, Status},
     internal::sorted::SortedMap,
-    raft::{Lineage, LogIndex, Role, Seat, Term},
+    raft::{Lineage, LogIndex, ReplicaId, Role, Term},
 };
 
 use super::commands;
@@ -23,7 +23,7 @@ struct Place {
 
 #[derive(Debug, Default)]
 struct History {
-    leaders: SortedMap<Term, Seat>,
+    leaders: SortedMap<Term, ReplicaId>,
     places: SortedMap<Index, Place>,
     /// Committed entries that hold commands, and their terms.
     entries: SortedMap<LogIndex, Term>,
@@ -32,10 +32,10 @@ struct History {
     machines: SortedMap<Index, Digest>,
     acknowledged: SortedMap<u64, Index>,
     /// Every replica that was ever listed as a voter.
-    voters: BTreeSet<Seat>,
+    voters: BTreeSet<ReplicaId>,
     /// The voters according to the most up-to-date status. [`Self::known`] ranks statuses by commit
     /// index, then term, then leadership.
-    present: Vec<Seat>,
+    present: Vec<ReplicaId>,
     known: (Index, Term, bool),
     /// True once a member with a store led.
     durable: bool,
@@ -54,14 +54,14 @@ impl Lineages {
         &mut self,
         of: Lineage,
         term: Term,
-        seat: Seat,
+        replica: ReplicaId,
         durable: bool,
     ) -> Result<bool, String> {
         let history = self.all.entry(of).or_default();
         history.durable |= durable;
-        match history.leaders.insert(term, seat) {
-            Some(other) if other != seat => {
-                Err(format!("{other:?} and {seat:?} both lead {of:?} in {term:?}"))
+        match history.leaders.insert(term, replica) {
+            Some(other) if other != replica => {
+                Err(format!("{other:?} and {replica:?} both lead {of:?} in {term:?}"))
             }
             before => Ok(before.is_none()),
         }
@@ -180,15 +180,15 @@ impl Lineages {
     /// Notes the voters that a member lists. A member without a log lists none.
     pub(super) fn voters(&mut self, of: Lineage, status: &Status) {
         let history = self.all.entry(of).or_default();
-        let seats: Vec<Seat> = status.voters.iter().map(|voter| voter.seat).collect();
-        history.voters.extend(&seats);
+        let replicas: Vec<ReplicaId> = status.voters.iter().map(|voter| voter.replica).collect();
+        history.voters.extend(&replicas);
         let known = (status.committed, status.term, status.role == Role::Leader);
-        if !seats.is_empty() && known >= history.known {
-            (history.known, history.present) = (known, seats);
+        if !replicas.is_empty() && known >= history.known {
+            (history.known, history.present) = (known, replicas);
         }
     }
 
-    pub(super) fn histories(&self) -> impl Iterator<Item = (Lineage, &[Seat])> {
+    pub(super) fn histories(&self) -> impl Iterator<Item = (Lineage, &[ReplicaId])> {
         self.all.iter().map(|(of, history)| (*of, history.present.as_slice()))
     }
 

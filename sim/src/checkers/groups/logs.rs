@@ -6,7 +6,10 @@ use mosaik_proto::{
     Digest,
     groups::Loaded,
     internal::sorted::{SortedMap, SortedSet},
-    raft::{Kind, Lineage, LogIndex, Membership, Run, Seat, SeatId, Snapshot, Term, Ticket, Write},
+    raft::{
+        Kind, Lineage, LogIndex, Membership, ReplicaId, Run, Snapshot, StorageId, Term, Ticket,
+        Write,
+    },
     streams::item::Items,
     wire,
 };
@@ -30,7 +33,7 @@ struct Writing {
 #[derive(Debug, Default)]
 struct Log {
     /// The id of the replica that owns the store.
-    seat: Option<SeatId>,
+    storage_id: Option<StorageId>,
     writing: VecDeque<Writing>,
     lineage: Lineage,
     /// The last entry that is only in a snapshot.
@@ -46,23 +49,23 @@ pub(super) struct Logs {
     logs: SortedMap<Part, Log>,
     entries: BTreeMap<Entry, Digest>,
     /// The ids of all durable replicas. Any other replica is in memory.
-    stores: SortedSet<SeatId>,
+    stores: SortedSet<StorageId>,
     /// Membership changes away from a sole voter that this voter has made durable.
-    left: SortedMap<Entry, SeatId>,
+    left: SortedMap<Entry, StorageId>,
 }
 
 impl Logs {
     pub(super) fn loaded(&mut self, part: Part, loaded: &Loaded) {
         let log = self.logs.entry(part).or_default();
-        *log = Log { seat: Some(loaded.seat), ..Log::default() };
-        self.stores.insert(loaded.seat);
+        *log = Log { storage_id: Some(loaded.storage_id), ..Log::default() };
+        self.stores.insert(loaded.storage_id);
         log.begin(&loaded.stored.base);
         for run in &loaded.stored.runs {
             // A write may have reached the disk although the host never heard so.
             if let Ok(Some(one)) = log.follows(run)
-                && one.id == loaded.seat
+                && one.id == loaded.storage_id
             {
-                self.left.insert((log.lineage, run.first, run.term), loaded.seat);
+                self.left.insert((log.lineage, run.first, run.term), loaded.storage_id);
             }
             log.append(run);
         }
@@ -81,16 +84,16 @@ impl Logs {
         }
         if let Some(from) = write.truncate {
             log.cut(from, lineages)?;
-            let (lineage, seat) = (log.lineage, log.seat);
+            let (lineage, storage_id) = (log.lineage, log.storage_id);
             let gone = |(of, at, _): &Entry| *of == lineage && *at >= from;
-            self.left.retain(|entry, one| Some(*one) != seat || !gone(entry));
+            self.left.retain(|entry, one| Some(*one) != storage_id || !gone(entry));
             log.writing.iter_mut().for_each(|writing| writing.leaves.retain(|one| !gone(one)));
         }
         let mut leaves = Vec::new();
         for run in &write.runs {
             let of = (log.lineage, run.first, run.term);
             match log.follows(run)? {
-                Some(one) if Some(one.id) == log.seat => leaves.push(of),
+                Some(one) if Some(one.id) == log.storage_id => leaves.push(of),
                 // RAFT-11: the sole voter could vote alone again, and lead without this entry.
                 Some(one) if self.stores.contains(&one.id) && !self.left.contains_key(&of) => {
                     return Err(format!(
@@ -120,9 +123,9 @@ impl Logs {
         if let Some(writing) = log.writing.iter_mut().find(|writing| writing.ticket == ticket) {
             writing.done = true;
         }
-        let Some(seat) = log.seat else { return };
+        let Some(storage_id) = log.storage_id else { return };
         while let Some(writing) = log.writing.pop_front_if(|writing| writing.done) {
-            self.left.extend(writing.leaves.into_iter().map(|entry| (entry, seat)));
+            self.left.extend(writing.leaves.into_iter().map(|entry| (entry, storage_id)));
         }
     }
 
@@ -190,7 +193,7 @@ impl Log {
 
     /// Checks that a membership change is safe: the old and new majorities overlap, or the old set
     /// has a single voter. Returns that voter in the latter case.
-    fn follows(&self, run: &Run) -> Result<Option<Seat>, String> {
+    fn follows(&self, run: &Run) -> Result<Option<ReplicaId>, String> {
         let last = self.entries.last_key_value().map_or(self.base, |(at, _)| *at);
         if run.first != last.next() {
             return Err(format!("non-contiguous log: {:?} was appended after {last:?}", run.first));

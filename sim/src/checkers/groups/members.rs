@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use mosaik_proto::{
     groups::{Applying, Index, Status},
     limits,
-    raft::{Lineage, LogIndex, Seat, Snapshot, Stored, Term},
+    raft::{Lineage, LogIndex, ReplicaId, Snapshot, Stored, Term},
 };
 
 /// Changes of the lineage that a step will bring, in their order.
@@ -30,7 +30,7 @@ pub(super) struct Member {
     before: Option<(Index, LogIndex)>,
     /// The replica that `term` and `committed` refer to. A new replica may replay the same lineage
     /// from the start.
-    seat: Option<Seat>,
+    replica: Option<ReplicaId>,
     committed: Index,
     term: Term,
 }
@@ -43,7 +43,7 @@ impl Member {
             ahead: VecDeque::new(),
             handed: (Index::ZERO, LogIndex(0)),
             before: None,
-            seat: None,
+            replica: None,
             committed: Index::ZERO,
             term: Term(0),
         }
@@ -116,8 +116,8 @@ impl Member {
     pub(super) fn status(&mut self, status: &Status) -> Result<(), String> {
         self.ahead.pop_front_if(|ahead| *ahead == Ahead::Lineage(status.lineage));
         self.turn(status.lineage);
-        if status.seat.is_some() && self.seat != status.seat {
-            self.seat = status.seat;
+        if status.replica.is_some() && self.replica != status.replica {
+            self.replica = status.replica;
             (self.committed, self.term) = (Index::ZERO, Term(0));
         }
         if status.term < self.term {

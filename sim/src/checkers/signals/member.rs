@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use mosaik_proto::{
     groups::{ConsensusConfig, GroupConfig, Index, Input, Output, Status},
-    raft::{LogIndex, Run, Seat, Ticket},
+    raft::{LogIndex, ReplicaId, Run, Ticket},
     time::Instant,
 };
 
@@ -14,7 +14,7 @@ use super::MemberId;
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) id: MemberId,
-    pub(super) seat: Option<Seat>,
+    pub(super) replica: Option<ReplicaId>,
     pub(super) opened: Instant,
     pub(super) closed: Option<Instant>,
     /// True if the member has ever been allowed to vote.
@@ -59,7 +59,7 @@ impl Member {
         let (timing, default) = (&config.timing, ConsensusConfig::default());
         Self {
             id,
-            seat: None,
+            replica: None,
             opened: now,
             closed: None,
             may_vote: config.can_vote,
@@ -144,7 +144,7 @@ impl Member {
         if status.online || !status.committed.is_zero() {
             self.first_commit.get_or_insert(status.committed);
         }
-        (self.seat, self.status) = (status.seat, Some(status.clone()));
+        (self.replica, self.status) = (status.replica, Some(status.clone()));
         self.published = now;
     }
 

@@ -3,7 +3,7 @@
 use mosaik_proto::{
     PeerId,
     groups::{Blocked, Index, Status},
-    raft::{Role, Seat},
+    raft::{ReplicaId, Role},
     time::Instant,
 };
 
@@ -53,8 +53,10 @@ impl Signals {
 impl Shown<'_> {
     /// `role`, `term` and `leader`: the leader is the member that was elected in this term.
     fn leader(self) -> Result<(), String> {
-        let Status { role, term, leader, seat, lineage, .. } = *self.status;
-        if (role == Role::Leader) != (leader.is_some() && leader == seat.map(|seat| seat.peer)) {
+        let Status { role, term, leader, replica, lineage, .. } = *self.status;
+        if (role == Role::Leader)
+            != (leader.is_some() && leader == replica.map(|replica| replica.peer))
+        {
             return Err(format!("it is a {role:?}, and its leader is {leader:?}"));
         }
         let Some(leader) = leader else { return Ok(()) };
@@ -100,11 +102,11 @@ impl Shown<'_> {
     fn lags(self) -> Result<(), String> {
         let members = self.status.voters.iter().chain(&self.status.learners);
         for lag in members.filter_map(|member| member.lag) {
-            let name = || self.signals.name(lag.seat.peer);
+            let name = || self.signals.name(lag.replica.peer);
             if self.status.role != Role::Leader {
                 return Err(format!("it does not lead, but reports the lag of {}", name()));
             }
-            let records = self.signals.replica(self.member.id.1, lag.seat);
+            let records = self.signals.replica(self.member.id.1, lag.replica);
             let synced = records.filter_map(|record| record.synced_entry).max();
             if synced.is_some_and(|synced| synced < lag.durable) {
                 return Err(format!("{} has synced {synced:?}, not {:?}", name(), lag.durable));
@@ -113,11 +115,12 @@ impl Shown<'_> {
         Ok(())
     }
 
-    /// `seat`, `can_vote`, `voters`, `learners` and `forked_from` name what exists.
+    /// `replica`, `can_vote`, `voters`, `learners` and `forked_from` name what exists.
     fn identities(self) -> Result<(), String> {
-        let Status { seat, can_vote, forked_from, ref voters, ref learners, .. } = *self.status;
-        if seat.is_some_and(|seat| self.signals.host(seat.peer) != Some(self.member.id.0)) {
-            return Err(format!("{seat:?} belongs to another host"));
+        let Status { replica, can_vote, forked_from, ref voters, ref learners, .. } = *self.status;
+        if replica.is_some_and(|replica| self.signals.host(replica.peer) != Some(self.member.id.0))
+        {
+            return Err(format!("{replica:?} belongs to another host"));
         }
         if can_vote && !self.member.may_vote {
             return Err("it can vote, although it was never allowed to".to_owned());
@@ -125,12 +128,12 @@ impl Shown<'_> {
         if forked_from.is_some_and(|(parent, _)| !self.signals.clusters.contains_key(&parent)) {
             return Err(format!("its parent {forked_from:?} never existed"));
         }
-        let records = |seat: Seat| self.signals.replica(self.member.id.1, seat);
-        if let Some(voter) = voters.iter().find(|it| !records(it.seat).any(|it| it.may_vote)) {
-            return Err(format!("{:?} was never allowed to vote", voter.seat));
+        let records = |replica: ReplicaId| self.signals.replica(self.member.id.1, replica);
+        if let Some(voter) = voters.iter().find(|it| !records(it.replica).any(|it| it.may_vote)) {
+            return Err(format!("{:?} was never allowed to vote", voter.replica));
         }
-        match learners.iter().find(|learner| records(learner.seat).next().is_none()) {
-            Some(learner) => Err(format!("the learner {:?} never existed", learner.seat)),
+        match learners.iter().find(|learner| records(learner.replica).next().is_none()) {
+            Some(learner) => Err(format!("the learner {:?} never existed", learner.replica)),
             None => Ok(()),
         }
     }
@@ -138,7 +141,7 @@ impl Shown<'_> {
     /// `bonds` and `Member::linked`.
     fn connections(self) -> Result<(), String> {
         let members = self.status.voters.iter().chain(&self.status.learners);
-        let linked = members.filter(|member| member.linked).map(|member| member.seat.peer);
+        let linked = members.filter(|member| member.linked).map(|member| member.replica.peer);
         linked.chain(self.status.bonds.iter().copied()).try_for_each(|it| self.is_reachable(it))
     }
 
@@ -148,7 +151,7 @@ impl Shown<'_> {
             return Ok(());
         }
         let unusable: Vec<_> =
-            voters.iter().filter_map(|it| self.is_usable(it.seat).err()).collect();
+            voters.iter().filter_map(|it| self.is_usable(it.replica).err()).collect();
         if tolerates > spare(voters.len(), unusable.len()) {
             return Err(format!("it is {tolerates}, but of {} voters {unusable:?}", voters.len()));
         }
@@ -170,10 +173,10 @@ impl Shown<'_> {
     }
 
     /// Checks that a replica was reachable and its disk worked, at most [`STALE`] ago.
-    fn is_usable(self, seat: Seat) -> Result<(), String> {
-        self.is_reachable(seat.peer)?;
+    fn is_usable(self, replica: ReplicaId) -> Result<(), String> {
+        self.is_reachable(replica.peer)?;
         let mut why = "never ran".to_owned();
-        for record in self.signals.replica(self.member.id.1, seat) {
+        for record in self.signals.replica(self.member.id.1, replica) {
             let trouble = record.failed.into_iter().chain(record.writing_since()).min();
             why = match (self.stale(record.closed), self.stale(trouble)) {
                 (Some(since), _) => format!("stopped at {since:?}"),
@@ -181,7 +184,7 @@ impl Shown<'_> {
                 (None, None) => return Ok(()),
             };
         }
-        Err(format!("{} {why}", self.signals.name(seat.peer)))
+        Err(format!("{} {why}", self.signals.name(replica.peer)))
     }
 
     /// Returns the time of an event if the member must know of it by now.

@@ -21,7 +21,8 @@ type Answer = Result<(), OperatorError>;
 /// Tries the commands that the statuses name, until one is accepted. Some are then repeated.
 pub(super) fn follow_statuses(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     // A member that is still starting may be the missing voter.
-    if !fleet.starting.is_empty() || fleet.processes.values().any(|it| it.status.seat.is_none()) {
+    if !fleet.starting.is_empty() || fleet.processes.values().any(|it| it.status.replica.is_none())
+    {
         return Ok(());
     }
     let repeats = rng.chance(250_000);
@@ -67,7 +68,7 @@ pub(super) fn begin_recovery(fleet: &mut Fleet, host: HostId) -> BoxFuture<'stat
     fleet.ledger.orders.push(Order::Recover(host));
     let process = &fleet.processes[&host];
     let gone = process.status.voters.iter().filter(|voter| !voter.linked);
-    process.admin.recover(gone.map(|voter| voter.seat.peer))
+    process.admin.recover(gone.map(|voter| voter.replica.peer))
 }
 
 pub(super) fn yield_to(fleet: &mut Fleet, host: HostId, winner: Lineage) -> Flow<Answer> {
@@ -113,7 +114,7 @@ const fn may_have_effect(answer: &Answer) -> bool {
 /// Restarts a reader whose longer log blocks `recover`, as the runbook says.
 fn restart_reader(fleet: &mut Fleet, peer: PeerId) -> Flow {
     let has_key =
-        |host: &HostId| fleet.processes[host].status.seat.is_some_and(|it| it.peer == peer);
+        |host: &HostId| fleet.processes[host].status.replica.is_some_and(|it| it.peer == peer);
     let host = fleet.processes.keys().copied().find(has_key);
     if let Some(reader) = host.filter(|host| !fleet.spec(*host).is_writer) {
         fleet.interventions += 1;

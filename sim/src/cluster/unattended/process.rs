@@ -125,10 +125,10 @@ impl Process {
     fn view(&self) -> View {
         let status = &self.status;
         View {
-            seat: status.seat,
+            replica: status.replica,
             lineage: status.lineage,
             parent: status.forked_from.map(|(parent, _)| parent),
-            voters: status.voters.iter().map(|voter| voter.seat).collect(),
+            voters: status.voters.iter().map(|voter| voter.replica).collect(),
             bonds: status.bonds.clone(),
             leads: self.leads(),
             is_online: status.online,
@@ -144,7 +144,7 @@ impl Process {
     fn summarize(&self, ledger: &Ledger) -> String {
         let Some(lineage) = self.status.lineage else { return self.condition() };
         let voters = self.status.voters.iter();
-        let voters: BTreeSet<_> = voters.map(|voter| ledger.members.name(&voter.seat)).collect();
+        let voters: BTreeSet<_> = voters.map(|voter| ledger.members.name(&voter.replica)).collect();
         let parent = self.status.forked_from.map(|(parent, _)| format!(" (fork of {parent:?})"));
         format!(
             "{}, {} {lineage:?}{}, voters [{}]",

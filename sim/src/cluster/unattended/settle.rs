@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{FutureExt, future::join_all};
 use mosaik_proto::{
-    raft::{Lineage, Seat},
+    raft::{Lineage, ReplicaId},
     rng::Rng,
     time::Instant,
 };
@@ -86,10 +86,10 @@ pub(super) fn require_readiness_within(fleet: &mut Fleet, time: Duration) -> Flo
 }
 
 /// Returns the lineage and its voters, if all processes are online and agree on them.
-fn agreement(fleet: &Fleet) -> Option<(Lineage, BTreeSet<Seat>)> {
+fn agreement(fleet: &Fleet) -> Option<(Lineage, BTreeSet<ReplicaId>)> {
     let mut opinions = fleet.processes.values().map(|Process { status, .. }| {
         let lineage = status.lineage.filter(|_| status.online && status.blocked.is_none())?;
-        Some((lineage, status.voters.iter().map(|voter| voter.seat).collect()))
+        Some((lineage, status.voters.iter().map(|voter| voter.replica).collect()))
     });
     let first = opinions.next()?;
     (fleet.starting.is_empty() && opinions.all(|other| other == first)).then_some(first)?

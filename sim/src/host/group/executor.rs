@@ -20,7 +20,7 @@ pub(crate) enum Job {
     /// Serve a read, in this lineage.
     Read(Option<Lineage>, u64),
     /// Take a snapshot of the state machine.
-    Freeze(Box<Snapshot>, Bytes),
+    TakeSnapshot(Box<Snapshot>, Bytes),
     /// Replace the machine by the snapshot that was fetched.
     Install { snapshot: Box<Snapshot>, bytes: u64, digest: Digest },
     /// Report the digest of the machine's state.
@@ -34,7 +34,7 @@ pub(crate) enum Job {
 impl Job {
     /// True for jobs that take time.
     pub(crate) const fn takes_time(&self) -> bool {
-        matches!(self, Self::Apply(..) | Self::Freeze(..) | Self::Install { .. })
+        matches!(self, Self::Apply(..) | Self::TakeSnapshot(..) | Self::Install { .. })
     }
 
     fn bytes(&self) -> usize {
@@ -42,7 +42,7 @@ impl Job {
             Self::Apply(_, applying) => applying.data.len(),
             Self::Outcome { .. }
             | Self::Read(..)
-            | Self::Freeze(..)
+            | Self::TakeSnapshot(..)
             | Self::Install { .. }
             | Self::Digest(_)
             | Self::Barrier(_)

@@ -181,16 +181,16 @@ impl Site {
         let Some(first) = self.status(voters[0]) else { return false };
         // RAFT-41: with autopilot, more than two voters are an odd number.
         let is_even = voters.len() > 2 && voters.len().is_multiple_of(2);
-        let seats = voters.len() - usize::from(is_even && self.shared.lock().has_autopilot);
+        let replicas = voters.len() - usize::from(is_even && self.shared.lock().has_autopilot);
         let agrees = |status: Arc<Status>| {
             let votes = |host: &&HostId| {
-                let seat = self.status(**host).and_then(|status| status.seat);
-                status.voters.iter().any(|voter| voter.linked && Some(voter.seat) == seat)
+                let replica = self.status(**host).and_then(|status| status.replica);
+                status.voters.iter().any(|voter| voter.linked && Some(voter.replica) == replica)
             };
             status.online
                 && (status.lineage, status.term) == (first.lineage, first.term)
-                && status.voters.len() == seats
-                && voters.iter().filter(votes).count() == seats
+                && status.voters.len() == replicas
+                && voters.iter().filter(votes).count() == replicas
         };
         voters.iter().chain(readers).all(|host| self.status(*host).is_some_and(agrees))
     }

@@ -4,7 +4,7 @@
 use mosaik_proto::{
     groups::Blocked,
     ids::GroupId,
-    raft::{Lineage, Role, Seat},
+    raft::{Lineage, ReplicaId, Role},
 };
 
 use crate::{net::HostId, world::World};
@@ -22,10 +22,10 @@ fn keeps(
     world: &World,
     group: GroupId,
     host: HostId,
-    (lineage, voters): (Lineage, &[Seat]),
+    (lineage, voters): (Lineage, &[ReplicaId]),
 ) -> bool {
-    let has = |seat: &&Seat| holds(world, group, **seat, lineage);
-    let well: Vec<&Seat> = voters.iter().filter(has).collect();
+    let has = |id: &&ReplicaId| holds(world, group, **id, lineage);
+    let well: Vec<&ReplicaId> = voters.iter().filter(has).collect();
     // A lineage without intact voters is already lost. One that only ever had a single in-memory
     // voter is allowed to be lost.
     let checkers = &world.checkers().groups;
@@ -34,25 +34,27 @@ fn keeps(
         return true;
     }
     let peer = world.peer(host);
-    let others: Vec<&Seat> = well.into_iter().filter(|seat| seat.peer != peer).collect();
+    let others: Vec<&ReplicaId> = well.into_iter().filter(|id| id.peer != peer).collect();
     // Until a promotion has reached another member, the leader that lists it is the only voter.
     others.len() * 2 >= voters.len() + voters.len() % 2
-        && !others.iter().all(|seat| awaits_promotion(world, group, **seat))
+        && !others.iter().all(|id| awaits_promotion(world, group, **id))
 }
 
 /// Returns true if a replica is running, and its own log does not list it as a voter.
-fn awaits_promotion(world: &World, group: GroupId, seat: Seat) -> bool {
+fn awaits_promotion(world: &World, group: GroupId, replica: ReplicaId) -> bool {
     let mut statuses = world.hosts().filter_map(|host| world.group_status(host, group));
-    statuses.any(|it| it.seat == Some(seat) && it.voters.iter().all(|voter| voter.seat != seat))
+    statuses.any(|it| {
+        it.replica == Some(replica) && it.voters.iter().all(|voter| voter.replica != replica)
+    })
 }
 
 /// Returns true if a replica is intact, according to its status or, if it is stopped, its store. An
 /// in-memory replica that was asked to leave counts as lost, even while it is paused.
-fn holds(world: &World, group: GroupId, seat: Seat, lineage: Lineage) -> bool {
-    let there = Some((seat.id, lineage));
-    world.hosts().filter(|host| world.peer(*host) == seat.peer).any(|host| {
+fn holds(world: &World, group: GroupId, replica: ReplicaId, lineage: Lineage) -> bool {
+    let there = Some((replica.id, lineage));
+    world.hosts().filter(|host| world.peer(*host) == replica.peer).any(|host| {
         // A store that was rolled back has forgotten what the others rely on, whatever it says.
-        if world.is_rolled_back(host, group, seat.id) {
+        if world.is_rolled_back(host, group, replica.id) {
             return false;
         }
         match world.group_status(host, group) {
@@ -60,7 +62,7 @@ fn holds(world: &World, group: GroupId, seat: Seat, lineage: Lineage) -> bool {
                 let asked = !world.is_member(host, group) || world.is_ending(host);
                 let leaves = asked || status.blocked == Some(Blocked::Leaving);
                 let goes = leaves && !world.has_store(host, group);
-                !goes && status.seat.map(|seat| seat.id).zip(status.lineage) == there
+                !goes && status.replica.map(|replica| replica.id).zip(status.lineage) == there
             }
             None => world.group_stored(host, group) == there,
         }
@@ -74,20 +76,22 @@ fn holds(world: &World, group: GroupId, seat: Seat, lineage: Lineage) -> bool {
 /// (GRP-18). That excludes copies from the current and the previous boot: members that have
 /// restarted since know the boot number, but cannot tell the processes apart.
 pub(super) fn may_roll_back(world: &World, group: GroupId, host: HostId) -> bool {
-    let seat = world.group_status(host, group).and_then(|status| status.seat);
-    let (Some(seat), Some(copy)) = (seat, world.group_copy(host, group)) else { return false };
+    let replica = world.group_status(host, group).and_then(|status| status.replica);
+    let (Some(replica), Some(copy)) = (replica, world.group_copy(host, group)) else {
+        return false;
+    };
     let again = copy.boot() + 1;
     // Start numbers that are only in memory may be forgotten before they are needed.
     let knows = |other: HostId| {
         let store = world.group_store(other, group);
-        store.and_then(|store| store.seen(&seat)).is_some_and(|seen| seen > again)
+        store.and_then(|store| store.seen(&replica)).is_some_and(|seen| seen > again)
     };
     // During joint consensus each voter set needs a majority, so their union is not enough.
-    let is_changing = |(_, voters): (Lineage, &[Seat])| {
+    let is_changing = |(_, voters): (Lineage, &[ReplicaId])| {
         voters.iter().any(|one| voters.iter().any(|two| one != two && one.peer == two.peer))
     };
     // A sole voter needs no other votes, so its rollback would go undetected.
-    copy.seat() == seat.id
+    copy.replica_id() == replica.id
         && !copy.votes_alone()
         && !world.checkers().groups.histories().any(is_changing)
         && world.hosts().filter(|other| *other != host).all(knows)

@@ -56,8 +56,8 @@ impl Copies {
     /// Checks that every rolled-back store was detected and is no longer in use (GRP-18).
     pub(super) fn check(world: &World, group: GroupId) -> Result<(), Failure> {
         for host in world.hosts() {
-            let seat = world.group_status(host, group).and_then(|status| status.seat);
-            if seat.is_some_and(|seat| world.is_rolled_back(host, group, seat.id)) {
+            let replica = world.group_status(host, group).and_then(|status| status.replica);
+            if replica.is_some_and(|replica| world.is_rolled_back(host, group, replica.id)) {
                 return Err(Failure::safety(format_args!("{host} still uses a rolled-back store")));
             }
         }

@@ -20,8 +20,8 @@ impl World {
                 DiskFault::Restore if !disk.is_open() => {
                     let Some(copy) = host.copies.get(group) else { continue };
                     disk.roll_back(copy.clone());
-                    let seat = copy.as_ref().map(|copy| (*group, copy.seat()));
-                    host.rolled_back.extend(seat);
+                    let storage_id = copy.as_ref().map(|copy| (*group, copy.storage_id()));
+                    host.rolled_back.extend(storage_id);
                 }
                 DiskFault::Restore => {}
                 DiskFault::Habits(habits) => disk.habits = habits,

@@ -13,7 +13,7 @@ use super::super::{Task, World};
 use crate::{
     disk::Task as DiskTask,
     failure::Failure,
-    host::{Command, Frozen, Job, Machine},
+    host::{Command, Job, Machine, StoredSnapshot},
     net::Process,
 };
 
@@ -61,18 +61,18 @@ impl World {
     fn do_job(&mut self, process: Process, group: GroupId) {
         let Some(app) = self.group(process, group) else { return };
         match app.executor.first().cloned() {
-            Some(Job::Freeze(snapshot, head)) => {
-                self.freeze_machine(process, group, *snapshot, &head)
+            Some(Job::TakeSnapshot(snapshot, head)) => {
+                self.snapshot_machine(process, group, *snapshot, &head)
             }
             Some(Job::Install { snapshot, bytes, digest }) => {
                 let Some((begun, fetched)) = app.fetched.take() else {
                     return self.installed(process, group, Err((*snapshot, InstallFault::Digest)));
                 };
-                let frozen = Frozen { snapshot: begun, bytes: fetched.freeze() };
-                if frozen.bytes.len() as u64 != bytes || frozen.digest() != digest {
+                let taken = StoredSnapshot { snapshot: begun, bytes: fetched.freeze() };
+                if taken.bytes.len() as u64 != bytes || taken.digest() != digest {
                     return self.installed(process, group, Err((*snapshot, InstallFault::Digest)));
                 }
-                self.stage(process, group, frozen);
+                self.stage(process, group, taken);
             }
             Some(Job::Apply(lineage, applying)) => {
                 app.executor.pop();
@@ -99,7 +99,7 @@ impl World {
             }
             Some(Job::Reset) => {
                 app.executor.pop();
-                (app.machine, app.frozen) = (Machine::default(), None);
+                (app.machine, app.taken) = (Machine::default(), None);
             }
             None => {}
         }
@@ -134,7 +134,7 @@ impl World {
         self.feed_group(process, group, Input::Applied(applying.through()));
     }
 
-    fn freeze_machine(
+    fn snapshot_machine(
         &mut self,
         process: Process,
         group: GroupId,
@@ -145,15 +145,15 @@ impl World {
         let mut bytes = BytesMut::from(head);
         bytes.extend_from_slice(&app.machine.encode());
         bytes.resize(bytes.len() + app.ballast, 0);
-        self.stage(process, group, Frozen { snapshot, bytes: bytes.freeze() });
+        self.stage(process, group, StoredSnapshot { snapshot, bytes: bytes.freeze() });
     }
 
     /// Stages a complete snapshot. For a durable member, it takes effect once it is stored.
-    fn stage(&mut self, process: Process, group: GroupId, frozen: Frozen) {
+    fn stage(&mut self, process: Process, group: GroupId, taken: StoredSnapshot) {
         let Some(app) = self.group(process, group) else { return };
         let durable = app.spec.config.durable;
-        let (snapshot, bytes) = (frozen.snapshot.clone(), frozen.bytes.clone());
-        app.staging = Some(frozen);
+        let (snapshot, bytes) = (taken.snapshot.clone(), taken.bytes.clone());
+        app.staging = Some(taken);
         app.executor.staging = true;
         if !durable {
             return self.on_staged(process, group, Ok(()));
@@ -173,24 +173,24 @@ impl World {
         result: Result<(), String>,
     ) {
         let Some(app) = self.group(process, group) else { return };
-        let Some(frozen) = app.staging.take() else { return };
+        let Some(taken) = app.staging.take() else { return };
         app.executor.staging = false;
         let installs = matches!(app.executor.first(), Some(Job::Install { .. }));
         if installs {
             let result = result.map_err(InstallFault::Refused);
-            let snapshot = frozen.snapshot.clone();
-            self.installed(process, group, result.map(|()| frozen).map_err(|why| (snapshot, why)));
+            let snapshot = taken.snapshot.clone();
+            self.installed(process, group, result.map(|()| taken).map_err(|why| (snapshot, why)));
             return self.run_machine(process, group);
         }
         app.executor.pop();
         let input = match result {
             Ok(()) => {
-                let snapshot = Box::new(frozen.snapshot.clone());
-                let (bytes, digest) = (frozen.bytes.len() as u64, frozen.digest());
-                app.frozen = Some(frozen);
-                Input::Frozen { snapshot, bytes, digest }
+                let snapshot = Box::new(taken.snapshot.clone());
+                let (bytes, digest) = (taken.bytes.len() as u64, taken.digest());
+                app.taken = Some(taken);
+                Input::SnapshotTaken { snapshot, bytes, digest }
             }
-            Err(_) => Input::FreezeFailed(frozen.snapshot.last.index),
+            Err(_) => Input::SnapshotFailed(taken.snapshot.last.index),
         };
         self.feed_group(process, group, input);
         self.run_machine(process, group);
@@ -200,23 +200,23 @@ impl World {
         &mut self,
         process: Process,
         group: GroupId,
-        result: Result<Frozen, (Snapshot, InstallFault)>,
+        result: Result<StoredSnapshot, (Snapshot, InstallFault)>,
     ) {
         let Some(app) = self.group(process, group) else { return };
         app.executor.pop();
         let input = match result {
-            Ok(frozen) => {
-                let machine = frozen.machine();
-                let last = frozen.snapshot.last.index;
+            Ok(taken) => {
+                let machine = taken.machine();
+                let last = taken.snapshot.last.index;
                 let Some(machine) = machine else {
                     let what =
                         format_args!("{}: failed to decode the installed snapshot", process.host);
                     return self.fail(Failure::safety(what));
                 };
-                let of = frozen.snapshot.lineage;
+                let of = taken.snapshot.lineage;
                 let (at, digest) = (machine.applied(), machine.digest());
                 app.machine = machine;
-                app.frozen = Some(frozen);
+                app.taken = Some(taken);
                 if !at.is_zero() {
                     let checked = self.checkers.groups.machine(of, at, digest);
                     self.check(checked);

@@ -3,7 +3,7 @@
 use mosaik_proto::{
     groups::{Index, OperatorError, Status},
     ids::{GroupId, RequestId},
-    raft::{Lineage, SeatId},
+    raft::{Lineage, StorageId},
 };
 
 use super::{super::World, Answer};
@@ -35,10 +35,10 @@ impl World {
 
     /// Returns the replica id and lineage in a host's store, if the store is readable.
     #[must_use]
-    pub fn group_stored(&self, host: HostId, group: GroupId) -> Option<(SeatId, Lineage)> {
+    pub fn group_stored(&self, host: HostId, group: GroupId) -> Option<(StorageId, Lineage)> {
         let disk = self.hosts[host.0].disks.get(&group)?;
         let contents = disk.copy().filter(|_| disk.is_sound())?;
-        Some((contents.seat(), contents.lineage()))
+        Some((contents.storage_id(), contents.lineage()))
     }
 
     /// The contents of a host's store that survive a crash.
@@ -56,14 +56,14 @@ impl World {
     /// Returns true if a host's store was restored from an older copy and not wiped since.
     #[must_use]
     pub fn has_older_copy(&self, host: HostId, group: GroupId) -> bool {
-        let seat = self.group_store(host, group).map(|store| store.seat());
-        seat.is_some_and(|seat| self.is_rolled_back(host, group, seat))
+        let storage_id = self.group_store(host, group).map(|store| store.storage_id());
+        storage_id.is_some_and(|storage_id| self.is_rolled_back(host, group, storage_id))
     }
 
     /// Returns true if this replica's store was restored from an older copy.
     #[must_use]
-    pub fn is_rolled_back(&self, host: HostId, group: GroupId, seat: SeatId) -> bool {
-        self.hosts[host.0].rolled_back.get(&group) == Some(&seat)
+    pub fn is_rolled_back(&self, host: HostId, group: GroupId, storage_id: StorageId) -> bool {
+        self.hosts[host.0].rolled_back.get(&group) == Some(&storage_id)
     }
 
     /// The last status that a member published.

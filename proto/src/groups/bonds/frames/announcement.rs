@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     groups::log_extent::LogExtent,
     ids::PeerId,
-    raft::{FailureDomain, Lineage, Position, Seat, SeatId},
+    raft::{FailureDomain, Lineage, Position, ReplicaId, StorageId},
     wire::{self, DecodeError},
 };
 
@@ -28,7 +28,7 @@ pub(in crate::groups) struct Announcement {
     /// The cluster that the member belongs to or replicates.
     pub(in crate::groups) lineage: Option<Lineage>,
     /// The id of the member's store.
-    pub(in crate::groups) seat: SeatId,
+    pub(in crate::groups) storage_id: StorageId,
     pub(in crate::groups) life: BootId,
     /// True if the member may vote and lead.
     pub(in crate::groups) can_vote: bool,
@@ -70,12 +70,17 @@ pub(in crate::groups) struct Details {
     /// The last entry that the member knows to be committed, while it has no leader.
     pub(in crate::groups) committed: Position,
     /// The voters that a diskless member has left the group to (GRP-140).
-    pub(in crate::groups) successors: Vec<Seat>,
+    pub(in crate::groups) successors: Vec<ReplicaId>,
     /// Members with a lower value are preferred as the leader (GRP-143).
     pub(in crate::groups) reluctance: Duration,
 }
 
 impl Announcement {
+    /// Returns the replica id of `peer`, whose announcement this is.
+    pub(in crate::groups) const fn replica_id(&self, peer: PeerId) -> ReplicaId {
+        ReplicaId { peer, id: self.storage_id }
+    }
+
     /// Returns `true` if the member has persistent storage. Only such members have a boot number.
     pub(in crate::groups) const fn is_durable(&self) -> bool {
         self.life.boot > 0

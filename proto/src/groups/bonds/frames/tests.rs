@@ -10,7 +10,7 @@ use crate::{
         Ack, Append, FailureDomain, Kind, Origin, Outcome, Position, Run, Voters,
         codec::{AppendHead, NUMBER_MAX, RunHead},
     },
-    support::fixtures::seat,
+    support::fixtures::replica_id,
     wire::{Frame as Cut, FrameReader},
 };
 
@@ -40,7 +40,7 @@ fn round_trip(frame: &Frame, heard: u32) -> Decoded {
 }
 
 fn said(message: Message) -> Frame {
-    Frame::Raft { lineage: Lineage([0; 16]), seat: SeatId([0; 16]), message }
+    Frame::Raft { lineage: Lineage([0; 16]), storage_id: StorageId([0; 16]), message }
 }
 
 fn position() -> impl Strategy<Value = Position> {
@@ -383,7 +383,7 @@ fn grp_08_out_of_range_indexes_are_rejected() {
 /// The largest frame of each kind fits its limit, a manifest with two sets of voters too.
 #[test]
 fn grp_08_the_largest_frames_fit() {
-    let voters = || Voters::new((0..limits::VOTERS as u8).map(seat));
+    let voters = || Voters::new((0..limits::VOTERS as u8).map(replica_id));
     let membership = crate::raft::Membership { leaving: Some(voters()), voters: voters() };
     let last = Position { term: Term(u64::MAX), index: LogIndex(NUMBER_MAX - 1) };
     let snapshot =
@@ -427,7 +427,7 @@ fn largest_announcement() -> Announcement {
     let last = Position { term: Term(u64::MAX), index: LogIndex(u64::MAX) };
     Announcement {
         lineage: Some(Lineage([255; 16])),
-        seat: SeatId([255; 16]),
+        storage_id: StorageId([255; 16]),
         life: BootId { boot: u64::MAX, start: u64::MAX },
         can_vote: true,
         holds: true,
@@ -442,7 +442,7 @@ fn largest_announcement() -> Announcement {
             domain: Some(FailureDomain([255; 8])),
             inherited: Some(LogExtent { end: last, last_write: last }),
             committed: last,
-            successors: vec![seat(1); limits::VOTERS],
+            successors: vec![replica_id(1); limits::VOTERS],
             reluctance: Duration::MAX,
             ..Details::default()
         },

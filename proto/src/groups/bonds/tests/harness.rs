@@ -15,7 +15,7 @@ use crate::{
     groups::{CoreOutput, Env, context::Link, context::Shared},
     ids::{LinkId, Side as LinkSide},
     links::{Path, Paths},
-    raft::{Lineage, LogIndex, Position, SeatId},
+    raft::{Lineage, LogIndex, Position, StorageId},
     rng::Rng,
     support::channels::Opened,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
@@ -26,11 +26,11 @@ pub(super) const WALL: u64 = 1_700_000_000_000;
 pub(super) const GROUP: &str = "a group";
 
 /// Returns an announcement with the given replica id and lineage.
-pub(super) fn announcement(seat: u8, lineage: Option<u8>) -> Announcement {
+pub(super) fn announcement(storage_id: u8, lineage: Option<u8>) -> Announcement {
     Announcement {
         lineage: lineage.map(|lineage| Lineage([lineage; 16])),
-        seat: SeatId([seat; 16]),
-        life: frames::BootId { boot: 1, start: u64::from(seat) },
+        storage_id: StorageId([storage_id; 16]),
+        life: frames::BootId { boot: 1, start: u64::from(storage_id) },
         can_vote: true,
         holds: false,
         leads: false,
@@ -363,11 +363,15 @@ impl Harness {
 }
 
 /// Returns a Raft vote request for the given lineage and replica id.
-pub(super) fn vote(lineage: u8, seat: u8) -> Frame {
+pub(super) fn vote(lineage: u8, storage_id: u8) -> Frame {
     let message = crate::raft::Message::Vote {
         term: crate::raft::Term(1),
         last: Position { term: crate::raft::Term(1), index: LogIndex(1) },
         transfer: false,
     };
-    Frame::Raft { lineage: Lineage([lineage; 16]), seat: SeatId([seat; 16]), message }
+    Frame::Raft {
+        lineage: Lineage([lineage; 16]),
+        storage_id: StorageId([storage_id; 16]),
+        message,
+    }
 }

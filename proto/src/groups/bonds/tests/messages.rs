@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Digest,
     groups::{CoreOutput, bonds::frames::Told},
-    raft::{Lineage, SeatId},
+    raft::{Lineage, StorageId},
 };
 
 fn frames_of(events: &[BondEvent]) -> usize {
@@ -63,7 +63,7 @@ fn grp_05_raft_messages_need_a_matching_lineage_and_replica_id() {
     let [first, second] = peers(&harness);
     let side = &mut harness.sides[0];
     assert!(!side.act(|bonds, cx| bonds.send(&second, &vote(8, 2), cx)), "another lineage");
-    assert!(!side.act(|bonds, cx| bonds.send(&second, &vote(7, 3), cx)), "another seat");
+    assert!(!side.act(|bonds, cx| bonds.send(&second, &vote(7, 3), cx)), "another storage id");
     assert!(!side.act(|bonds, cx| bonds.send(&first, &vote(7, 1), cx)), "oneself");
     assert!(side.act(|bonds, cx| bonds.send(&second, &vote(7, 2), cx)));
     // Frames that do not belong to a lineage are sent regardless.
@@ -99,8 +99,8 @@ fn grp_06_messages_for_a_previous_replica_are_dropped() {
         assert_eq!(frames_of(&harness.sides[1].take_events()), 0);
         assert!(harness.is_up() && harness.closed == [vec![], vec![]], "it is no fault");
         // A message sent after the sender learned of the change is delivered.
-        let seat = now.seat.0[0];
-        assert!(harness.sides[0].act(|bonds, cx| bonds.send(&second, &vote(7, seat), cx)));
+        let storage_id = now.storage_id.0[0];
+        assert!(harness.sides[0].act(|bonds, cx| bonds.send(&second, &vote(7, storage_id), cx)));
         harness.run();
         let heard = BondEvent::Frame { peer: first, frame: vote(7, 1) };
         assert_eq!(harness.sides[1].take_events(), [heard]);
@@ -161,8 +161,8 @@ fn grp_06_messages_of_an_earlier_bond_are_dropped() {
         }
     }
     assert_eq!(harness.sides[1].take_events(), []);
-    let seat = |side: &Side, peer| side.bonds.get(peer).map(|said| said.seat);
-    assert_eq!(seat(&harness.sides[1], &harness.sides[0].me), Some(SeatId([5; 16])));
+    let storage_id = |side: &Side, peer| side.bonds.get(peer).map(|said| said.storage_id);
+    assert_eq!(storage_id(&harness.sides[1], &harness.sides[0].me), Some(StorageId([5; 16])));
 }
 
 // --- GRP-07: request channels ----------------------------------------------------------------

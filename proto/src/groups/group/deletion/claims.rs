@@ -45,8 +45,8 @@ impl Claims {
     ) -> Option<DeletionClaim> {
         let peer = self.admit_new(member, cx)?;
         let claims: Vec<_> = self.admitted.iter().map(|(peer, claim)| (*peer, *claim)).collect();
-        let seats = member.cluster.raft()?.membership().seats();
-        let voters: Vec<_> = seats.iter().map(|seat| seat.peer).collect();
+        let replicas = member.cluster.raft()?.membership().replicas();
+        let voters: Vec<_> = replicas.iter().map(|id| id.peer).collect();
         let deleted = member.write_history(&claims)?.deleted_by(&claims, &voters);
         if deleted.is_none() && member.cluster.replica_mut()?.deleted_on.replace(peer).is_none() {
             member.notice(Notice::DeletedElsewhere(peer), cx);

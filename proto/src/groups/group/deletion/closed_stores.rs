@@ -69,7 +69,7 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
 /// for a while then, and an entry that it appends would take effect when they open the group.
 fn closed_quorum(member: &LocalMember, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
     let Some(raft) = member.cluster.raft() else { return BTreeSet::new() };
-    let voters: BTreeSet<_> = raft.membership().seats().iter().map(|seat| seat.peer).collect();
+    let voters: BTreeSet<_> = raft.membership().replicas().iter().map(|id| id.peer).collect();
     let mut closed = member.bonds.peers_with_stores(cx);
     closed.retain(|peer| voters.contains(peer) && is_closed_on(member, peer, cx));
     // Only the leader needs a bond with each voter that responds.

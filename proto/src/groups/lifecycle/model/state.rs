@@ -9,7 +9,7 @@ use crate::{
         split_brain::SplitBrainState,
     },
     ids::PeerId,
-    raft::{Lineage, LogIndex, Membership, Position, Seat, SeatId, Term, Voters},
+    raft::{Lineage, LogIndex, Membership, Position, ReplicaId, StorageId, Term, Voters},
     time::UnixMillis,
 };
 
@@ -102,12 +102,12 @@ pub(super) fn first_lineage() -> Lineage {
     Lineage::new([0; 16], UnixMillis(100))
 }
 
-pub(super) const fn seat(at: usize, replica: u8) -> Seat {
-    Seat { peer: PeerId::from_bytes([at as u8; 32]), id: SeatId([replica; 16]) }
+pub(super) const fn replica_id(at: usize, replica: u8) -> ReplicaId {
+    ReplicaId { peer: PeerId::from_bytes([at as u8; 32]), id: StorageId([replica; 16]) }
 }
 
-pub(super) fn process_of(seat: &Seat) -> usize {
-    seat.peer.as_bytes()[0].into()
+pub(super) fn process_of(replica: &ReplicaId) -> usize {
+    replica.peer.as_bytes()[0].into()
 }
 
 pub(super) const fn position(index: u8) -> Position {
@@ -126,8 +126,8 @@ impl Setup {
 
 impl Log {
     pub(super) fn membership(&self) -> Membership {
-        let seats = (0..PROCESSES).filter_map(|at| Some(seat(at, self.voters[at]?)));
-        Membership::single(Voters::new(seats))
+        let replicas = (0..PROCESSES).filter_map(|at| Some(replica_id(at, self.voters[at]?)));
+        Membership::single(Voters::new(replicas))
     }
 }
 
@@ -168,7 +168,7 @@ impl Process {
             parent: log.fork.map(|(parent, ..)| parent),
             inherited: inherited
                 .map(|(_, end, last)| LogExtent { end: position(end), last_write: position(last) }),
-            ..MemberState::empty(seat(at, 0).peer)
+            ..MemberState::empty(replica_id(at, 0).peer)
         }
     }
 }
@@ -211,13 +211,13 @@ impl State {
             && setup.bug != Some(Bug::IgnoresProofs)
     }
 
-    pub(super) fn fate(&self, at: usize, voter: &Seat, setup: &Setup) -> Fate {
+    pub(super) fn fate(&self, at: usize, voter: &ReplicaId, setup: &Setup) -> Fate {
         let other = process_of(voter);
         match self.seen(at, other) {
-            Some(it) if seat(other, it.replica) != *voter && setup.is(other, b'd') => {
+            Some(it) if replica_id(other, it.replica) != *voter && setup.is(other, b'd') => {
                 Fate::LostDisk
             }
-            Some(it) if seat(other, it.replica) != *voter => Fate::Dead,
+            Some(it) if replica_id(other, it.replica) != *voter => Fate::Dead,
             Some(it) if it.lineage() == self.processes[at].lineage() => Fate::Connected,
             None if self.is_proven_dead(other, setup) => Fate::Dead,
             _ => Fate::Unknown,

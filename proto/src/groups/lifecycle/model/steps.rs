@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::{
     Violation,
     inputs::Probe,
-    state::{Log, Process, Role, Setup, State, first_lineage, process_of, seat},
+    state::{Log, Process, Role, Setup, State, first_lineage, process_of, replica_id},
 };
 use crate::{
     groups::{
@@ -14,7 +14,7 @@ use crate::{
         split_brain::{Negotiation, Weight},
     },
     raft::{
-        Candidate, Health, Lineage, Occasion, Profile, Seat, Standing, VoterPolicy, Voters,
+        Candidate, Health, Lineage, Occasion, Profile, ReplicaId, Standing, VoterPolicy, Voters,
         select_voters,
     },
     time::UnixMillis,
@@ -137,11 +137,11 @@ impl State {
 
     /// Returns true if a quorum of the voters in `log` responds to a process, and is not ahead of it.
     fn has_quorum(&self, at: usize, log: &Log, setup: &Setup) -> bool {
-        let grants = |voter: &Seat| {
+        let grants = |voter: &ReplicaId| {
             let other = process_of(voter);
             let process = &self.processes[other];
             self.exchange(at, other)
-                && seat(other, process.replica) == *voter
+                && replica_id(other, process.replica) == *voter
                 && process.log.as_ref().is_some_and(|theirs| theirs.end <= log.end)
         };
         log.membership().has_majority(grants, |voter| self.fate(at, voter, setup).is_gone())
@@ -204,10 +204,13 @@ impl State {
         };
         let voters = log.membership().voters;
         let is_ready = |other: &usize| self.exchange(at, *other) && !setup.is(*other, b'r');
-        let ready: Vec<_> =
-            setup.all().filter(is_ready).map(|it| seat(it, self.processes[it].replica)).collect();
-        let candidate = |replica: &Seat| Candidate {
-            seat: *replica,
+        let ready: Vec<_> = setup
+            .all()
+            .filter(is_ready)
+            .map(|it| replica_id(it, self.processes[it].replica))
+            .collect();
+        let candidate = |replica: &ReplicaId| Candidate {
+            replica: *replica,
             standing: match voters.contains(replica) {
                 true if process_of(replica) == at => Standing::Leader,
                 true => Standing::Voter,

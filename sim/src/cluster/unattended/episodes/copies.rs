@@ -27,10 +27,10 @@ pub(super) fn clones(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     fleet.run_for(secs(5))?;
     let mut originals = fleet.durable_writers();
     originals.truncate(3);
-    let seats = |fleet: &Fleet| -> Vec<_> {
-        originals.iter().map(|host| fleet.processes.get(host)?.status.seat).collect()
+    let replicas = |fleet: &Fleet| -> Vec<_> {
+        originals.iter().map(|host| fleet.processes.get(host)?.status.replica).collect()
     };
-    let before = seats(fleet);
+    let before = replicas(fleet);
     let first_later_key = fleet.ledger.writes.next_key();
     let seeds: Vec<_> = originals.iter().map(|host| format!("clone-of-{host}.example")).collect();
     let mut clones = Vec::new();
@@ -54,7 +54,7 @@ pub(super) fn clones(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
         }
         fleet.world().kill(clone);
     }
-    if seats(fleet).iter().zip(&before).any(|(now, before)| now.is_some() && now != before) {
+    if replicas(fleet).iter().zip(&before).any(|(now, before)| now.is_some() && now != before) {
         return fleet.fail(Rule::NoDiscard, "an original has discarded its replica for a clone");
     }
     settle(fleet, rng, None)

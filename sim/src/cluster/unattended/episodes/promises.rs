@@ -24,7 +24,8 @@ pub(super) struct Voters {
 impl Voters {
     pub(super) fn of(fleet: &Fleet) -> Self {
         let listed = fleet.leader().map_or(&[][..], |host| &fleet.processes[&host].status.voters);
-        let running = listed.iter().filter_map(|voter| fleet.ledger.members.host_of(&voter.seat));
+        let running =
+            listed.iter().filter_map(|voter| fleet.ledger.members.host_of(&voter.replica));
         Self { running: running.collect(), listed: listed.len() }
     }
 
@@ -101,13 +102,13 @@ fn can_be_redundant(fleet: &Fleet) -> bool {
         return true;
     }
     let candidates = candidates(fleet);
-    let seats = match candidates.len() {
+    let replicas = match candidates.len() {
         4 if setup.has_autopilot => 3,
         count => count.min(5),
     };
-    let most_per_zone = (seats - 1) / 2;
+    let most_per_zone = (replicas - 1) / 2;
     zone_sizes(fleet, &candidates).iter().map(|size| most_per_zone.min(*size)).sum::<usize>()
-        >= seats
+        >= replicas
 }
 
 /// Returns the writers that can gain a vote.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::raft::Seat;
+use mosaik_proto::raft::ReplicaId;
 
 use super::{
     lineages::Lineages,
@@ -84,11 +84,11 @@ impl Demand {
         [Self::PROVEN, Self::HALF, Self::QUORUM].into_iter().find(|it| demands.contains(it))
     }
 
-    fn of_voters(voters: &BTreeSet<Seat>, members: &Members, is_cache: bool) -> Option<Self> {
+    fn of_voters(voters: &BTreeSet<ReplicaId>, members: &Members, is_cache: bool) -> Option<Self> {
         let living = members.count_living(voters);
         if 2 * living > voters.len() {
             Some(Self::QUORUM)
-        } else if !voters.iter().all(|seat| members.is_accounted_for(seat)) {
+        } else if !voters.iter().all(|id| members.is_accounted_for(id)) {
             None
         } else if 2 * living == voters.len() {
             Some(Self::HALF)

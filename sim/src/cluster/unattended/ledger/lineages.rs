@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mosaik_proto::{
     internal::sorted::{SortedMap, SortedSet},
-    raft::{Lineage, Seat},
+    raft::{Lineage, ReplicaId},
 };
 
 use super::members::{Members, View};
@@ -20,9 +20,9 @@ struct Record {
     content: BTreeSet<u64>,
     was_led: bool,
     /// Every replica that has ever voted.
-    voters: BTreeSet<Seat>,
+    voters: BTreeSet<ReplicaId>,
     /// The voter sets since the group last worked. A status does not say which are committed.
-    sets: SortedSet<BTreeSet<Seat>>,
+    sets: SortedSet<BTreeSet<ReplicaId>>,
     /// True if most of one of those sets were down at once.
     has_lost_majority: bool,
 }
@@ -48,7 +48,7 @@ impl Lineages {
 
     pub(super) fn note_lost_majorities(&mut self, members: &Members) {
         for record in self.records.values_mut() {
-            let is_lost = |set: &BTreeSet<Seat>| 2 * members.count_living(set) < set.len();
+            let is_lost = |set: &BTreeSet<ReplicaId>| 2 * members.count_living(set) < set.len();
             record.has_lost_majority |= record.sets.iter().any(is_lost);
         }
     }
@@ -76,7 +76,10 @@ impl Lineages {
         self.records.keys().copied()
     }
 
-    pub(super) fn voter_sets(&self, lineage: Lineage) -> impl Iterator<Item = &BTreeSet<Seat>> {
+    pub(super) fn voter_sets(
+        &self,
+        lineage: Lineage,
+    ) -> impl Iterator<Item = &BTreeSet<ReplicaId>> {
         self.records.get(&lineage).into_iter().flat_map(|record| &record.sets)
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mosaik_proto::{
     PeerId,
     internal::sorted::SortedMap,
-    raft::{Lineage, Seat},
+    raft::{Lineage, ReplicaId},
     time::Instant,
 };
 
@@ -20,7 +20,7 @@ pub(crate) struct Members {
     all: Vec<Member>,
     latest: SortedMap<HostId, usize>,
     /// The last process that had each replica id, and the name of that id in the timeline.
-    seats: SortedMap<Seat, (usize, String)>,
+    replicas: SortedMap<ReplicaId, (usize, String)>,
     has_had_data_on_disk: bool,
 }
 
@@ -44,10 +44,10 @@ enum Life {
 /// A member's status and content at one time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
-    pub(crate) seat: Option<Seat>,
+    pub(crate) replica: Option<ReplicaId>,
     pub(crate) lineage: Option<Lineage>,
     pub(crate) parent: Option<Lineage>,
-    pub(crate) voters: BTreeSet<Seat>,
+    pub(crate) voters: BTreeSet<ReplicaId>,
     pub(crate) bonds: BTreeSet<PeerId>,
     pub(crate) leads: bool,
     pub(crate) is_online: bool,
@@ -59,9 +59,9 @@ pub(crate) struct View {
 
 /// A member's copy of one lineage. On a disk it outlives the process.
 pub(super) struct Replica {
-    seat: Seat,
+    id: ReplicaId,
     pub(super) lineage: Lineage,
-    voters: BTreeSet<Seat>,
+    voters: BTreeSet<ReplicaId>,
     /// The keys, with the times at which they appeared here.
     pub(super) keys: SortedMap<u64, Instant>,
 }
@@ -115,7 +115,7 @@ impl Members {
     /// Removes and returns the member's replica if `view` shows another one.
     pub(super) fn take_replaced(&mut self, host: HostId, view: &View) -> Option<Replica> {
         self.on_mut(host).replica.take_if(|replica| {
-            view.seat.is_some_and(|seat| seat != replica.seat)
+            view.replica.is_some_and(|id| id != replica.id)
                 || view.lineage.is_some_and(|lineage| lineage != replica.lineage)
         })
     }
@@ -128,16 +128,16 @@ impl Members {
         content: Option<&BTreeSet<u64>>,
         now: Instant,
     ) {
-        if let Some(seat) = view.seat {
-            let earlier = self.seats.values().filter(|(it, _)| self.all[*it].host == host).count();
+        if let Some(replica_id) = view.replica {
+            let earlier =
+                self.replicas.values().filter(|(it, _)| self.all[*it].host == host).count();
             let name = || if earlier == 0 { host.to_string() } else { format!("{host}.{earlier}") };
-            self.seats.entry(seat).or_insert_with(|| (0, name())).0 = self.latest[&host];
+            self.replicas.entry(replica_id).or_insert_with(|| (0, name())).0 = self.latest[&host];
         }
         self.has_had_data_on_disk |= view.has_commands && self.on(host).is_durable;
         let member = self.on_mut(host);
-        if let (Some(seat), Some(lineage), Some(content)) = (view.seat, view.lineage, content) {
-            let empty =
-                || Replica { seat, lineage, voters: BTreeSet::new(), keys: SortedMap::new() };
+        if let (Some(id), Some(lineage), Some(content)) = (view.replica, view.lineage, content) {
+            let empty = || Replica { id, lineage, voters: BTreeSet::new(), keys: SortedMap::new() };
             let replica = member.replica.get_or_insert_with(empty);
             replica.voters.clone_from(&view.voters);
             // Other keys are left over from the previous replica.
@@ -149,13 +149,17 @@ impl Members {
     }
 
     /// Names a replica id after its host: `h3`, then `h3.1` and so on.
-    pub(crate) fn name(&self, seat: &Seat) -> String {
-        self.seats.get(seat).map_or_else(|| format!("{:?}", seat.id), |(_, name)| name.clone())
+    pub(crate) fn name(&self, replica: &ReplicaId) -> String {
+        self.replicas
+            .get(replica)
+            .map_or_else(|| format!("{:?}", replica.id), |(_, name)| name.clone())
     }
 
     /// Returns the host on which this replica runs.
-    pub(crate) fn host_of(&self, seat: &Seat) -> Option<HostId> {
-        self.running().find(|member| member.view.seat == Some(*seat)).map(|member| member.host)
+    pub(crate) fn host_of(&self, replica: &ReplicaId) -> Option<HostId> {
+        self.running()
+            .find(|member| member.view.replica == Some(*replica))
+            .map(|member| member.host)
     }
 
     pub(super) fn on(&self, host: HostId) -> &Member {
@@ -166,12 +170,12 @@ impl Members {
         self.all.iter().filter(|member| member.is_running())
     }
 
-    pub(super) fn count_living(&self, seats: &BTreeSet<Seat>) -> usize {
-        seats.iter().filter_map(|seat| self.host_of(seat)).count()
+    pub(super) fn count_living(&self, replicas: &BTreeSet<ReplicaId>) -> usize {
+        replicas.iter().filter_map(|id| self.host_of(id)).count()
     }
 
-    pub(super) fn is_durable(&self, seat: &Seat) -> bool {
-        self.owner(seat).is_some_and(|member| member.is_durable)
+    pub(super) fn is_durable(&self, replica: &ReplicaId) -> bool {
+        self.owner(replica).is_some_and(|member| member.is_durable)
     }
 
     pub(super) const fn has_had_data_on_disk(&self) -> bool {
@@ -180,30 +184,30 @@ impl Members {
 
     /// Returns true for the replica of a reader, or of a diskless learner of durable voters.
     pub(super) fn is_reader_copy(&self, member: &Member, replica: &Replica) -> bool {
-        let is_diskless_learner = !member.is_durable && !replica.voters.contains(&replica.seat);
+        let is_diskless_learner = !member.is_durable && !replica.voters.contains(&replica.id);
         !member.is_writer
             || is_diskless_learner && replica.voters.iter().any(|it| self.is_durable(it))
     }
 
     /// Returns true if a replica runs, or is diskless and a running process has proof of its death.
     /// A released lock is not counted, because a host may have no directory for it.
-    pub(super) fn is_accounted_for(&self, seat: &Seat) -> bool {
-        let Some(owner) = self.owner(seat).filter(|owner| !owner.is_durable) else {
-            return self.host_of(seat).is_some();
+    pub(super) fn is_accounted_for(&self, replica: &ReplicaId) -> bool {
+        let Some(owner) = self.owner(replica).filter(|owner| !owner.is_durable) else {
+            return self.host_of(replica).is_some();
         };
         let is_witnessed = matches!(&owner.life, Life::Ended { witnesses }
-            if owner.view.seat == Some(*seat) && witnesses.iter().any(|it| self.all[*it].is_running()));
-        is_witnessed || self.running().any(|member| member.peer() == Some(seat.peer))
+            if owner.view.replica == Some(*replica) && witnesses.iter().any(|it| self.all[*it].is_running()));
+        is_witnessed || self.running().any(|member| member.peer() == Some(replica.peer))
     }
 
     /// Returns true if every writer that has ever run is back, or proven dead.
     pub(super) fn are_writers_accounted_for(&self) -> bool {
         let writers = self.all.iter().filter(|member| member.is_writer);
-        writers.filter_map(|member| member.view.seat).all(|seat| self.is_accounted_for(&seat))
+        writers.filter_map(|member| member.view.replica).all(|id| self.is_accounted_for(&id))
     }
 
-    fn owner(&self, seat: &Seat) -> Option<&Member> {
-        self.seats.get(seat).map(|(number, _)| &self.all[*number])
+    fn owner(&self, replica: &ReplicaId) -> Option<&Member> {
+        self.replicas.get(replica).map(|(number, _)| &self.all[*number])
     }
 
     fn on_mut(&mut self, host: HostId) -> &mut Member {
@@ -213,7 +217,7 @@ impl Members {
 
 impl Member {
     pub(super) fn peer(&self) -> Option<PeerId> {
-        self.view.seat.map(|seat| seat.peer)
+        self.view.replica.map(|id| id.peer)
     }
 
     pub(super) fn is_connected_to(&self, other: &Self) -> bool {
@@ -234,6 +238,6 @@ impl Member {
 impl View {
     /// Returns true if the member leads or, as a sole voter, is about to.
     pub(super) fn is_in_charge(&self) -> bool {
-        self.leads || self.voters.len() == 1 && self.voters.first() == self.seat.as_ref()
+        self.leads || self.voters.len() == 1 && self.voters.first() == self.replica.as_ref()
     }
 }

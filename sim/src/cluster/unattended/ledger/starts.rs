@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik_proto::{raft::Seat, time::Instant};
+use mosaik_proto::{raft::ReplicaId, time::Instant};
 
 use super::{
     lineages::Lineages,
@@ -45,8 +45,9 @@ impl Start {
         if is_ordered && (view.has_commands || view.parent.is_some()) {
             return None;
         }
-        let is_gone = |it: &&Seat| !members.is_durable(it) && members.host_of(it).is_none();
-        let is_lost = |set: &BTreeSet<Seat>| 2 * set.iter().filter(is_gone).count() > set.len();
+        let is_gone = |it: &&ReplicaId| !members.is_durable(it) && members.host_of(it).is_none();
+        let is_lost =
+            |set: &BTreeSet<ReplicaId>| 2 * set.iter().filter(is_gone).count() > set.len();
         let is_kept =
             |it: &Replica| view.has_commands && it.keys.keys().all(|key| view.keys.contains(key));
         let kind = match view.parent {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik_proto::{
     PeerId,
-    raft::{Seat, SeatId},
+    raft::{ReplicaId, StorageId},
     time::UnixMillis,
 };
 
@@ -14,14 +14,14 @@ const OLD: Lineage = Lineage([1; 16]);
 const NEW: Lineage = Lineage([2; 16]);
 const LONG: Duration = Duration::from_secs(600);
 
-fn seat(host: usize, replica: u8) -> Seat {
-    Seat { peer: PeerId::from_bytes([host as u8; 32]), id: SeatId([replica; 16]) }
+fn replica_id(host: usize, replica: u8) -> ReplicaId {
+    ReplicaId { peer: PeerId::from_bytes([host as u8; 32]), id: StorageId([replica; 16]) }
 }
 
 /// Returns the view of a connected member with a new, empty replica.
 fn blank(host: usize) -> View {
-    let bonds = (0..9).map(|peer| seat(peer, 0).peer).collect();
-    View { seat: Some(seat(host, 1)), bonds, ..View::default() }
+    let bonds = (0..9).map(|peer| replica_id(peer, 0).peer).collect();
+    View { replica: Some(replica_id(host, 1)), bonds, ..View::default() }
 }
 
 fn in_new(host: usize, keys: &[u64]) -> View {
@@ -37,9 +37,9 @@ fn group(writers: usize, voters: usize, has_disks: bool) -> Ledger {
     for host in 0..writers {
         ledger.members.start(HostId(host), true, has_disks && host < voters);
         let view = View {
-            seat: Some(seat(host, 0)),
+            replica: Some(replica_id(host, 0)),
             lineage: Some(OLD),
-            voters: (0..voters).map(|voter| seat(voter, 0)).collect(),
+            voters: (0..voters).map(|voter| replica_id(voter, 0)).collect(),
             leads: host == 0,
             ..in_new(host, &[key])
         };
@@ -255,7 +255,7 @@ fn older_disks_lose_a_split_brain_only_to_disks() {
         ledger.members.start(HostId(3), true, has_disk);
         let rival = View {
             lineage: younger,
-            voters: [seat(3, 1)].into(),
+            voters: [replica_id(3, 1)].into(),
             bonds: BTreeSet::new(),
             ..in_new(3, &[])
         };

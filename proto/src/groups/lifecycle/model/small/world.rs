@@ -9,7 +9,7 @@ use crate::{
         lifecycle::{
             Blocker, Census, Decision, Delay, Discard, MemberState, Origin, ReplicaState, Step,
             View, Waits,
-            model::state::{position, seat},
+            model::state::{position, replica_id},
         },
         log_extent::LogExtent,
         precedence::Beginning,
@@ -63,7 +63,7 @@ pub(super) fn lineage(time: u8) -> Lineage {
 
 impl Member {
     pub(super) fn empty(at: usize) -> Self {
-        let state = MemberState::empty(seat(at, 0).peer);
+        let state = MemberState::empty(replica_id(at, 0).peer);
         Self {
             state,
             side: 0,

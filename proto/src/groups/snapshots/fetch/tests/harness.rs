@@ -12,7 +12,7 @@ use crate::{
     Digest,
     core::Outbox,
     groups::{
-        FrozenHead, GroupConfig, InstallFault, Output, SnapshotDigest,
+        GroupConfig, InstallFault, Output, SnapshotDigest, SnapshotHead,
         bonds::frames::Frame,
         head_length,
         snapshots::{
@@ -26,7 +26,7 @@ use crate::{
     limits,
     raft::{Lineage, LogIndex, Position, Snapshot, Term, sole},
     rng::Rng,
-    support::fixtures::{peer, seat},
+    support::fixtures::{peer, replica_id},
     time::Instant,
 };
 
@@ -48,7 +48,7 @@ pub(super) struct TestSnapshot {
 
 impl TestSnapshot {
     pub(super) fn new(last: u64, chunks: usize, fill: u8) -> Self {
-        let (lineage, membership) = (LINEAGE, sole(seat(1)));
+        let (lineage, membership) = (LINEAGE, sole(replica_id(1)));
         let snapshot = Snapshot { lineage, last: base(last), membership, commands: last - 1 };
         let head = header::encode(&snapshot, b"the sessions").unwrap();
         let mut bytes = head.to_vec();
@@ -73,7 +73,7 @@ impl TestSnapshot {
             ..GroupConfig::new(self.digest, self.digest)
         });
         let (head, bytes, digest) = (self.head.clone(), self.bytes.len() as u64, self.digest);
-        snapshots.loaded(self.snapshot.clone(), &FrozenHead { head, bytes, digest });
+        snapshots.loaded(self.snapshot.clone(), &SnapshotHead { head, bytes, digest });
         snapshots
     }
 }
