@@ -125,7 +125,7 @@ mod tests {
 
     fn voters(names: &[u8]) -> Membership {
         let replica = |name: &u8| ReplicaId { peer: peer(*name), id: StorageId([0; 16]) };
-        Membership::single(Voters::new(names.iter().map(replica_id)))
+        Membership::single(Voters::new(names.iter().map(replica)))
     }
 
     /// Returns the members that the leader, member 1, finds to have diverged at entry 9.

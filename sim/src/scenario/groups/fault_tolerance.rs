@@ -91,7 +91,7 @@ pub(super) fn may_roll_back(world: &World, group: GroupId, host: HostId) -> bool
         voters.iter().any(|one| voters.iter().any(|two| one != two && one.peer == two.peer))
     };
     // A sole voter needs no other votes, so its rollback would go undetected.
-    copy.replica_id() == replica.id
+    copy.storage_id() == replica.id
         && !copy.votes_alone()
         && !world.checkers().groups.histories().any(is_changing)
         && world.hosts().filter(|other| *other != host).all(knows)
