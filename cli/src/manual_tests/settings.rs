@@ -118,10 +118,14 @@ fn the_manual_has_the_defaults_of_the_builder() {
 
 /// Returns a row for each method of `NetworkBuilder` that programs can see.
 fn methods(serve: &Command) -> Vec<[String; 5]> {
-    let source = read("driver/src/network/builder.rs");
-    let (_, body) = source.split_once("> NetworkBuilder<L> {\n").expect("the methods");
+    let sources = ["", "/access", "/discovery", "/groups", "/resources", "/transport"]
+        .map(|subject| read(&format!("driver/src/network/builder{subject}.rs")));
+    let items = sources.iter().flat_map(|source| {
+        let (_, body) = source.split_once("> NetworkBuilder<L> {\n").expect("the methods");
+        documented_items(body)
+    });
     let mut methods = BTreeMap::<&str, Item<'_>>::new();
-    for item in documented_items(body) {
+    for item in items {
         let name = item.line.split_once("fn ").and_then(|(_, rest)| rest.split(['(', '<']).next());
         let is_hidden = ["hidden", "conformance"].iter().any(|it| item.attributes.contains(it));
         methods
