@@ -1,5 +1,22 @@
 //! Reads the intact prefix of a corrupt store: a snapshot, and the log up to the damage (STORE-85).
 //!
+//! An ordinary load refuses such a store, because a voter that silently lost entries would break
+//! Raft's guarantees. This module serves the operator who has no better copy, and starts a new cluster
+//! from what is left. It changes no file.
+//!
+//! Each record's checksum depends on all before it, so reading ends at the first bad one. But every
+//! segment begins with a checkpoint, at which reading can resume. The segments thus fall into
+//! *stretches* of valid records, with holes between them:
+//!
+//! ```text
+//!  segments   [ 1 ][ 2  x····][ 3 ][ 4 ]      x: damage
+//!  stretches  └── A ───┘      └── B ───┘
+//! ```
+//!
+//! A state machine cannot skip commands, so the result is the newest intact snapshot and the one
+//! stretch that continues it. If the snapshot lies in B, the damage costs nothing. If it lies in A,
+//! B only tells how much was lost.
+//!
 //! Records and snapshot chunks carry their own checksums, so damage to a header or a sync mark costs
 //! no entry. The entries are held in memory.
 
@@ -40,12 +57,13 @@ pub struct Salvage {
 
 /// Consecutive valid records, from a checkpoint to the next damage.
 struct Stretch {
+    /// The store's state after the records that were applied.
     state: State,
     /// All entries in the records, including those that a later snapshot covers.
     log: Log,
-    /// The base of a log that began without a snapshot.
+    /// The empty base of the log, if `log` has every entry from the first. It replaces a snapshot.
     origin: Option<Snapshot>,
-    /// The hash chain after the last record.
+    /// The hash chain after the last complete write.
     chain: Chain,
 }
 
@@ -59,6 +77,8 @@ impl Salvage {
         if let Some(damage) = Verifier::find_damage(disk) {
             return Self::read(disk, Some(damage));
         }
+        // A member that finds its store corrupt sets it aside, and creates an empty one. Once that has
+        // commands, it is the member's real state, and the old files must not come back.
         if !is_empty_replacement(disk).unwrap_or(false) {
             return None;
         }
@@ -80,13 +100,17 @@ impl Salvage {
         let snapshot = newest_snapshot(disk, &names, &sizes);
         let base = match &snapshot {
             Some(reader) => reader.snapshot().clone(),
+            // Without a snapshot, the state can only be rebuilt from the very first entry.
             None => stretches.iter().rev().find_map(|stretch| stretch.origin.clone())?,
         };
+        // The latest one, because a later stretch may have overwritten the entries of an earlier.
         let continuing = stretches.iter().rfind(|stretch| stretch.continues(&base));
         let runs = continuing.map_or_else(Vec::new, |stretch| {
             stretch.log.slice(base.last.index.next(), LogIndex(u64::MAX), usize::MAX)
         });
         let last = runs.last().map_or(base.last, Run::end).index;
+        // Two things may know of entries beyond the damage: the last stretch, and the file with the
+        // commit point. Both can be behind, so the count is a lower bound.
         let newest = stretches.last().map(|stretch| &stretch.state);
         let committed = newest.and_then(|state| CommitFile::read(disk, state.storage_id));
         let known =
@@ -125,6 +149,8 @@ fn stretches(disk: &dyn Disk, names: &[String], sizes: &mut Sizes) -> Vec<Stretc
         let Some((mut segment, checkpoint)) = Segment::salvage(disk, number, before) else {
             continue;
         };
+        // The chains are equal only if the stretch was read up to where this segment was begun.
+        // Otherwise records are missing in between, and the checkpoint starts a new stretch.
         let continued = stretches.pop_if(|stretch| stretch.chain == segment.header.chain);
         let mut stretch = continued.unwrap_or_else(|| Stretch::at(checkpoint, segment.chain));
         stretch.read(&mut segment, sizes);
@@ -141,6 +167,7 @@ fn newest_snapshot(disk: &dyn Disk, names: &[String], sizes: &Sizes) -> Option<R
     numbers.sort_unstable();
     let intact = |number| {
         let reader = Reader::salvage(disk, number)?;
+        // A file that was cut off after a chunk passes all checksums. Only a record can reveal that.
         sizes.get(&number).is_none_or(|bytes| *bytes == reader.bytes()).then_some(reader)
     };
     numbers.into_iter().rev().find_map(intact)
@@ -152,9 +179,13 @@ impl Stretch {
     }
 
     /// Applies the complete writes of a segment, up to its first invalid record.
+    ///
+    /// A write is atomic. Half of one, such as a truncation without the entries that replace the
+    /// removed ones, is a state that the store never had.
     fn read(&mut self, segment: &mut Segment, sizes: &mut Sizes) {
         let mut write = Vec::new();
         loop {
+            // Between two writes, note what a later segment or a snapshot is compared with.
             if write.is_empty() {
                 self.chain = segment.chain;
                 sizes.extend(self.state.file.as_ref().map(|file| (file.number, file.bytes)));
@@ -171,6 +202,8 @@ impl Stretch {
         }
     }
 
+    /// Applies a record to `state`, and keeps `log` ending at the same entry. Unlike the store, `log`
+    /// ignores a compaction: if that snapshot is damaged, an older one needs the entries.
     fn apply(&mut self, record: Record) -> Result<(), Misfit> {
         record.apply_to(&mut self.state)?;
         let last = self.state.last();
@@ -187,7 +220,8 @@ impl Stretch {
         Ok(())
     }
 
-    /// Returns true if the entries after `base` are those of this log.
+    /// Returns true if the entries after `base` are those of this log. Within a lineage, logs that
+    /// agree on an entry's index and term agree on all before it (Raft, §5.3).
     fn continues(&self, base: &Snapshot) -> bool {
         self.state.base.lineage == base.lineage
             && self.log.term_at(base.last.index) == Some(base.last.term)

@@ -1,4 +1,16 @@
 //! Starts a node: validates its configuration, builds its shared state and spawns its event loop.
+//!
+//! # The order of a start
+//!
+//! 1. `NetworkBuilder::build` does what has to wait: it opens the data directory, which yields the
+//!    node's key, and lets a predecessor release the ports. `quic::start` binds the UDP sockets.
+//! 2. [`start_with`] does all else that can fail: it checks the configuration, binds the remaining
+//!    sockets, and signs the node's first record.
+//! 3. It then builds the state that handles share with the loop, and the handles. These only queue
+//!    their requests, so they work before the loop runs.
+//! 4. [`PendingLoop`] builds the cores, publishes the node and accepts connections. If another
+//!    process has locked the data directory, this step waits for the lock, because two processes
+//!    must not act as one peer. The caller gets its [`Network`] without waiting.
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
@@ -53,6 +65,7 @@ use crate::{
 fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     config.discovery.check()?;
     config.limits.check()?;
+    // `settle` decides whether the node is private, and only a private one gets the host's secrets.
     access::settle(config)?;
     access::load(config)?;
     access::check_validators(config)?;
@@ -75,6 +88,8 @@ fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     if let Some(peer) = peer {
         return Err(Error::Bootstrap(peer.clone()));
     }
+    // Each step needs the one before. A node for TCP only turns its seeds into TCP seeds, a TCP seed
+    // on another host lifts the confinement, and a confined node needs neither founders nor a warning.
     config.apply_tcp_only();
     config.reach.has_tcp_seed = config.peer_sources.names.iter().any(Name::is_tcp);
     confinement::apply(config);
@@ -92,6 +107,9 @@ fn first_entry(
     traverses: bool,
     now: UnixMillis,
 ) -> Result<LocalEntry, Error> {
+    // Peers prefer the record with the higher incarnation, which is normally the start time. After the
+    // clock was set back, the directory supplies a higher one. Only the version takes that, so that
+    // the node does not claim to have started in the future.
     let stored = config.identity.opened_dir.as_ref().and_then(|dir| dir.incarnation);
     let incarnation = stored.unwrap_or(now.0);
     let started = UnixMillis(incarnation.min(now.0));
@@ -149,7 +167,12 @@ fn prepare_search(
     peer_sources: &BootstrapConfig,
     has_fixed_port: bool,
 ) {
-    // The address books, and the saved peers.
+    // A new group waits until `on_source_scanned` has been called this many times. With too low a
+    // count it could bootstrap beside a cluster that the last source knows, and with too high a count
+    // the search would never end. So these are exactly the callers:
+    // - the address books, all together (`FirstScan`),
+    // - the peers saved in the data directory (`SavedMembers`),
+    // - the DHT, which runs even without automatic bootstrap.
     let sources = 1 + usize::from(shared.data_dir.is_some());
     let sources = if discovery.no_automatic_bootstrap { 0 } else { sources };
     #[cfg(feature = "dht")]
@@ -163,10 +186,10 @@ fn prepare_search(
     {
         shared.expect_sources(sources);
     }
-    peer_sources
-        .names
-        .iter()
-        .for_each(|name| shared.report_search(SearchEvent::Seed(name.unresolved())));
+    // A name counts as a seed before DNS has answered, or a slow resolver would look like no seed.
+    for name in &peer_sources.names {
+        shared.report_search(SearchEvent::Seed(name.unresolved()));
+    }
     if peer_sources.solo {
         shared.report_search(SearchEvent::Solo);
     }
@@ -229,6 +252,15 @@ pub fn start<R: Runtime, T: Transport>(
 }
 
 /// Like [`start`], on any endpoint. `sockets` are those of a polled one.
+///
+/// The order matters in these places:
+/// - `serve_metrics` precedes `Shared::new`, whose metrics go to the recorder that exists by then.
+/// - `has_fixed_port` is read before `prepare_sockets` replaces a TCP port of zero with the bound one.
+///   `first_entry` comes after that, because the record advertises the bound addresses.
+/// - `first_entry` is the last step that can fail, so no task that is spawned here has to be stopped.
+/// - `prepare_search` precedes the address sources. One that had already reported would be awaited forever.
+/// - `Inspection::resolve` gives the books the key for local inspection before the loop publishes the
+///   node in them, so that the first record there has it.
 pub(crate) fn start_with(
     runtime: DynRuntime,
     transport: Arc<Endpoint>,
@@ -339,6 +371,7 @@ impl PendingLoop {
         let functions = Arc::clone(&self.functions);
         let groups = Arc::clone(&self.groups);
         let eventual = Arc::clone(&self.eventual);
+        // The loop resolves the handles when it ends. If it never starts, this has to.
         let end = move || {
             streams.end();
             functions.end();
@@ -402,6 +435,7 @@ impl PendingLoop {
             #[cfg(feature = "conformance")]
             tap: self.tap,
         };
+        // Handles may have queued requests already, and so has `start_with`.
         shared.wake_loop();
         task.links.accept();
         task.spawn();
@@ -409,7 +443,7 @@ impl PendingLoop {
 }
 
 /// Spawns the background tasks for DNS seeds, the DHT and port mapping. Each waits until the node
-/// has started.
+/// has locked its data directory, so that it makes no node known that may never start.
 #[cfg_attr(not(feature = "dht"), expect(unused_variables, reason = "only the DHT signs"))]
 fn spawn_background_tasks(
     runtime: &DynRuntime,

@@ -1,4 +1,15 @@
 //! Asks a node what its backup has to contain, and reports what the backup may lack (STORE-24).
+//!
+//! A backup copies one member's files, and those do not show whether the member is up to date: it may
+//! be behind, or cut off from a quorum that keeps writing. So the command takes three steps:
+//!
+//! 1. It has the node sync each open group, which is a linearizable read and a wait for the disk. The
+//!    resulting [`Confirmation`] has an index that covers every write acknowledged so far.
+//! 2. It saves the directory, whatever came of that. In an outage, a stale copy is better than none.
+//! 3. It compares the saved logs with the confirmations. A successful sync alone would not do, because
+//!    the files may have been replaced in between.
+//!
+//! [`Coverage`] does the first step and the last.
 
 use mosaik_driver::{
     backup::{GroupInfo, Manifest},
@@ -25,8 +36,11 @@ use crate::{
 pub(super) struct Coverage {
     /// False if the node is stopped, or does not respond.
     has_responded: bool,
+    /// The confirmations of all rounds.
     confirmations: Vec<Confirmation>,
+    /// The groups that were open before the first round or after the last.
     open: Vec<GroupState>,
+    /// What the node knows of data outside this backup, as of the last round.
     findings: Findings,
 }
 
@@ -41,6 +55,11 @@ impl Coverage {
         coverage
     }
 
+    /// Syncs the open groups, in rounds, until each has a final result or the command's time is up.
+    ///
+    /// A group with writes gets one attempt: if that finds no quorum, there is an outage, and the
+    /// backup should not wait for its end. A group without writes may just be starting, which takes
+    /// longer than a read. It is asked again, or a backup right after a start would fail needlessly.
     async fn ask(&mut self, session: &Session<'_>) -> Fallible<()> {
         let console = session.console;
         let begun = console.now();
@@ -54,15 +73,18 @@ impl Coverage {
         loop {
             let response = session.request(&node, &plan(pending.clone(), &Operation::Sync)).await?;
             let Response { results, groups, findings, confirmations, .. } = response;
+            // The pause before the next round counts already.
             let elapsed = console.now().saturating_sub(begun) + POLL;
             let remaining = session.target.timeout.saturating_sub(elapsed);
             // Only the groups that have failed are asked again: the last round may be too short for any.
             for (group, result) in std::mem::take(&mut pending).into_iter().zip(results) {
                 let after = groups.iter().find(|it| it.id == group.id);
+                // A sync also succeeds, but confirms nothing, while an empty group waits for other nodes.
                 let is_forming = after.is_some_and(|it| it.last == 0)
                     && !confirmations.iter().any(|it| it.id == group.id);
                 match result {
                     Ok(()) if !is_forming || remaining.is_zero() => {}
+                    // Final: waiting does not mend a disk either.
                     Err(why) if group.last > 0 || why == DISK_FAILED || remaining.is_zero() => {
                         console.err(&format!(
                             "{}: warning: {}",
@@ -70,13 +92,14 @@ impl Coverage {
                             format::clean(&why)
                         ));
                     }
-                    // A group without writes takes longer than a read to form, or to replace its voter.
+                    // The group is still forming, or replacing its voter. If it was closed, it drops out.
                     Ok(()) | Err(_) => pending.extend(after.cloned()),
                 }
             }
             self.confirmations.extend(confirmations);
             if pending.is_empty() {
-                // The program may have opened or closed groups meanwhile.
+                // The program may have opened or closed groups meanwhile. A closed one stays listed,
+                // so that it is reported if the backup lacks it.
                 self.open.retain(|group| !groups.iter().any(|it| it.id == group.id));
                 self.open.extend(groups);
                 self.findings = findings.unwrap_or_default();
@@ -93,6 +116,8 @@ impl Coverage {
     pub(super) fn may_lack_writes(&self, manifest: &Manifest) -> bool {
         let is_doubtful =
             |it: &GroupInfo| self.confirmation(it).is_none() && self.group_warning(it).is_some();
+        // An open group that is not saved is harmless only if it is empty and online. One that is
+        // blocked may be empty just because it has not reached the members with the data.
         self.node_warning(manifest).is_some()
             || manifest.groups.iter().any(is_doubtful)
             || self.unsaved(manifest).any(|it| it.last > 0 || it.blocked.is_some())
@@ -154,6 +179,7 @@ impl Coverage {
 
     /// Explains an unconfirmed copy that the user expects to be up to date.
     fn group_warning(&self, saved: &GroupInfo) -> Option<&'static str> {
+        // An eventual collection has no quorum to ask, and a silent node gets one warning for all.
         if saved.eventual || !self.has_responded {
             return None;
         }
@@ -176,6 +202,7 @@ impl Coverage {
         if !self.has_responded {
             Some("no running node was asked")
         } else if self.confirmed_data(manifest).next().is_some() {
+            // The node is in touch with a cluster that has data, so the warnings of its groups suffice.
             None
         } else {
             manifest

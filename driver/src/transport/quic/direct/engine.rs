@@ -17,6 +17,12 @@
 //! each poll is a system call on some runtimes. When a socket's send buffer is full, the rejected
 //! packet is queued and the socket's connections wait until it is writable.
 //!
+//! A *port* is a socket with its own QUIC endpoint. Where TCP carries a link, it does so as a virtual
+//! socket, so the engine treats it as one more port. [`TcpPorts`] has the exceptions.
+//!
+//! No call visits all connections to find work. Whatever may give one an event or a packet to send
+//! puts it into a queue, and a flag in the connection keeps it from being queued twice.
+//!
 //! Within `receive` and `flush`, a [`WorkerPool`] processes handshakes and concurrent bulk
 //! transfers in parallel. The engine has all its connections back when the call returns.
 //!
@@ -457,6 +463,8 @@ impl Engine {
                 self.unsent.extend(port.waiting.drain(..));
             }
         }
+        // Each queued connection gets one turn. One that has more goes to the back, and waits for the
+        // next call, so that a bulk sender cannot keep the owner from receiving.
         for _ in 0..self.send_in_parallel(now) {
             let Some(id) = self.unsent.pop_front() else { break };
             self.send(id, now);
@@ -491,7 +499,10 @@ impl Engine {
         }
     }
 
+    /// Processes one batch from the socket with index `at`. Returns its number of datagrams,
+    /// or `None` if the socket was empty.
     fn receive_at(&mut self, at: usize, now: Instant) -> Option<usize> {
+        // Taken out, because `on_packet` borrows the whole engine.
         let mut recv_buffers = std::mem::take(&mut self.recv_buffers);
         let count = recv_buffers.take_from(&mut self.ports[at]);
         self.is_busy |= count.is_some_and(|count| recv_buffers.is_bulk(count));
@@ -502,6 +513,7 @@ impl Engine {
         let mut largest = if self.eventful.is_empty() { 0 } else { recv_buffers.largest };
         for (meta, mut data) in recv_buffers.datagrams(count.unwrap_or(0)) {
             largest = largest.max(data.len());
+            // The kernel may have joined packets of one sender, all but the last `stride` bytes long.
             let stride = meta.stride.max(1);
             while data.len() > stride {
                 self.on_packet(at, now, meta, data.split_to(stride));
@@ -514,7 +526,20 @@ impl Engine {
         count
     }
 
+    /// Routes a packet through the endpoint of the socket with index `at`, and processes it.
+    ///
+    /// A packet of a known connection passes three stages:
+    ///
+    /// 1. **Arrival.** Keep-alives, the TCP watchdog and the loss sampler need only know that it came,
+    ///    so they run here, whoever decrypts it. After a full packet, the acknowledgement may exceed the
+    ///    congestion window, or two ends that both send bulk data could block each other.
+    /// 2. **Processing.** Handshakes, and bulk data of several senders, cost enough to be worth other
+    ///    threads, and are set aside until the end of the batch. A packet from another address never is,
+    ///    because the next stage needs its result at once.
+    /// 3. **Migration.** Anyone can forge a source address. The peer has moved only if quinn has
+    ///    authenticated the packet and changed the connection's address, for which it has no event.
     fn on_packet(&mut self, at: usize, now: Instant, meta: &RecvMeta, packet: BytesMut) {
+        // A node for TCP only still has UDP sockets, but they serve only its own host.
         if self.tcp.drops(at, meta) {
             return;
         }
@@ -525,59 +550,66 @@ impl Engine {
         // Only established connections use short headers (RFC 9000, section 17.3).
         let short = packet.first().is_some_and(|byte| byte & 0x80 == 0);
         let is_full = packet.len() >= usize::from(MTU_MIN);
+        // The endpoint consumes the packet, and a migration below may need it again.
         let copy = (!short).then(|| packet.clone());
         let event = port.endpoint.handle(std, meta.addr, meta.dst_ip, ecn, packet, &mut self.reply);
+        // The sender has an established connection that this endpoint does not know.
         if short && !matches!(event, Some(DatagramEvent::ConnectionEvent(..))) {
+            // A load balancer may have led our dial to the wrong node. The watchdog can dial again.
             if self.tcp.is_outgoing(at) {
                 return self.tcp.note_stray(meta.addr);
             }
+            // It may have known an earlier process on this port, so a new group waits to meet it.
             self.stale_sources.note(meta.addr, self.tcp.contains(at));
         }
-        match event {
-            Some(DatagramEvent::ConnectionEvent(handle, event)) => {
-                let Some(id) = port.link(handle) else { return port.repeat_close(handle, meta) };
-                if let Some(conn) = self.conns.get_mut(&id) {
-                    conn.owes_ack |= short && is_full;
-                    if conn.on_received(now) {
-                        self.silences.push_back((id, false));
-                    }
-                    if let Some(action) = conn.watch(now, watchdog::Event::Received) {
-                        self.tcp.actions.push_back((id, action));
-                    }
-                    if let Some(traffic) = conn.sample_loss(now) {
-                        self.losses.insert(id, traffic);
-                    }
-                    let elsewhere = conn.inner.remote_address() != meta.addr;
-                    match self.parallelism.as_mut().filter(|_| !elsewhere) {
-                        Some(parallelism) if parallelism.bulk || conn.inner.is_handshaking() => {
-                            parallelism.arrived.entry(id).or_default().push(event);
-                        }
-                        _ => {
-                            if let Some(report) = conn.receive(now, event) {
-                                self.rtts.entry(id).or_default().merge(report);
-                            }
-                        }
-                    }
-                    if elsewhere && conn.inner.remote_address() == meta.addr {
-                        conn.on_path_changed();
-                        self.migrated.insert(id, meta.addr);
-                        // quinn credits a coalesced datagram to the old path, so the new one could
-                        // send nothing (RFC 9000, section 8). A duplicate changes only that credit.
-                        if let Some(copy) = copy {
-                            self.on_packet(at, now, meta, copy);
-                        }
-                    }
-                    self.touch(id);
+        let (handle, event) = match event {
+            Some(DatagramEvent::ConnectionEvent(handle, event)) => (handle, event),
+            Some(DatagramEvent::NewConnection(incoming)) => {
+                return self.attempts.push(Attempt { port: at, incoming }, now);
+            }
+            Some(DatagramEvent::Response(transmit)) => return port.reply(&transmit, &self.reply),
+            None => return,
+        };
+        // A handle without a link has drained, and is kept because the peer may have missed its close.
+        let Some(id) = port.link(handle) else { return port.repeat_close(handle, meta) };
+        let Some(conn) = self.conns.get_mut(&id) else { return };
+        // 1. Arrival.
+        conn.owes_ack |= short && is_full;
+        if conn.on_received(now) {
+            self.silences.push_back((id, false));
+        }
+        if let Some(action) = conn.watch(now, watchdog::Event::Received) {
+            self.tcp.actions.push_back((id, action));
+        }
+        if let Some(traffic) = conn.sample_loss(now) {
+            self.losses.insert(id, traffic);
+        }
+        // 2. Processing.
+        let elsewhere = conn.inner.remote_address() != meta.addr;
+        match self.parallelism.as_mut().filter(|_| !elsewhere) {
+            Some(parallelism) if parallelism.bulk || conn.inner.is_handshaking() => {
+                parallelism.arrived.entry(id).or_default().push(event);
+            }
+            _ => {
+                if let Some(report) = conn.receive(now, event) {
+                    self.rtts.entry(id).or_default().merge(report);
                 }
             }
-            Some(DatagramEvent::NewConnection(incoming)) => {
-                self.attempts.push(Attempt { port: at, incoming }, now);
-            }
-            Some(DatagramEvent::Response(transmit)) => port.reply(&transmit, &self.reply),
-            None => {}
         }
+        // 3. Migration.
+        if elsewhere && conn.inner.remote_address() == meta.addr {
+            conn.on_path_changed();
+            self.migrated.insert(id, meta.addr);
+            // quinn credits a coalesced datagram to the old path, so the new one could send nothing
+            // (RFC 9000, section 8). A duplicate changes only that credit, and cannot migrate again.
+            if let Some(copy) = copy {
+                self.on_packet(at, now, meta, copy);
+            }
+        }
+        self.touch(id);
     }
 
+    /// Gives a connection one turn to send.
     fn send(&mut self, id: LinkId, now: StdInstant) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let port = &mut self.ports[conn.port];
@@ -597,6 +629,7 @@ impl Engine {
                 conn.unsent = true;
                 self.unsent.push_back(id);
             }
+            // The flag stays set, so that nothing queues it before `flush` finds room in the socket.
             Sent::Full => {
                 conn.unsent = true;
                 self.ports[conn.port].waiting.push(id);
