@@ -90,7 +90,7 @@ pub mod audit {
 pub mod backup {
     use crate::backup::{Phase, Progress};
     pub use crate::backup::{
-        confirmation::{Confirmation, DISK_FAILED},
+        confirmation::Confirmation,
         file::{Parser, Writer},
         prefix::{describe_intact, find_prefix},
         restoring::finish_interrupted,
@@ -136,10 +136,6 @@ pub mod data_dir {
         store_label::{About, store_id},
         unfinished::{RestoreMark, Unfinished},
     };
-}
-
-pub mod repair {
-    pub use crate::repair::CLOSED;
 }
 
 pub mod room {

@@ -44,8 +44,8 @@ const ATTEMPTS: usize = 3;
 /// How long a repair may take, in addition to the time of reading the store at [`READ_RATE`].
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The reason why a closed store is not repaired.
-pub const CLOSED: &str = "the group is not open on this node";
+/// The reason why a closed store is not repaired. It is also the encoding of `FailureReason::NotOpen`.
+pub(crate) const NOT_OPEN: &str = "the group is not open on this node";
 
 /// The stores of a node that are open, and the damage that was found in its files.
 #[derive(Debug)]
@@ -231,7 +231,7 @@ impl Repairs {
 
     /// Replaces the snapshot and the log of a store, and checks the new files.
     async fn rewrite(&self, id: GroupId, bytes: u64) -> Result<(), String> {
-        let (path, store) = self.find(&id).ok_or(CLOSED)?;
+        let (path, store) = self.find(&id).ok_or(NOT_OPEN)?;
         let (done, rewritten) = oneshot::channel();
         store.rewrite(done);
         drop(store);

@@ -13,11 +13,10 @@ use std::{
 use chrono::{DateTime, Utc};
 use mosaik_driver::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
-    groups::control::Operation,
+    groups::control::{FailureReason, Operation},
     internal::{
         backup::{Saving, Writer},
         data_dir::RestoreMark,
-        repair,
     },
 };
 use mosaik_proto::Short;
@@ -135,13 +134,13 @@ pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::E
         let Ok(Some(node)) = session.connect() else { return Err(error) };
         let _waiting = console.waiting("the repair");
         let response = node.call(vec![(group, Operation::Repair)]).await;
-        let results = response.map(|response| response.results).map_err(|why| why.to_string());
-        match results.and_then(|results| results.into_iter().collect()) {
+        let results = response.map(|it| it.results).map_err(|why| why.to_string().into());
+        match results.and_then(Result::<(), FailureReason>::from_iter) {
             Ok(()) => console.err(&format!(
                 "The node has repaired the corrupt files of group {group}; check the disk."
             )),
             Err(why) => {
-                let advice = if why == repair::CLOSED {
+                let advice = if why == FailureReason::NotOpen {
                     format!(
                         "Have the program open it here and on its other members, which refill it, or give \
                          this copy up with `mosaik forget DIR --group {}`. Then repeat the command",
@@ -152,7 +151,7 @@ pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::E
                 };
                 console.err(&format!(
                     "The node has not repaired group {group}: {}. {advice}.",
-                    format::clean(&why)
+                    format::clean(&why.to_string())
                 ));
                 return Err(error);
             }

@@ -91,7 +91,7 @@ async fn check(session: &Session<'_>, node: Connection<'_>) -> Fallible<Report> 
     for group in select(target, groups, stored)? {
         let result = match ids.iter().position(|id| *id == group.id) {
             _ if group.condition == Condition::Eventual => Ok(()),
-            Some(at) if at < results.len() => results[at].clone(),
+            Some(at) if at < results.len() => results[at].clone().map_err(String::from),
             _ if !is_stored(&group) || !was_stored(&group) => Err("not redundant".into()),
             _ if ids.is_empty() && (is_starting || !can_audit) => {
                 Err("the program has not opened it yet".into())

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mosaik_driver::groups::control::{Addresses, GroupState, Operation, Response};
+use mosaik_driver::groups::control::{Addresses, FailureReason, GroupState, Operation, Response};
 use mosaik_proto::PeerId;
 use serde::{Deserialize, Serialize};
 
@@ -161,7 +161,7 @@ impl<'a> Session<'a> {
         &self,
         node: &Connection<'_>,
         plan: &Plan,
-    ) -> Fallible<Vec<Result<(), String>>> {
+    ) -> Fallible<Vec<Result<(), FailureReason>>> {
         Ok(self.request(node, plan).await?.results)
     }
 
@@ -188,7 +188,7 @@ impl<'a> Session<'a> {
     pub(super) fn print(
         &self,
         plan: &Plan,
-        results: Vec<Result<(), String>>,
+        results: Vec<Result<(), FailureReason>>,
         done: &str,
     ) -> Problems {
         let mut problems = Problems::default();
@@ -196,8 +196,8 @@ impl<'a> Session<'a> {
             match result {
                 Ok(()) => self.console.out(&format!("{}: {done}", title(group))),
                 Err(why) => {
-                    let line = format!("{}: failed: {}", title(group), format::clean(&why));
-                    problems.report(self.console, line);
+                    let why = format::clean(&why.to_string());
+                    problems.report(self.console, format!("{}: failed: {why}", title(group)));
                 }
             }
         }

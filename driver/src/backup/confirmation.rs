@@ -5,8 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::GroupInfo;
 
-/// The error of a sync that waiting for a quorum does not fix. The CLI compares this text.
-pub const DISK_FAILED: &str = "cannot sync the log: a full or failed disk";
+/// The error of a sync that waiting for a quorum does not fix. It is also the encoding of
+/// `FailureReason::DiskFailed`.
+pub(crate) const DISK_FAILED: &str = "cannot sync the log: a full or failed disk";
 
 /// The result of a linearizable read in one group.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

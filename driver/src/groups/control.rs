@@ -31,7 +31,8 @@ pub(super) use self::server::spawn;
 pub use self::{
     client::Client,
     message::{
-        Addresses, Condition, Findings, GroupState, MemberState, Operation, ReplicaState, Response,
+        Addresses, Condition, FailureReason, Findings, GroupState, MemberState, Operation,
+        ReplicaState, Response,
     },
     responder::Responder,
 };

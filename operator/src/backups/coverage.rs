@@ -13,12 +13,8 @@
 
 use mosaik_driver::{
     backup::{GroupInfo, Manifest},
-    groups::control::{Findings, GroupState, Operation, Response},
-    internal::{
-        audit::NOT_SAVED,
-        backup::{Confirmation, DISK_FAILED},
-        control::Scope,
-    },
+    groups::control::{FailureReason, Findings, GroupState, Operation, Response},
+    internal::{audit::NOT_SAVED, backup::Confirmation, control::Scope},
 };
 
 use super::describe;
@@ -82,15 +78,13 @@ impl Coverage {
                 // A sync also succeeds, but confirms nothing, while an empty group waits for other nodes.
                 let is_forming = after.is_some_and(|it| it.last == 0)
                     && !confirmations.iter().any(|it| it.id == group.id);
+                // Waiting does not mend a disk.
+                let is_final = group.last > 0 || result == Err(FailureReason::DiskFailed);
                 match result {
                     Ok(()) if !is_forming || remaining.is_zero() => {}
-                    // Final: waiting does not mend a disk either.
-                    Err(why) if group.last > 0 || why == DISK_FAILED || remaining.is_zero() => {
-                        console.err(&format!(
-                            "{}: warning: {}",
-                            title(&group),
-                            format::clean(&why)
-                        ));
+                    Err(why) if is_final || remaining.is_zero() => {
+                        let why = format::clean(&why.to_string());
+                        console.err(&format!("{}: warning: {why}", title(&group)));
                     }
                     // The group is still forming, or replacing its voter. If it was closed, it drops out.
                     Ok(()) | Err(_) => pending.extend(after.cloned()),

@@ -13,12 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use super::explanation;
 use crate::{
-    backup::confirmation::Confirmation,
+    backup::confirmation::{Confirmation, DISK_FAILED},
     groups::{
         admin::Admin,
         audit::{DataAtRisk, Elsewhere},
         member::view::View,
     },
+    repair::NOT_OPEN,
 };
 
 /// The addresses of nodes, each as `IP:PORT` or `tcp://IP:PORT`.
@@ -102,7 +103,7 @@ pub enum Operation {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Response {
     /// The result of each operation, in order.
-    pub results: Vec<Result<(), String>>,
+    pub results: Vec<Result<(), FailureReason>>,
     /// The groups that are open after the operations.
     pub groups: Vec<GroupState>,
     /// Set if the closed stores were checked.
@@ -120,6 +121,40 @@ pub struct Response {
     /// The eventual collections that are open.
     #[serde(default)]
     pub replicas: Vec<ReplicaState>,
+}
+
+/// Why an operation has failed.
+///
+/// It is encoded as its text, which is all that 0.1.7 sends and reads. The texts of the variants are
+/// therefore part of the protocol, and cannot be reworded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(from = "String", into = "String")]
+pub enum FailureReason {
+    /// The member's disk is full or has failed, so waiting for a quorum does not help.
+    #[error("{}", DISK_FAILED)]
+    DiskFailed,
+    /// The node does not have the group open.
+    #[error("{}", NOT_OPEN)]
+    NotOpen,
+    /// A reason that commands only print, not escaped.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for FailureReason {
+    fn from(text: String) -> Self {
+        match text.as_str() {
+            DISK_FAILED => Self::DiskFailed,
+            NOT_OPEN => Self::NotOpen,
+            _ => Self::Other(text),
+        }
+    }
+}
+
+impl From<FailureReason> for String {
+    fn from(reason: FailureReason) -> Self {
+        reason.to_string()
+    }
 }
 
 /// What the files of an open eventual collection do not show.
@@ -300,5 +335,22 @@ impl GroupState {
     #[must_use]
     pub fn missing(&self) -> Vec<PeerId> {
         self.voters().filter(|it| it.reachable == Some(false)).map(|it| it.id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FailureReason;
+
+    #[test]
+    fn failure_reasons_keep_the_texts_of_released_nodes() {
+        for (reason, text) in [
+            (FailureReason::DiskFailed, "cannot sync the log: a full or failed disk"),
+            (FailureReason::NotOpen, "the group is not open on this node"),
+            (FailureReason::Other("timed out".into()), "timed out"),
+        ] {
+            assert_eq!(FailureReason::from(text.to_owned()), reason);
+            assert_eq!(String::from(reason), text);
+        }
     }
 }

@@ -15,10 +15,9 @@ use crate::{
         audit::{Audit, Eventual, Peers},
         registry::Registry,
     },
+    repair::NOT_OPEN,
     shared::Lifecycle,
 };
-
-const NOT_OPEN: &str = "the group is not open on this node";
 
 /// A node's access to its own groups on behalf of an operator. It does not keep the node running.
 pub struct Responder {
@@ -92,7 +91,7 @@ impl Responder {
         let members = self.records(&groups);
         let addresses = |entry: &PeerEntry| entry.addresses().map(|at| at.to_string()).collect();
         Response {
-            results,
+            results: results.into_iter().map(|result| result.map_err(Into::into)).collect(),
             addresses: members.iter().map(|entry| (entry.id(), addresses(entry))).collect(),
             names: members.iter().filter_map(|entry| Some((entry.id(), entry.name()?))).collect(),
             groups,
