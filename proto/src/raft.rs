@@ -63,6 +63,7 @@ mod follower;
 mod forced_recovery;
 mod host_inputs;
 mod invariants;
+mod lineage;
 mod log;
 mod membership;
 pub(crate) mod placement;
@@ -80,15 +81,17 @@ mod voters;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+pub(crate) use self::lineage::Beginning;
 pub use self::{
     config::{Config, Founders},
     events::{
         Ack, Action, Append, Fault, HardState, Input, Kind, Lag, LogIndex, Message, Origin,
         Outcome, Position, Refused, Role, Run, Snapshot, Term, Ticket, Write, sole,
     },
+    lineage::Lineage,
     log::Log,
     stored::{InvalidWrite, Stored},
-    voters::{Lineage, Membership, ReplicaId, StorageId, Voters},
+    voters::{Membership, ReplicaId, StorageId, Voters},
 };
 use self::{
     election::VoteTally, follower::PendingAck, read_index::Reads, replication::Leader,

@@ -11,7 +11,6 @@ use super::{
         without_split_brain,
     },
     log_extent::LogExtent,
-    precedence::Beginning,
     snapshots::header,
 };
 use crate::{
@@ -19,7 +18,8 @@ use crate::{
     ids::GroupId,
     limits,
     raft::{
-        HardState, Kind, Lineage, Origin, Position, ReplicaId, Run, Snapshot, Term, Write, sole,
+        Beginning, HardState, Kind, Lineage, Origin, Position, ReplicaId, Run, Snapshot, Term,
+        Write, sole,
     },
     support::title::Title,
     time::UnixMillis,
@@ -43,7 +43,7 @@ impl Restore {
     #[must_use]
     pub fn new(old: &Snapshot, replica: ReplicaId, lineage: Lineage) -> Self {
         let Snapshot { last, commands, .. } = *old;
-        let lineage = Beginning::Restore.mark(lineage);
+        let lineage = lineage.with_beginning(Beginning::Restore);
         let base = Snapshot { lineage, last, membership: sole(replica), commands };
         Self { old: old.lineage, succeeds: false, base, last, last_write: last, commands }
     }
@@ -52,7 +52,7 @@ impl Restore {
     /// unrelated, so that a trial restore cannot attract members of the original.
     #[must_use]
     pub fn into_successor(mut self) -> Self {
-        self.base.lineage = Beginning::Recovery.fork_of(self.old, self.base.lineage.0);
+        self.base.lineage = self.old.fork(Beginning::Recovery, self.base.lineage.0);
         Self { succeeds: true, ..self }
     }
 

@@ -1,4 +1,4 @@
-//! Replica ids, cluster ids, voter sets and quorum calculation.
+//! Replica ids, voter sets and quorum calculation.
 
 use alloc::{vec, vec::Vec};
 use core::fmt;
@@ -9,7 +9,6 @@ use crate::{
     ids::PeerId,
     limits,
     support::invariants::{Check, Invariants},
-    time::UnixMillis,
 };
 
 /// A replica id, which identifies one store of one peer. An empty store gets a new id, so a peer
@@ -35,51 +34,6 @@ impl fmt::Debug for StorageId {
 impl fmt::Debug for ReplicaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}/{:?}", self.peer, self.id)
-    }
-}
-
-/// Marks an id that contains its creation time. A stored id may be entirely random.
-const TIMESTAMP_MARKER: [u8; 3] = *b"age";
-
-/// The id of one Raft cluster of a group, assigned at bootstrap. Members of different lineages
-/// never count each other's votes or entries.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Lineage(pub [u8; 16]);
-
-impl Lineage {
-    /// The latest creation time that fits into an id.
-    pub(crate) const LATEST: UnixMillis = UnixMillis((1 << 48) - 1);
-
-    /// Creates an id from the first seven bytes of `random`, a marker, and the creation time. After
-    /// a split brain, the time decides which of two equally large clusters continues (GRP-14).
-    #[must_use]
-    pub fn new(mut random: [u8; 16], created: UnixMillis) -> Self {
-        random[7..10].copy_from_slice(&TIMESTAMP_MARKER);
-        random[10..].copy_from_slice(&created.min(Self::LATEST).0.to_be_bytes()[2..]);
-        Self(random)
-    }
-
-    /// Returns the creation time, by the clock of the member that bootstrapped the cluster. Ids
-    /// without one return the Unix epoch, and count as oldest.
-    #[must_use]
-    pub fn created(&self) -> UnixMillis {
-        let mut millis = [0; 8];
-        if self.0[7..10] == TIMESTAMP_MARKER {
-            millis[2..].copy_from_slice(&self.0[10..]);
-        }
-        UnixMillis(u64::from_be_bytes(millis))
-    }
-}
-
-impl fmt::Debug for Lineage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0[..3].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Display for Lineage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 

@@ -3,10 +3,10 @@
 use super::ClusterState;
 use crate::{
     collections::Housekeeping,
-    groups::{bonds::Bonds, commands::control::Control, context::Cx, precedence::Beginning},
+    groups::{bonds::Bonds, commands::control::Control, context::Cx},
     ids::PeerId,
     limits,
-    raft::{Kind, Lineage, Origin, RaftCore},
+    raft::{Beginning, Kind, Lineage, Origin, RaftCore},
 };
 
 impl ClusterState {
@@ -23,7 +23,7 @@ impl ClusterState {
         bonds: &Bonds,
         cx: &Cx<'_>,
     ) -> Option<Lineage> {
-        let is_restored = |lineage: &Lineage| Beginning::of(*lineage) == Some(Beginning::Restore);
+        let is_restored = |lineage: &Lineage| lineage.origin().beginning == Beginning::Restore;
         let raft = self.raft().filter(|raft| !is_restored(&raft.lineage()))?;
         let (housekeeping, log) = (housekeeping?, raft.log());
         // A stopped lineage announces no commands.

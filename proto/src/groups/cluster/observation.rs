@@ -11,10 +11,9 @@ use crate::{
         bonds::{Bonds, frames::Announcement},
         context::{Cx, Search},
         lifecycle::{Census, Fate, MemberState, Quorum, ReplicaState, View, Waits},
-        precedence::Beginning,
     },
     ids::PeerId,
-    raft::{Founders, RaftCore, ReplicaId, Role},
+    raft::{Beginning, Founders, RaftCore, ReplicaId, Role},
 };
 
 impl ClusterState {
@@ -128,7 +127,7 @@ impl ClusterState {
             has_stepped_down: raft.leadership_blocked(),
             needs_new_id: bonds.gave_up_on_store()
                 && !own.established
-                && Beginning::of(replica.lineage()).is_none(),
+                && replica.lineage().origin().beginning == Beginning::Bootstrap,
             is_deleted_elsewhere: replica.deleted_on.is_some(),
             has_stale_leader: replica.stale_copies.keys().any(leads),
             unused_restore: may_merge.then(|| unused_restore(raft)).flatten(),

@@ -14,12 +14,12 @@ use super::{
 };
 use crate::{
     groups::{
-        Index, ProcessId, commands::control::Control, config::GroupConfig, precedence::Beginning,
-        store_marks::StoreMarks,
+        Index, ProcessId, commands::control::Control, config::GroupConfig, store_marks::StoreMarks,
     },
     ids::PeerId,
     raft::{
-        self, Lineage, Membership, RaftCore, ReplicaId, Run, Snapshot, StorageId, Stored, sole,
+        self, Beginning, Lineage, Membership, RaftCore, ReplicaId, Run, Snapshot, StorageId,
+        Stored, sole,
     },
     rng::Rng,
     time::{Instant, Now},
@@ -38,7 +38,7 @@ impl ClusterState {
         self.timer = DelayTimer::default();
         let mut lineage = Lineage::new(half(&mut self.rng), now.wall);
         if has_absent_data {
-            lineage = Beginning::DespiteStore.mark(lineage);
+            lineage = lineage.with_beginning(Beginning::DespiteStore);
         }
         let raft =
             RaftCore::found(raft_config(config, replica, lineage), self.fresh_rng(), now.mono);
@@ -208,7 +208,7 @@ impl ClusterState {
 
     fn successor_lineage(&mut self, beginning: Beginning) -> Option<Lineage> {
         let parent = self.replica()?.lineage();
-        Some(beginning.fork_of(parent, half(&mut self.rng)))
+        Some(parent.fork(beginning, half(&mut self.rng)))
     }
 
     fn fresh_rng(&mut self) -> Rng {

@@ -6,10 +6,10 @@ use crate::{
     Digest,
     groups::{
         OperatorError, Output, Report, SnapshotHead, context::Cx, dirty_flags::Changes,
-        lifecycle::Discard, member::LocalMember, precedence::Beginning, snapshots::header,
+        lifecycle::Discard, member::LocalMember, snapshots::header,
     },
     ids::{PeerId, RequestId},
-    raft::{LogIndex, Snapshot, Ticket},
+    raft::{Beginning, LogIndex, Snapshot, Ticket},
 };
 
 /// The recoveries that wait for the driver. A new request replaces an older one, which fails.

@@ -2,8 +2,8 @@ use alloc::vec;
 
 use super::*;
 use crate::{
-    groups::{log_extent::LogExtent, precedence::Beginning},
-    raft::{LogIndex, Position, Term},
+    groups::log_extent::LogExtent,
+    raft::{Beginning, LogIndex, Position, Term},
     time::UnixMillis,
 };
 
@@ -159,7 +159,7 @@ fn grp_15_a_voter_follows_only_a_running_fork_that_covers_it() {
     assert!(!follows(fork(at(2, 6), at(2, 6))));
     assert!(!follows(fork(at(3, 7), at(3, 7))), "as many commands, but another");
     assert!(!follows(MemberState { is_stopped: true, ..fork(at(2, 7), at(4, 9)) }));
-    let lineage = Some(Beginning::Automatic.mark(M));
+    let lineage = Some(M.with_beginning(Beginning::Automatic));
     assert!(!follows(MemberState { lineage, ..fork(at(2, 7), at(2, 7)) }));
     assert!(follows(by_count(5)) && !follows(by_count(4)) && !follows(by_count(1 << 50)));
 }

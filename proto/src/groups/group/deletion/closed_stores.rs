@@ -4,13 +4,10 @@ use alloc::{collections::BTreeSet, string::ToString as _, vec::Vec};
 
 use crate::{
     Short,
-    groups::{
-        DeletionClaim, OperatorError, cluster::Replica, context::Cx, member::LocalMember,
-        precedence::Beginning,
-    },
+    groups::{DeletionClaim, OperatorError, cluster::Replica, context::Cx, member::LocalMember},
     ids::PeerId,
     limits,
-    raft::Founders,
+    raft::{Beginning, Founders},
     time::Instant,
 };
 
@@ -50,7 +47,7 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
     let mut peers = BTreeSet::new();
     if member.cluster.leader().is_some() {
         // Deleting such a lineage would succeed while the group's data is in another.
-        let beginning = member.lineage().and_then(Beginning::of);
+        let beginning = member.lineage().map(|lineage| lineage.origin().beginning);
         if member.cluster.is_blank() || beginning == Some(Beginning::DespiteStore) {
             peers = member.bonds.peers_with_stores(cx);
             peers.retain(|peer| !is_voter(peer) && !member.bonds.is_overridden());

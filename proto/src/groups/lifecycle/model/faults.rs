@@ -8,11 +8,8 @@ use super::{
     state::{Process, Role, Setup, State, first_lineage},
 };
 use crate::{
-    groups::{
-        lifecycle::{Fate, Quorum},
-        precedence::Beginning,
-    },
-    raft::Occasion,
+    groups::lifecycle::{Fate, Quorum},
+    raft::{Beginning, Occasion},
 };
 
 /// States, each with the name and the argument of the step that leads to it.

@@ -10,12 +10,12 @@ use super::{
 use crate::{
     groups::{
         lifecycle::{Decision, Discard, Origin, Step},
-        precedence::{Beginning, wins_by_age},
+        precedence::wins_by_age,
         split_brain::{Negotiation, Weight},
     },
     raft::{
-        Candidate, Health, Lineage, Occasion, Profile, ReplicaId, Standing, VoterPolicy, Voters,
-        select_voters,
+        Beginning, Candidate, Health, Lineage, Occasion, Profile, ReplicaId, Standing, VoterPolicy,
+        Voters, select_voters,
     },
     time::UnixMillis,
 };
@@ -126,7 +126,7 @@ impl State {
         let lineage = Lineage::new(id, UnixMillis(200 + 10 * at as u64));
         process.role = Role::Leader;
         process.log = Some(Log {
-            lineage: beginning.map_or(lineage, |beginning| beginning.fork_of(old.lineage, id)),
+            lineage: beginning.map_or(lineage, |beginning| old.lineage.fork(beginning, id)),
             end: old.end + 1,
             voters: core::array::from_fn(|other| (other == at).then_some(process.replica)),
             established: beginning.is_some(),

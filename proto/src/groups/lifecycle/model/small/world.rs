@@ -12,9 +12,8 @@ use crate::{
             model::state::{position, replica_id},
         },
         log_extent::LogExtent,
-        precedence::Beginning,
     },
-    raft::Lineage,
+    raft::{Beginning, Lineage},
     time::UnixMillis,
 };
 
@@ -110,7 +109,7 @@ impl Member {
 
     fn fork(&mut self, random: u8) {
         let MemberState { lineage: parent, commands, end, .. } = self.state;
-        self.enter(Beginning::Automatic.fork_of(parent.unwrap_or_default(), [random; 16]), true);
+        self.enter(parent.unwrap_or_default().fork(Beginning::Automatic, [random; 16]), true);
         let inherited = Some(LogExtent { end, last_write: end });
         self.state =
             MemberState { established: true, commands, end, parent, inherited, ..self.state };
