@@ -18,7 +18,7 @@ pub(super) struct Recovery {
     /// A recovery that waits for the entries which it copies to the new lineage.
     loading: Option<Loading>,
     /// A recovery that waits for this snapshot to be written. It has no timeout.
-    freezing: Option<(Cause, Snapshot)>,
+    snapshotting: Option<(Cause, Snapshot)>,
     /// A recovery whose new lineage a crash would still undo.
     storing: Option<Storing>,
 }
@@ -124,7 +124,7 @@ impl Recovery {
             return self.reply_when_stored(member, &cause, cx);
         }
         match self.snapshot_for_fork(member, cause.beginning(), cx) {
-            Some(snapshot) => self.freezing = Some((cause, snapshot)),
+            Some(snapshot) => self.snapshotting = Some((cause, snapshot)),
             None => cause.reply(member, Err(OperatorError::TimedOut), cx),
         }
     }
@@ -178,7 +178,7 @@ impl Recovery {
         let (dispatched, commands) = (member.commands.dispatched(), member.commands.index());
         let snapshot = member.cluster.snapshot_base(dispatched, commands, beginning)?;
         let head = header::encode(&snapshot, &member.commands.encoded_sessions(snapshot.last))?;
-        if member.snapshots.is_busy() || self.freezing.is_some() {
+        if member.snapshots.is_busy() || self.snapshotting.is_some() {
             return None;
         }
         member.output(Output::TakeSnapshot { snapshot: Box::new(snapshot.clone()), head }, cx);
@@ -238,7 +238,7 @@ impl Recovery {
         digest: Digest,
         cx: &mut Cx<'_>,
     ) -> bool {
-        let Some((cause, _)) = self.freezing.take_if(|(_, it)| it == snapshot) else {
+        let Some((cause, _)) = self.snapshotting.take_if(|(_, it)| it == snapshot) else {
             return false;
         };
         match Self::recover_after(member, snapshot, bytes, digest, cx) {
@@ -254,7 +254,7 @@ impl Recovery {
         at: LogIndex,
         cx: &mut Cx<'_>,
     ) {
-        if let Some((cause, _)) = self.freezing.take_if(|(_, it)| it.last.index == at) {
+        if let Some((cause, _)) = self.snapshotting.take_if(|(_, it)| it.last.index == at) {
             cause.reply(member, Err(OperatorError::SnapshotFailed), cx);
         }
     }
@@ -267,7 +267,7 @@ impl Recovery {
 
     /// Returns true while a recovery needs the log to stay in memory.
     pub(super) const fn is_pending(&self) -> bool {
-        self.loading.is_some() || self.freezing.is_some()
+        self.loading.is_some() || self.snapshotting.is_some()
     }
 
     /// Returns the next entry that a recovery waits for.
@@ -277,8 +277,8 @@ impl Recovery {
 
     /// Removes and returns all requests, because the group is closing.
     pub(super) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        let Self { loading, freezing, storing } = core::mem::take(self);
-        let causes = [freezing.map(|(cause, _)| cause), loading.map(|it| it.cause)];
+        let Self { loading, snapshotting, storing } = core::mem::take(self);
+        let causes = [snapshotting.map(|(cause, _)| cause), loading.map(|it| it.cause)];
         causes.into_iter().filter_map(|cause| cause?.request()).chain(storing.map(|it| it.request))
     }
 }
