@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mosaik_driver::{groups::Group, internal::WriteScope};
-use mosaik_proto::collections::{Blob, Table, table::v2::Command};
+use mosaik_proto::collections::{Blob, Table, table::Command};
 
 use crate::{
     Exchange, Key, Value, WriteFuture,

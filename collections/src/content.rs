@@ -23,7 +23,7 @@ use mosaik_proto::{
     collections::{
         Change, Decoder, Encoder, Expiry, RestoreError, Table,
         queue::{Queue, Refusal},
-        table::v2::Condition,
+        table::Condition,
     },
     inspect::JobQueue,
     internal::invariants::Check,

@@ -12,7 +12,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Session,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
 };

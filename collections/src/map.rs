@@ -6,7 +6,7 @@ use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
         Blob, Lease,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     ids::{GroupId, StoreId},
 };

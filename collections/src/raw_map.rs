@@ -4,7 +4,7 @@ use std::fmt;
 
 use mosaik_proto::collections::{
     Blob, Table,
-    table::v2::{Command, Condition, Step},
+    table::{Command, Condition, Step},
 };
 
 use crate::{

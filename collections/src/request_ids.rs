@@ -24,7 +24,7 @@ use mosaik_driver::{
     internal::{GroupCalls, WriteOptions},
 };
 use mosaik_proto::{
-    collections::{Blob, Exchanged, Table, table::v2::Condition},
+    collections::{Blob, Exchanged, Table, table::Condition},
     wire,
 };
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::{borrow::Borrow, hash::Hash, ops::RangeBounds, time::Duration};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::{Blob, table::v2::Command},
+    collections::{Blob, table::Command},
     ids::{GroupId, StoreId},
 };
 

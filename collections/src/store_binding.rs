@@ -18,7 +18,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Short,
-    collections::{Blob, table::v2::Condition},
+    collections::{Blob, table::Condition},
     ids::StoreId,
     inspect::Collection,
 };

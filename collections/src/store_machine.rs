@@ -38,7 +38,7 @@ use mosaik_proto::{
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table,
         queue::{self, Queue, Refusal},
-        table::v2::Condition,
+        table::Condition,
     },
     ids::UniqueId,
     inspect::JobQueue,

@@ -10,7 +10,7 @@ use mosaik_driver::{
     internal::{GroupCalls, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
-    collections::{Exchanged, register, sequence, table::v2 as table},
+    collections::{Exchanged, register, sequence, table},
     ids::GroupId,
 };
 

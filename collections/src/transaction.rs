@@ -2,7 +2,7 @@
 
 use std::{fmt, future::IntoFuture, time::Duration, vec::Vec};
 
-use mosaik_proto::collections::table::v2::{self as table, Command};
+use mosaik_proto::collections::table::{self, Command};
 
 use crate::{
     Exchange, Key, Value, Version,

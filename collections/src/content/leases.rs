@@ -12,7 +12,7 @@ use mosaik_proto::{
     collections::{
         Blob, Expiry, Session, Table,
         expiry::{Env, Member, Outage},
-        table::v2::Command,
+        table::Command,
     },
     groups::{Index, SessionState},
     time::Instant,

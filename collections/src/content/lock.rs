@@ -17,7 +17,7 @@ use mosaik_proto::{
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, Leased, RestoreError, Session,
         Table,
-        table::v2::{Command, Condition},
+        table::{Command, Condition},
     },
     ids::UniqueId,
     internal::{
@@ -135,7 +135,7 @@ impl Content for LockContent {
         let conditional = matches!(command, Command::Transact { .. });
         self.leases.note(&command);
         let mut changed = Vec::new();
-        let exchanged = self.table.apply_v2(command, at, |change| {
+        let exchanged = self.table.apply(command, at, |change| {
             if change.ended && change.at.get(ID_BYTES) == Some(&TIMER) {
                 self.next_sweep = Instant::ZERO;
             }
@@ -219,7 +219,7 @@ impl Content for LockContent {
     }
 
     fn holds(&self, condition: &Condition) -> bool {
-        self.table.holds_v2(condition)
+        self.table.holds(condition)
     }
 
     fn table(&self) -> Option<&Table> {

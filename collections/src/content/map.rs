@@ -16,7 +16,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table, page_sizes,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     internal::invariants::{Check, Invariants},
     time::Instant,
@@ -142,7 +142,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         // Write step 11, for a map. The table changes by bytes alone, so members agree even if one
         // cannot decode a key. Only the index for local lookups needs the key's type. Values are
         // decoded when they are read.
-        let exchanged = self.table.apply_v2(command, at, |change| {
+        let exchanged = self.table.apply(command, at, |change| {
             by_key.set(&change.at, change.after.clone());
             on_change(change);
         });
@@ -158,7 +158,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         swap(&mut self.table, &mut former.table);
         swap(&mut self.by_key, &mut former.by_key);
         if former.table.has_versions() {
-            self.table.apply_v2(Command::EnableVersions, at, drop);
+            self.table.apply(Command::EnableVersions, at, drop);
         }
         Some(former)
     }
@@ -280,7 +280,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn holds(&self, condition: &Condition) -> bool {
-        self.table.holds_v2(condition)
+        self.table.holds(condition)
     }
 
     fn table(&self) -> Option<&Table> {

@@ -9,7 +9,7 @@ use futures_util::{
 use mosaik_driver::internal::{AdminDeletedLocks, AdminSessions, OpenClaim, SessionHold};
 use mosaik_proto::collections::{
     Blob, Lease, Session,
-    table::v2::{Command, Step},
+    table::{Command, Step},
 };
 
 use crate::{

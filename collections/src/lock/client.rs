@@ -10,7 +10,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     wire,
 };

@@ -2,7 +2,7 @@
 
 use mosaik_driver::internal::AdminDeletedLocks;
 use mosaik_proto::{
-    collections::{Lease, table::v2::Command},
+    collections::{Lease, table::Command},
     groups::DeletedLease,
     ids::UniqueId,
 };

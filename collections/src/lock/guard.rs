@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
-use mosaik_proto::collections::{Blob, table::v2::Condition};
+use mosaik_proto::collections::{Blob, table::Condition};
 
 use super::claim::Claim;
 use crate::{Error, content::lock::LockContent, handle::Handle};

@@ -4,7 +4,7 @@ use mosaik_driver::groups::{Group, GroupKey, LogReplaySync, Notice};
 use mosaik_driver_tokio::Network;
 use mosaik_proto::{
     NetworkId,
-    collections::{Blob, sequence, table::v2 as table},
+    collections::{Blob, sequence, table},
     limits,
 };
 use mosaik_testkit::soon;

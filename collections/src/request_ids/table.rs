@@ -9,7 +9,7 @@ use mosaik_driver::{Datum, groups::Index};
 use mosaik_proto::{
     collections::{
         Blob, Lease, Table,
-        table::v2::{self, Condition, Step},
+        table::{self, Condition, Step},
     },
     internal::sorted,
     time::UnixMillis,
@@ -57,7 +57,7 @@ pub(super) fn replacement(
             now.0.saturating_add(request.remaining.as_millis() as u64).saturating_add(MARGIN_MS);
         steps.push(Step::Set(order_key(request.retention, until, &request.id), Blob::new()));
     }
-    (Condition::Is(key, old), encode(&v2::Command::of(Vec::new(), steps)))
+    (Condition::Is(key, old), encode(&table::Command::of(Vec::new(), steps)))
 }
 
 pub(super) fn is_full(table: &Table) -> bool {
@@ -89,7 +89,7 @@ pub(super) fn absence(request: &RequestId) -> Condition {
 /// Returns the step that replaces a record, unless it was evicted.
 pub(super) fn overwrite(key: &Blob, record: Blob) -> Bytes {
     let step = Step::Lend(key.clone(), record, Lease::of(CENTURY));
-    encode(&v2::Command::of(vec![Condition::Present(key.clone())], vec![step]))
+    encode(&table::Command::of(vec![Condition::Present(key.clone())], vec![step]))
 }
 
 /// Returns the command that evicts records, if one is due.
@@ -113,7 +113,7 @@ pub(super) fn eviction(table: &Table, now: UnixMillis) -> Option<Command> {
     // A command that is delayed must not remove the records of ids that were used again.
     let when = vec![(Part::REQUESTS, Condition::Present((*oldest.first()?).clone()))];
     let both = |key: &Blob| [key.clone(), record_key(key.get(ID_OFFSET..).unwrap_or_default())];
-    let removal = v2::Command::Remove(oldest.into_iter().flat_map(both).collect());
+    let removal = table::Command::Remove(oldest.into_iter().flat_map(both).collect());
     Some(Command::Transact {
         when,
         then: vec![(Part::REQUESTS, encode(&removal))],
@@ -130,7 +130,7 @@ fn order_key(retention: Retention, time_ms: u64, id: &[u8]) -> Blob {
     [&[retention as u8][..], &time_ms.to_be_bytes(), id].concat().into()
 }
 
-fn encode(command: &v2::Command) -> Bytes {
+fn encode(command: &table::Command) -> Bytes {
     command.encode().expect("a command of byte strings has an encoding")
 }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     fn apply(table: &mut Table, step: &[u8]) {
-        table.apply_v2(v2::Command::decode(step).unwrap(), Index(1), drop);
+        table.apply(table::Command::decode(step).unwrap(), Index(1), drop);
     }
 
     fn evict(table: &mut Table, now_ms: u64) -> bool {

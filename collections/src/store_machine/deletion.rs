@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
 use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
     PeerId,
-    collections::{Blob, Table, log, table::v2},
+    collections::{Blob, Table, log, table},
     limits, wire,
 };
 
@@ -96,8 +96,8 @@ impl StoreMachine {
             return;
         }
         let removed = entries.into_iter().map(|(key, _)| key).collect();
-        self.write_reserved(Part::CATALOG, &v2::Command::Remove(removed), context);
-        self.write_reserved(Part::TOMBSTONES, &v2::Command::Insert(added), context);
+        self.write_reserved(Part::CATALOG, &table::Command::Remove(removed), context);
+        self.write_reserved(Part::TOMBSTONES, &table::Command::Insert(added), context);
         self.last_deletion = at;
         self.tell_handles();
         // A handle that the deletion does not end has lost its content too.
@@ -106,7 +106,7 @@ impl StoreMachine {
             let excess = table.len().saturating_sub(limits::TOMBSTONES);
             table.iter().take(excess).map(|(key, _)| key.clone()).collect()
         });
-        self.write_reserved(Part::TOMBSTONES, &v2::Command::Remove(expired), context);
+        self.write_reserved(Part::TOMBSTONES, &table::Command::Remove(expired), context);
     }
 
     /// COL-14: checks a command whose sender had applied the deletions up to `since`.
@@ -222,7 +222,7 @@ impl StoreMachine {
         self.read::<Entries<Raw, Raw>, R>(&Part::TOMBSTONES, |it| f(&it.content().table))
     }
 
-    fn write_reserved(&mut self, part: Part, command: &v2::Command, context: &dyn ApplyContext) {
+    fn write_reserved(&mut self, part: Part, command: &table::Command, context: &dyn ApplyContext) {
         if let Some(command) = encoded(command) {
             self.write(part, &command, context);
         }

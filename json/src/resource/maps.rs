@@ -10,7 +10,7 @@ use mosaik_collections::{
 use mosaik_proto::{
     collections::{
         Blob, Lease,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     groups::Index,
 };

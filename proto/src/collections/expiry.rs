@@ -21,7 +21,7 @@ pub use self::member::{Member, Outage};
 use self::{batch::Batch, member::Probing, sessions::Holders, timers::Timers};
 use super::{
     Blob, Lease, Table,
-    table::v2::{Command, Step},
+    table::{Command, Step},
 };
 use crate::{
     groups::Index,

@@ -6,7 +6,7 @@ use super::{
     Expiry, Ranking, Register, Sequence, Table,
     log::{self, Log},
     ranking, register, sequence,
-    table::v2::{self, Step},
+    table::{self, Step},
 };
 use crate::groups::Index;
 
@@ -38,19 +38,21 @@ fn dry_run<T: Clone, C>(
 }
 
 impl Growth for Table {
-    type Command = v2::Command;
+    type Command = table::Command;
 
-    fn adds_data(command: &v2::Command) -> bool {
+    fn adds_data(command: &table::Command) -> bool {
         let stores = |step: &Step| !matches!(step, Step::Remove(_) | Step::Renew(_));
         match command {
-            v2::Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(stores),
-            command => matches!(command, v2::Command::Insert(_)),
+            table::Command::Transact { then, or_else, .. } => {
+                then.iter().chain(or_else).any(stores)
+            }
+            command => matches!(command, table::Command::Insert(_)),
         }
     }
 
-    fn growth(&self, commands: Vec<v2::Command>) -> i64 {
+    fn growth(&self, commands: Vec<table::Command>) -> i64 {
         dry_run(self, commands, Self::bytes, |table, command| {
-            table.apply_v2(command, Index::ZERO, drop);
+            table.apply(command, Index::ZERO, drop);
         })
     }
 }

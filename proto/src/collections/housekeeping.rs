@@ -14,7 +14,7 @@ use super::{
     Blob, Growth as _, Lease,
     log::{self, Log},
     queue::{self, Queue},
-    table::v2::{self, Condition, Step},
+    table::{self, Condition, Step},
 };
 use crate::{
     Digest,
@@ -152,7 +152,7 @@ impl Auxiliary {
 
 /// Returns the collection that a write to the catalog declares, if that is a lock or the list of names.
 fn declared_auxiliary(command: &[u8]) -> Option<Part> {
-    let v2::Command::Transact { then, .. } = wire::decode(command).ok()? else { return None };
+    let table::Command::Transact { then, .. } = wire::decode(command).ok()? else { return None };
     let [Step::Set(key, record)] = &then[..] else { return None };
     let ((part, type_name), _) = wire::decode_first::<(Part, String)>(record).ok()?;
     let (name, type_end) = SERVED_NAMES;
@@ -162,14 +162,14 @@ fn declared_auxiliary(command: &[u8]) -> Option<Part> {
 }
 
 /// An ephemeral entry is no content, because a restore ends all sessions.
-fn adds_lasting_entry(command: &v2::Command) -> bool {
+fn adds_lasting_entry(command: &table::Command) -> bool {
     let lasts = |step: &Step| matches!(step, Step::Set(..) | Step::Lend(_, _, Lease::For(_)));
     match command {
-        v2::Command::Insert(_) => true,
-        v2::Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(lasts),
-        v2::Command::Remove(_)
-        | v2::Command::Clear
-        | v2::Command::End(_)
-        | v2::Command::EnableVersions => false,
+        table::Command::Insert(_) => true,
+        table::Command::Transact { then, or_else, .. } => then.iter().chain(or_else).any(lasts),
+        table::Command::Remove(_)
+        | table::Command::Clear
+        | table::Command::End(_)
+        | table::Command::EnableVersions => false,
     }
 }

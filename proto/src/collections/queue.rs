@@ -24,7 +24,7 @@ use self::{
     leases::{Leases, Owner},
     workers::{Worker, Workers},
 };
-use super::{Blob, Expiry, Lease, Session, Table, checksum::hash, table::v2};
+use super::{Blob, Expiry, Lease, Session, Table, checksum::hash, table};
 use crate::{groups::Index, time::UnixMillis};
 
 pub use self::{
@@ -487,7 +487,7 @@ impl Queue {
     }
 
     fn expire(&mut self, keys: Vec<(Blob, Index)>, step: &mut Step<'_>) {
-        step.expiry.on_command(&v2::Command::End(keys.clone()));
+        step.expiry.on_command(&table::Command::End(keys.clone()));
         // One key at a time, because handling one may replace the lease of the next.
         for (key, since) in keys {
             match self.leases.end(key, since, step.at) {

@@ -1,7 +1,6 @@
 //! The state machine of a sorted map. A set is a map with empty values.
 
 mod invariants;
-pub mod v2;
 mod versions;
 
 use alloc::vec::Vec;
@@ -21,8 +20,9 @@ use crate::{groups::Index, wire};
 /// begins with it.
 const VERSIONED: [u8; 10] = [0xff; 10];
 
-/// A command for a [`Table`].
+/// A command for a [`Table`]. Logs store the position of a variant, so a new one goes last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Command {
     /// Inserts or replaces key-value pairs, in order.
     Insert(Vec<(Blob, Blob)>),
@@ -42,6 +42,8 @@ pub enum Command {
     /// Removes expired keys. A key that was written or renewed after the given command index is
     /// kept.
     End(Vec<(Blob, Index)>),
+    /// Starts tracking entry versions (ADR 0018). Existing entries get the index of this command.
+    EnableVersions,
 }
 
 impl Command {
@@ -55,11 +57,16 @@ impl Command {
 
 /// A condition for a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Condition {
     /// The key has this value, or is absent (`None`).
     Is(Blob, Option<Blob>),
     /// The key exists.
     Present(Blob),
+    /// The key exists and has this version.
+    Version(Blob, Index),
+    /// Entry versions are enabled.
+    HasVersions,
 }
 
 /// A step of a transaction.
@@ -115,16 +122,6 @@ impl Table {
         &mut self,
         command: Command,
         at: Index,
-        on_change: impl FnMut(Changed),
-    ) -> Exchanged {
-        self.apply_v2(command.into(), at, on_change)
-    }
-
-    /// As [`apply`](Self::apply), for the extended command set.
-    pub fn apply_v2(
-        &mut self,
-        command: v2::Command,
-        at: Index,
         mut on_change: impl FnMut(Changed),
     ) -> Exchanged {
         self.apply_erased(command, at, &mut on_change)
@@ -133,12 +130,10 @@ impl Table {
     /// It has no type parameter, so that applications do not compile the trees for each of their maps.
     fn apply_erased(
         &mut self,
-        command: v2::Command,
+        command: Command,
         at: Index,
         on_change: &mut dyn FnMut(Changed),
     ) -> Exchanged {
-        use v2::Command;
-
         match command {
             Command::Insert(pairs) => {
                 pairs
@@ -161,7 +156,7 @@ impl Table {
                 }
             }
             Command::Transact { when, then, or_else } => {
-                let holds = when.iter().all(|condition| self.holds_v2(condition));
+                let holds = when.iter().all(|condition| self.holds(condition));
                 let steps = if holds { then } else { or_else };
                 steps.into_iter().for_each(|step| self.step(step, at, on_change));
                 return if holds { Exchanged::Yes } else { Exchanged::No };
@@ -257,21 +252,15 @@ impl Table {
     /// True if a condition holds.
     #[must_use]
     pub fn holds(&self, condition: &Condition) -> bool {
-        self.holds_v2(&condition.clone().into())
-    }
-
-    /// As [`holds`](Self::holds), for the extended conditions.
-    #[must_use]
-    pub fn holds_v2(&self, condition: &v2::Condition) -> bool {
         match condition {
-            v2::Condition::Is(key, value) => self.entries.get(key) == value.as_ref(),
-            v2::Condition::Present(key) => self.entries.contains_key(key),
-            v2::Condition::Version(key, version) => self.version(key) == Some(*version),
-            v2::Condition::HasVersions => self.has_versions(),
+            Condition::Is(key, value) => self.entries.get(key) == value.as_ref(),
+            Condition::Present(key) => self.entries.contains_key(key),
+            Condition::Version(key, version) => self.version(key) == Some(*version),
+            Condition::HasVersions => self.has_versions(),
         }
     }
 
-    /// True once [`v2::Command::EnableVersions`] was applied.
+    /// True once [`Command::EnableVersions`] was applied.
     #[must_use]
     pub const fn has_versions(&self) -> bool {
         self.versions.is_some()

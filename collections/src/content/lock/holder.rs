@@ -7,7 +7,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Lease, Leased, Table,
-        table::v2::{Command, Condition, Step},
+        table::{Command, Condition, Step},
     },
     ids::UniqueId,
     wire,

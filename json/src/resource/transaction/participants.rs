@@ -9,7 +9,7 @@ use mosaik_collections::{
     internal::{Batch, ClientClaim, ClientClaims, InStore, TransactionReceipts},
 };
 use mosaik_proto::{
-    collections::table::v2::{Condition, Step},
+    collections::table::{Condition, Step},
     groups::Index,
     ids::GroupId,
 };

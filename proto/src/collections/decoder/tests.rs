@@ -8,7 +8,7 @@ use crate::{
         Blob, Encoder, Lease, Leased, Ranking, Register, RestoreError, Sequence, Table,
         btree::{Tree, drain::Drain},
         ranking, register, sequence,
-        table::v2::{Command, Step},
+        table::{Command, Step},
     },
     groups::Index,
     wire,
@@ -46,7 +46,7 @@ fn grp_106_a_table_keeps_its_format() {
     for versioned in [false, true] {
         let (mut table, mut expected) = (Table::default(), Vec::new());
         if versioned {
-            table.apply_v2(Command::EnableVersions, Index(1), drop);
+            table.apply(Command::EnableVersions, Index(1), drop);
             expected.extend([0xff; 10].into_iter().chain([1]));
         }
         for ((key, value), at) in pairs().zip((2..).map(Index)) {
@@ -59,7 +59,7 @@ fn grp_106_a_table_keeps_its_format() {
                 Some(leased) => Step::Lend(key, value, leased.lease),
                 None => Step::Set(key, value),
             }];
-            table.apply_v2(Command::Transact { when: vec![], then, or_else: vec![] }, at, drop);
+            table.apply(Command::Transact { when: vec![], then, or_else: vec![] }, at, drop);
         }
         check(&table, table.clone().into_encoder(), &expected, Table::decode);
     }

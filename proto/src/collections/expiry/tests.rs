@@ -1,7 +1,7 @@
 use alloc::{collections::VecDeque, format, vec};
 
 use super::*;
-use crate::collections::{Session, table};
+use crate::collections::Session;
 
 const ME: PeerId = PeerId::from_bytes([1; 32]);
 const OTHER: Session = Session { peer: PeerId::from_bytes([2; 32]), number: [9; 8] };
@@ -38,7 +38,7 @@ impl Member {
         self.index += 1;
         self.log.push(command.clone());
         self.expiry.on_command(&command);
-        self.table.apply_v2(command, Index(self.index), drop);
+        self.table.apply(command, Index(self.index), drop);
     }
 
     fn lend(&mut self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>, lease: Lease) {
@@ -234,7 +234,7 @@ fn col_07_a_checkpoint_is_a_table_command_that_changes_nothing() {
     member.run(1_000);
     let checkpoint = wire::encode(member.log.get(1).expect("a checkpoint"));
     let mut table = member.table.clone();
-    let command = wire::decode::<table::Command>(&checkpoint).expect("a table command");
+    let command = wire::decode::<Command>(&checkpoint).expect("a table command");
     table.apply(command, Index(9), |change| panic!("{change:?}"));
     assert_eq!(table, member.table);
 }

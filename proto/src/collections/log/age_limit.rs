@@ -12,7 +12,7 @@ use crate::{
     collections::{
         Blob, Expiry, Lease, Leased, Table,
         checksum::hash,
-        table::v2::{Command, Step},
+        table::{Command, Step},
     },
     groups::Index,
     wire,
@@ -96,7 +96,7 @@ impl AgeLimit {
     pub(super) fn restored(Stored(max_ms, stored): Stored) -> Self {
         let mut leases = Table::default();
         for (key, Leased { lease, since }) in stored {
-            leases.apply_v2(lending(key, lease), since, drop);
+            leases.apply(lending(key, lease), since, drop);
         }
         Self { max_ms, leases }
     }
@@ -116,7 +116,7 @@ impl AgeLimit {
     fn apply(&mut self, command: Command, at: Index, expiry: &mut Expiry) -> Vec<u64> {
         expiry.on_command(&command);
         let mut offsets = Vec::new();
-        self.leases.apply_v2(command, at, |change| offsets.push(offset_in(&change.at)));
+        self.leases.apply(command, at, |change| offsets.push(offset_in(&change.at)));
         offsets
     }
 

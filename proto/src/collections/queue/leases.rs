@@ -6,7 +6,7 @@ use super::{JobId, NewJob, Step, WorkerId};
 use crate::{
     collections::{
         Blob, Lease, Leased, Table,
-        table::{self, v2::Command},
+        table::{self, Command},
     },
     groups::Index,
 };
@@ -88,7 +88,7 @@ impl Leases {
     /// Ends a lease, unless it was started again after the index `since`.
     pub(super) fn end(&mut self, key: Blob, since: Index, at: Index) -> Option<Owner> {
         let mut ended = None;
-        self.table.apply_v2(Command::End(vec![(key, since)]), at, |it| ended = Some(it.at));
+        self.table.apply(Command::End(vec![(key, since)]), at, |it| ended = Some(it.at));
         Owner::of(&ended?)
     }
 
@@ -116,7 +116,7 @@ impl Leases {
 
     fn apply(&mut self, command: Command, step: &mut Step<'_>) {
         step.expiry.on_command(&command);
-        self.table.apply_v2(command, step.at, drop);
+        self.table.apply(command, step.at, drop);
     }
 }
 

@@ -42,6 +42,9 @@ impl Model {
                 let holds = when.iter().all(|condition| match condition {
                     Condition::Is(key, value) => map.get(key).map(|it| &it.0) == value.as_ref(),
                     Condition::Present(key) => map.contains_key(key),
+                    Condition::Version(..) | Condition::HasVersions => {
+                        unreachable!("not generated")
+                    }
                 });
                 for step in if holds { then } else { or_else } {
                     match step {
@@ -64,6 +67,7 @@ impl Model {
                 let over = |key: &Blob, since| keys.contains(&(key.clone(), Index(since)));
                 map.retain(|key, (_, leased)| !leased.is_some_and(|since| over(key, since)));
             }
+            Command::EnableVersions => unreachable!("not generated"),
         }
         Exchanged::Yes
     }
@@ -135,8 +139,32 @@ fn malformed_snapshots_are_rejected() {
     assert!(matches!(Table::read(&pairs(&[1])[1..]), Err(RestoreError::Decode(_))));
 }
 
-fn set(key: &str, value: &str) -> v2::Command {
-    v2::Command::Insert(Vec::from([(key.into(), value.into())]))
+/// The commands in the logs of tables without versions.
+#[derive(Serialize, Deserialize)]
+enum PlainCommand {
+    Insert(Vec<(Blob, Blob)>),
+    Remove(Vec<Blob>),
+    Clear,
+    Transact { when: Vec<PlainCondition>, then: Vec<Step>, or_else: Vec<Step> },
+    End(Vec<(Blob, Index)>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum PlainCondition {
+    Is(Blob, Option<Blob>),
+    Present(Blob),
+}
+
+fn plain_condition(condition: Condition) -> PlainCondition {
+    match condition {
+        Condition::Is(key, value) => PlainCondition::Is(key, value),
+        Condition::Present(key) => PlainCondition::Present(key),
+        Condition::Version(..) | Condition::HasVersions => unreachable!("not generated"),
+    }
+}
+
+fn set(key: &str, value: &str) -> Command {
+    Command::Insert(Vec::from([(key.into(), value.into())]))
 }
 
 fn snapshot(table: &Table) -> Vec<u8> {
@@ -153,9 +181,9 @@ proptest! {
     fn col_10_versions_survive_snapshots(commands in vec(command(), 0..20), enable in 0..20_u64) {
         let (mut direct, mut restored) = (Table::default(), Table::default());
         for (at, command) in (1..).zip(commands) {
-            let command = if at == enable { v2::Command::EnableVersions } else { command.into() };
-            direct.apply_v2(command.clone(), Index(at), drop);
-            restored.apply_v2(command, Index(at), drop);
+            let command = if at == enable { Command::EnableVersions } else { command };
+            direct.apply(command.clone(), Index(at), drop);
+            restored.apply(command, Index(at), drop);
             restored = Table::read(&snapshot(&restored)).expect("a snapshot");
             prop_assert_eq!(&restored, &direct);
             prop_assert_eq!(restored.digest(), direct.digest());
@@ -165,31 +193,42 @@ proptest! {
     /// COL-12: the commands that do not concern versions keep their encoding.
     #[test]
     fn col_12_plain_commands_keep_their_encoding(command in command()) {
-        prop_assert_eq!(wire::encode(&v2::Command::from(command.clone())), wire::encode(&command));
+        let plain = match command.clone() {
+            Command::Insert(pairs) => PlainCommand::Insert(pairs),
+            Command::Remove(keys) => PlainCommand::Remove(keys),
+            Command::Clear => PlainCommand::Clear,
+            Command::Transact { when, then, or_else } => {
+                let when = when.into_iter().map(plain_condition).collect();
+                PlainCommand::Transact { when, then, or_else }
+            }
+            Command::End(keys) => PlainCommand::End(keys),
+            Command::EnableVersions => unreachable!("not generated"),
+        };
+        prop_assert_eq!(wire::encode(&command), wire::encode(&plain));
     }
 }
 
 #[test]
 fn col_10_a_version_is_the_index_of_the_last_write() {
     let mut table = Table::default();
-    let step = |step| v2::Command::of(Vec::new(), Vec::from([step]));
+    let step = |step| Command::of(Vec::new(), Vec::from([step]));
     let commands = [
         (set("a", "x"), None),
-        (v2::Command::EnableVersions, Some(2)),
+        (Command::EnableVersions, Some(2)),
         (set("b", "x"), Some(2)),
         (set("a", "x"), Some(4)),
-        (v2::Command::EnableVersions, Some(4)),
+        (Command::EnableVersions, Some(4)),
         (step(Step::Lend("a".into(), "y".into(), Lease::For(1))), Some(6)),
         (step(Step::Renew("a".into())), Some(6)),
         (step(Step::Update("a".into(), "y".into())), Some(8)),
-        (v2::Command::Clear, None),
+        (Command::Clear, None),
         (set("a", "x"), Some(10)),
         (step(Step::Remove("a".into())), None),
     ];
     for (at, (command, expected)) in (1..).zip(commands) {
-        table.apply_v2(command, Index(at), drop);
+        table.apply(command, Index(at), drop);
         assert_eq!(table.version(b"a"), expected.map(Index), "after command {at}");
-        let holds = |version| table.holds_v2(&v2::Condition::Version("a".into(), Index(version)));
+        let holds = |version| table.holds(&Condition::Version("a".into(), Index(version)));
         assert!((0..12).all(|version| holds(version) == (Some(version) == expected)));
     }
 }
@@ -197,10 +236,10 @@ fn col_10_a_version_is_the_index_of_the_last_write() {
 #[test]
 fn col_12_versioned_data_is_not_read_as_plain_data() {
     let mut table = Table::default();
-    table.apply_v2(v2::Command::EnableVersions, Index(1), drop);
+    table.apply(Command::EnableVersions, Index(1), drop);
     assert!(wire::decode_first::<Blob>(&snapshot(&table)).is_err());
-    assert!(wire::decode::<Command>(&wire::encode(&v2::Command::EnableVersions)).is_err());
-    assert!(wire::decode::<Condition>(&wire::encode(&v2::Condition::HasVersions)).is_err());
+    assert!(wire::decode::<PlainCommand>(&wire::encode(&Command::EnableVersions)).is_err());
+    assert!(wire::decode::<PlainCondition>(&wire::encode(&Condition::HasVersions)).is_err());
 }
 
 #[test]
