@@ -68,8 +68,6 @@ pub(super) struct Consumer {
     remote: bool,
     /// The name of the consumer group, if the consumer is a worker (STR-29).
     group: Option<String>,
-    /// True if the host handles recalls and gated jobs (STR-34).
-    tracked: bool,
     /// True if the host asked that the window keep its configured size.
     fixed_window: bool,
     /// The window size in bytes that was last reported in a [`Report::Window`], or else the
@@ -103,7 +101,6 @@ impl Consumer {
             own: false,
             remote: true,
             group,
-            tracked: cx.shared.tracked.remove(&id),
         };
         if consumer.selection.is_some() {
             cx.shared.ranked.add(cx.env.catalog.local_id(), id);

@@ -113,8 +113,6 @@ pub(super) struct Shared {
     pub(super) succession: Succession,
     /// The consumer group names of workers that are about to be opened.
     pub(super) groups: SortedMap<ConsumerId, String>,
-    /// The workers that are about to be opened with job tracking enabled (STR-34).
-    pub(super) tracked: SortedSet<ConsumerId>,
     /// Consumers about to be opened whose window must keep its configured size.
     pub(super) fixed_windows: SortedSet<ConsumerId>,
     /// When the application built the consumers that are about to be opened.
@@ -151,7 +149,6 @@ impl Shared {
             records: Records::new(),
             succession: Succession::new(),
             groups: SortedMap::new(),
-            tracked: SortedSet::new(),
             fixed_windows: SortedSet::new(),
             built_at: SortedMap::new(),
             selections: SortedMap::new(),

@@ -203,7 +203,7 @@ pub(super) struct Share {
     /// The name of the consumer group.
     pub(super) group: String,
     /// True if the worker asks for job tracking, which it does by sending the request as
-    /// `SHARE_TRACKED`.
+    /// `SHARE_TRACKED`. Only a worker on a custom driver of an earlier release does not.
     #[serde(skip)]
     pub(super) tracked: bool,
     #[serde(skip)]

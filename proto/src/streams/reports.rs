@@ -19,7 +19,7 @@ pub enum Report {
     /// A batch of jobs for a worker, which the host must [confirm or
     /// reject](super::Request::Settle).
     Jobs(Jobs),
-    /// The producer wants the jobs back that a tracked worker has not started. The host
+    /// The producer wants the jobs back that a worker has not started. The host
     /// [releases](super::JobUpdate::Release) each of them (STR-35).
     Recall {
         /// The worker whose jobs are recalled.
@@ -198,7 +198,7 @@ pub struct Jobs {
     /// The delivery count, including this delivery. More than one means a redelivery.
     pub deliveries: u32,
     /// True if the host must ask with [`JobUpdate::Start`](super::JobUpdate::Start) before it hands an item to the
-    /// application. Only for [tracked](super::Request::Track) workers.
+    /// application.
     pub gated: bool,
     /// The length-prefixed items.
     pub data: Bytes,

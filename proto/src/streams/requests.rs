@@ -81,10 +81,6 @@ pub enum Request {
         /// True if the jobs are confirmed, false if they must be redelivered.
         done: bool,
     },
-    /// Enable job tracking for a worker (STR-34). Send this before the consumer is opened. The host
-    /// must then handle [`Report::Recall`](super::Report::Recall) and
-    /// [`Jobs::gated`](super::Jobs::gated).
-    Track(ConsumerId),
     /// Start or release a job, or set its acknowledgement deadline.
     Job {
         /// The worker that has the job.
@@ -233,7 +229,6 @@ impl StreamsCore {
                     consumer.on_settled(subscription, incarnation, ack, cx);
                 });
             }
-            Request::Track(consumer) => drop(self.shared.tracked.insert(consumer)),
             Request::Job { consumer, claim, update } => {
                 self.with_consumer(env, consumer, out, |c, cx| c.update_job(claim, update, cx));
             }

@@ -33,8 +33,6 @@ pub(super) struct UnackedJobs {
     confirmed_offline: SortedSet<u64>,
     /// Acknowledgement deadlines with their jobs.
     deadlines: SortedSet<(Instant, u64)>,
-    /// True if the channel was opened with `SHARE_TRACKED`.
-    pub(super) tracked: bool,
 }
 
 /// A prefetch window that adapts to the round-trip time (WIN-07).
@@ -72,7 +70,6 @@ impl UnackedJobs {
             outbox: VecDeque::new(),
             confirmed_offline: SortedSet::new(),
             deadlines: SortedSet::new(),
-            tracked: false,
         }
     }
 
@@ -153,7 +150,7 @@ impl UnackedJobs {
 
     /// STR-36: asks the producer to record the start of a job. False if it was asked before.
     pub(super) fn start(&mut self, number: u64) -> bool {
-        let job = self.jobs.get_mut(&number).filter(|_| self.tracked);
+        let job = self.jobs.get_mut(&number);
         let asks = job.is_some_and(|job| !core::mem::replace(&mut job.starting, true));
         if asks {
             self.notify(Notice::Start(number));
@@ -163,11 +160,8 @@ impl UnackedJobs {
 
     /// STR-35: returns a job that the application has not seen.
     pub(super) fn release(&mut self, number: u64) {
-        let Some(Job { deliveries, .. }) = self.remove(number) else { return };
-        if self.tracked {
+        if self.remove(number).is_some() {
             self.notify(Notice::Release(number));
-        } else {
-            self.queue_settle(number, deliveries, false);
         }
     }
 
@@ -195,11 +189,9 @@ impl UnackedJobs {
         Some((number, deliveries))
     }
 
-    /// Queues a `NOTICE` frame, if job tracking is enabled.
+    /// Queues a `NOTICE` frame.
     pub(super) fn notify(&mut self, notice: Notice) {
-        if self.tracked {
-            self.outbox.push_back(Message::Notice(notice));
-        }
+        self.outbox.push_back(Message::Notice(notice));
     }
 
     fn remove(&mut self, number: u64) -> Option<Job> {

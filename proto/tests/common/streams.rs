@@ -159,7 +159,7 @@ impl Bench {
             }
             "state" => return self.state(),
             "await" | "seal" | "undecodable" | "own" => return self.ask(request(verb, &args)),
-            "group" | "settle" | "track" | "limit" => return self.ask(jobs::request(verb, &args)),
+            "group" | "settle" | "limit" => return self.ask(jobs::request(verb, &args)),
             _ => {}
         }
         let events = self.events(verb, &args);

@@ -234,7 +234,7 @@ impl ConsumerState {
             events.extend(types.map(node::Event::Streams));
             if let Some(job_queue) = &self.job_queue {
                 let share = Request::Share { consumer, group: job_queue.group().to_owned() };
-                events.extend([share, Request::Track(consumer)].map(node::Event::Streams));
+                events.push_back(node::Event::Streams(share));
             }
             events.extend(
                 queue.fixed_window.then_some(node::Event::Streams(Request::FixWindow(consumer))),

@@ -51,16 +51,12 @@ impl Consumer {
             }
             return Some(SubscribeRequest::All(subscribe));
         };
-        let tracked = self.tracked;
-        if let Some(unacked) = &mut incoming.unacked {
-            unacked.tracked = tracked;
-        }
         Some(SubscribeRequest::Worker(Share {
             stream: subscribe.stream,
             window: subscribe.window,
             known: subscribe.resume.map(|at| at.incarnation),
             group,
-            tracked,
+            tracked: true,
             wait,
         }))
     }

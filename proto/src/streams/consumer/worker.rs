@@ -53,7 +53,7 @@ impl Consumer {
             self.send_control(peer, cx);
             return Ok(());
         }
-        let gated = unacked.tracked && deliveries > 1;
+        let gated = deliveries > 1;
         incoming.count(u64::from(items), bytes);
         let (subscription, incarnation) = (incoming.subscription, at.incarnation);
         let Credit { items: all, bytes } = incoming.delivered;
@@ -94,8 +94,7 @@ impl Consumer {
         cx: &mut Cx<'_>,
     ) -> Result<(), Violation> {
         let incoming = self.producers.get(peer).filter(|it| it.is_active()).ok_or(Violation)?;
-        let unacked =
-            incoming.unacked.as_ref().filter(|unacked| unacked.tracked).ok_or(Violation)?;
+        let unacked = incoming.unacked.as_ref().ok_or(Violation)?;
         let incarnation = incoming.position().ok_or(Violation)?.incarnation;
         let (consumer, subscription) = (self.id, incoming.subscription);
         let report = match frames::read(payload).map_err(|_| Violation)? {

@@ -13,6 +13,7 @@ pub(crate) const SHARE: u8 = 8;
 pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
 const SHARE_TRACKED: u8 = 12;
+const NOTICE: u8 = 13;
 
 /// Encodes a `SHARE` payload from `share CHANNEL STREAM GROUP [window=I/B] [known=INCARNATION]`.
 pub(super) fn share(args: &Args<'_>) -> Bytes {
@@ -35,13 +36,10 @@ pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     [&head.concat()[..], &batch(count, args.read(3))].concat()
 }
 
-/// Parses a work queue request: `group CONSUMER NAME`, `track CONSUMER`, `limit PRODUCER DELIVERIES`
+/// Parses a work queue request: `group CONSUMER NAME`, `limit PRODUCER DELIVERIES`
 /// or `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`.
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     let consumer = ConsumerId(args.read(0));
-    if verb == "track" {
-        return Request::Track(consumer);
-    }
     if verb == "limit" {
         let producer = ProducerId(args.read(0));
         return Request::LimitDeliveries { producer, deliveries: args.read(1) };
@@ -86,6 +84,10 @@ pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> 
                 wire::decode(payload).unwrap();
             let word = if done { "DONE" } else { "BACK" };
             format!("{word} {first}..={last}{}", again(deliveries))
+        }
+        NOTICE => {
+            let (notice, job): (u8, u64) = wire::decode(payload).unwrap();
+            format!("{} {job}", ["START", "RELEASE", "RESUME", "LATE ACK"][usize::from(notice)])
         }
         kind => panic!("no kind {kind}"),
     }
