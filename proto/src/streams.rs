@@ -143,7 +143,7 @@ pub use self::{
     condition::Condition,
     events::{
         Backoff, Change, ConsumerConfig, Counter, Criteria, Delivery, Env, Input, Output, Owner,
-        ProducerConfig, State,
+        Preference, ProducerConfig, State,
     },
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
     reports::{Jobs, Report, Work},
@@ -266,6 +266,9 @@ impl StreamsCore {
             self.consumers.len() < limits::STREAMS,
             "the host must not exceed `limits::STREAMS` consumers"
         );
+        if let Some(item_type) = &config.item_type {
+            self.shared.types.learn(config.stream, **item_type);
+        }
         self.by_stream.insert((config.stream, id));
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let consumer = Consumer::open(id, config, &mut cx);
@@ -459,7 +462,7 @@ impl StreamsCore {
         };
         let admitted = producer.admit(entry, &request, &mut cx);
         // STR-63: only a consumer that may have the items learns their type.
-        if let Some(ours) = producer.layouts.as_ref().filter(|_| admitted.is_ok())
+        if let Some(ours) = producer.config.layouts.as_ref().filter(|_| admitted.is_ok())
             && let Some(difference) = ours.difference(&layout)
         {
             cx.refused_type(of, ours, &difference);

@@ -18,7 +18,7 @@ use mosaik_proto::{
     limits::{self, TAIL_BYTES, WINDOW_BYTES},
     node::Event,
     raft::{Role, Term},
-    streams::{ConsumerConfig, ProducerConfig, Request},
+    streams::{ConsumerConfig, ProducerConfig},
     wire::CloseCode,
 };
 use net::{MIB, Net, Path, path};
@@ -167,7 +167,7 @@ fn win_03_windows_keep_their_size_on_short_paths_and_by_request() {
         let mut net = Net::new(2, path(10_000, if case == "short path" { 2 } else { 80 }), BUDGET);
         let mut config = ConsumerConfig::new(stream(0));
         match case {
-            "fixed" => net.step(1, Event::Streams(Request::FixWindow(ConsumerId(0)))),
+            "fixed" => config.fixed_window = true,
             "explicit" => config.window_items -= 1,
             _ => {}
         }
@@ -289,10 +289,9 @@ fn win_05_idle_subscriptions_yield_to_a_busy_one() {
 fn win_06_a_lost_link_causes_no_gap() {
     for fixed_tail in [false, true] {
         let mut net = Net::new(2, path(1_000, 80), BUDGET);
-        net.saturate(1, 65_536);
-        if fixed_tail {
-            net.step(0, Event::Streams(Request::FixTail(ProducerId(0))));
-        }
+        net.consume(65_536, ConsumerConfig::new(stream(0)));
+        net.produce(65_536, |config| config.fixed_tail = fixed_tail);
+        net.start();
         net.run_ms(1_000);
         // A host holds items back while its producer has no consumer.
         net.apps[0].producers[0].paused = true;
@@ -308,9 +307,12 @@ fn win_06_a_lost_link_causes_no_gap() {
 #[test]
 fn win_07_a_fast_worker_prefetches_more_on_a_long_path() {
     let mut net = Net::new(2, path(1_000, 80), BUDGET);
-    net.step(1, Event::Streams(Request::Share { consumer: ConsumerId(0), group: "all".into() }));
+    let consumer_group = Some("all".into());
     let window_items = limits::WORKER_JOBS;
-    net.consume(256, ConsumerConfig { window_items, ..ConsumerConfig::new(stream(0)) });
+    net.consume(
+        256,
+        ConsumerConfig { window_items, consumer_group, ..ConsumerConfig::new(stream(0)) },
+    );
     net.produce(256, |_| {});
     net.start();
     net.run_ms(1_500);

@@ -73,8 +73,8 @@ pub(crate) struct ProducerTurn {
     reads_left: Option<usize>,
     /// True once this turn has checked for blocked senders and a pending `flush`.
     checked_waiters: bool,
-    /// Configuration requests to send right after the producer is opened.
-    setup: Vec<Request>,
+    /// The count of accepted items, to send right after the producer is opened.
+    accepted: Option<Request>,
 }
 
 /// The progress of one consumer's turn in the event loop.
@@ -117,7 +117,7 @@ impl LoopHandler {
             is_open,
             reads_left: Some(BATCHES + 1),
             checked_waiters: false,
-            setup: Vec::new(),
+            accepted: None,
         })
     }
 
@@ -132,7 +132,7 @@ impl LoopHandler {
         {
             return Some(offer);
         }
-        if let Some(request) = turn.setup.pop().or_else(|| self.requests.pop_front()) {
+        if let Some(request) = turn.accepted.take().or_else(|| self.requests.pop_front()) {
             return Some(Event::Streams(request));
         }
         if turn.is_open
@@ -182,7 +182,8 @@ impl LoopHandler {
             Dequeued::Open => {
                 self.producers.insert(state.id, Arc::clone(state));
                 self.sending.insert(state.subscriptions.stream, Arc::clone(state));
-                turn.setup = state.setup();
+                let (producer, total) = (state.id, state.accepted());
+                turn.accepted = Some(Request::Accepted { producer, total });
                 turn.is_open = true;
                 true
             }

@@ -13,14 +13,14 @@ use std::{
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, StreamId, TypeMark},
-    internal::{Layouts, sorted::SortedMap},
+    internal::sorted::SortedMap,
     limits,
-    streams::{ConsumerConfig, ProducerConfig, StreamType},
+    streams::{ConsumerConfig, ProducerConfig},
     tickets::Zone,
 };
 
 use super::{
-    consumer::shared_state::{ConsumerState, Preference},
+    consumer::shared_state::ConsumerState,
     item_type::ItemType,
     job_queue::WorkerConfig,
     producer::shared_state::{Options, ProducerState},
@@ -200,11 +200,10 @@ impl Registry {
 
     pub(super) fn consumer(
         &self,
-        (config, fixed_window): (ConsumerConfig, bool),
-        (item, of, layouts): (ItemType, Option<StreamType>, Arc<Layouts>),
+        config: ConsumerConfig,
+        item: ItemType,
         own: bool,
         worker: Option<WorkerConfig>,
-        preference: Option<Preference>,
         zone: Option<&Zone>,
     ) -> Arc<ConsumerState> {
         let shared = &self.shared;
@@ -217,13 +216,8 @@ impl Registry {
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);
-        let state = Arc::new(
-            ConsumerState::new(id, config, of, own, subscriptions, inbox)
-                .with_layouts(layouts)
-                .with_worker(worker)
-                .with_preference(preference)
-                .with_fixed_window(fixed_window),
-        );
+        let state = ConsumerState::new(id, config, own, subscriptions, inbox);
+        let state = Arc::new(state.with_worker(worker));
         let this: Weak<ConsumerState> = Arc::downgrade(&state);
         state.subscriptions.begin(this, &state.config.online_when);
         {

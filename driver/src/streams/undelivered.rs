@@ -7,10 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use metrics::Counter;
-use mosaik_proto::{
-    limits,
-    streams::{DeadJob, item},
-};
+use mosaik_proto::streams::{DeadJob, item};
 
 use super::dead_letter::DeadLetter;
 use crate::datum::Datum;
@@ -23,14 +20,13 @@ type TakeJob = dyn Fn(DeadJob) + Send + Sync;
 pub(crate) struct Sinks {
     undelivered: Option<Box<TakeItem>>,
     dead_letters: Option<Box<TakeJob>>,
-    pub(super) max_deliveries: Option<u32>,
     panics: Counter,
 }
 
 impl Sinks {
     /// Creates an empty set of sinks. `panics` counts the panics of sinks that are set later.
     pub(super) const fn new(panics: Counter) -> Self {
-        Self { undelivered: None, dead_letters: None, max_deliveries: None, panics }
+        Self { undelivered: None, dead_letters: None, panics }
     }
 
     pub(super) fn set_undelivered<D: Datum>(&mut self, sink: impl Fn(D) + Send + Sync + 'static) {
@@ -49,7 +45,6 @@ impl Sinks {
         sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
     ) {
         self.dead_letters = Some(Box::new(move |job| sink(DeadLetter::new(job))));
-        self.max_deliveries.get_or_insert(limits::JOB_DELIVERIES);
     }
 
     /// Passes each item of a batch that reached no consumer to the undelivered sink.
@@ -79,8 +74,6 @@ impl Sinks {
 
 impl fmt::Debug for Sinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sinks")
-            .field("max_deliveries", &self.max_deliveries)
-            .finish_non_exhaustive()
+        f.debug_struct("Sinks").finish_non_exhaustive()
     }
 }

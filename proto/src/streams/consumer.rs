@@ -10,7 +10,7 @@ mod request;
 mod window;
 mod worker;
 
-use alloc::{collections::VecDeque, string::String, sync::Arc, vec::Vec};
+use alloc::{collections::VecDeque, vec::Vec};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -32,7 +32,7 @@ use crate::{
     ids::{ConsumerId, PeerId, StreamId, SubscriptionId},
     limits,
     preference::Selection,
-    schema::layouts::{Layouts, UNKNOWN_DIFFERENCE},
+    schema::layouts::UNKNOWN_DIFFERENCE,
     support::{paths::DownReason, refusals::By, sorted::SortedMap},
     time::Instant,
     wire::{CloseCode, FrameReader},
@@ -43,8 +43,6 @@ use crate::{
 pub(super) struct Consumer {
     id: ConsumerId,
     pub(super) config: ConsumerConfig,
-    /// The item type, if the host knows it (STR-63).
-    layouts: Option<Arc<Layouts>>,
     producers: SortedMap<PeerId, Incoming>,
     /// The producer of each subscription. Hosts know producers by the subscription's id.
     subscriptions: SortedMap<SubscriptionId, PeerId>,
@@ -55,8 +53,6 @@ pub(super) struct Consumer {
     /// The consumer wants all items of the producers that begin after this time (STR-54).
     waiting_since: Instant,
     opened_at: Instant,
-    /// When the application built the consumer, which is before the opening if the host was late.
-    built_at: Instant,
     /// The processes that were reported as in STR-57, and whether a subscription withdraws that.
     unreached: SortedMap<(DateTime<Utc>, PeerId), bool>,
     /// The acceptable producers and the best of them, if the consumer has a preference.
@@ -66,10 +62,6 @@ pub(super) struct Consumer {
     own: bool,
     /// False once the consumer has left the producers on other nodes (STR-60).
     remote: bool,
-    /// The name of the consumer group, if the consumer is a worker (STR-29).
-    group: Option<String>,
-    /// True if the host asked that the window keep its configured size.
-    fixed_window: bool,
     /// The window size in bytes that was last reported in a [`Report::Window`], or else the
     /// configured one.
     smallest_window: u64,
@@ -78,29 +70,25 @@ pub(super) struct Consumer {
 impl Consumer {
     /// Creates a consumer and subscribes to all known producers.
     pub(super) fn open(id: ConsumerId, mut config: ConsumerConfig, cx: &mut Cx<'_>) -> Self {
-        let group = cx.shared.groups.remove(&id);
-        if group.is_some() {
+        if config.consumer_group.is_some() {
             config.window_items = config.window_items.min(limits::WORKER_JOBS_MAX);
         }
+        let selection = config.preference.take().map(|it| Selection::new(it.ranking, it.producers));
         let mut consumer = Self {
             id,
-            fixed_window: cx.shared.fixed_windows.remove(&id),
             smallest_window: config.window_bytes,
             config,
-            layouts: cx.shared.layouts.remove(&id),
             producers: SortedMap::new(),
             subscriptions: SortedMap::new(),
             left: VecDeque::new(),
             excluded: SortedMap::new(),
             waiting_since: cx.now(),
             opened_at: cx.now(),
-            built_at: cx.shared.built_at.remove(&id).unwrap_or_else(|| cx.now()),
             unreached: SortedMap::new(),
-            selection: cx.shared.selections.remove(&id),
+            selection,
             online: false,
             own: false,
             remote: true,
-            group,
         };
         if consumer.selection.is_some() {
             cx.shared.ranked.add(cx.env.catalog.local_id(), id);
@@ -223,7 +211,7 @@ impl Consumer {
             // The loss of this producer is already reported.
             incoming.interest.unanswered_since = None;
         }
-        incoming.unacked = self.group.is_some().then(|| UnackedJobs::new(window));
+        incoming.unacked = self.config.consumer_group.is_some().then(|| UnackedJobs::new(window));
         self.producers.insert(peer, incoming);
         self.subscriptions.insert(subscription, peer);
         cx.follow(peer, self.id);
@@ -294,12 +282,12 @@ impl Consumer {
             incoming.phase = Phase::Unlinked;
             return cx.set_timer(timer, None);
         };
-        if self.group.is_some() {
+        if self.config.consumer_group.is_some() {
             cx.mark_jobs(channel);
         }
         incoming.phase = Phase::Subscribing(channel, FrameReader::new());
         if let Some(request) = self.request(peer, cx) {
-            let layouts = self.layouts.as_ref();
+            let layouts = self.config.layouts.as_ref();
             let (head, body) = request.typed_frame(layouts.map_or(&[], |it| &it.encoded[..]));
             cx.write(channel, head, body);
         }
@@ -448,7 +436,8 @@ impl Consumer {
         cx: &mut Cx<'_>,
     ) -> Result<(), Violation> {
         let incoming = self.producers.get_mut(peer).ok_or(Violation)?;
-        let (Phase::Subscribing(channel, _), Some(ours)) = (&incoming.phase, &self.layouts) else {
+        let (Phase::Subscribing(channel, _), Some(ours)) = (&incoming.phase, &self.config.layouts)
+        else {
             return Err(Violation);
         };
         cx.close(*channel, CloseCode::STREAM_OTHER_TYPE);

@@ -1,7 +1,7 @@
 //! The context that producers and consumers share within a step: timers, channels and connection
 //! requests.
 
-use alloc::{string::String, sync::Arc};
+use alloc::sync::Arc;
 
 use bytes::Bytes;
 
@@ -15,7 +15,6 @@ use crate::{
     discovery::PeerEntry,
     ids::{ChannelId, ConsumerId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
-    preference::Selection,
     rng::Rng,
     schema::layouts::Layouts,
     support::{
@@ -23,7 +22,7 @@ use crate::{
         channels::ChannelTable,
         refusals::{By, Refusal, Refusals},
         resources::Resources,
-        sorted::{SortedMap, SortedSet},
+        sorted::SortedSet,
     },
     time::{Instant, TimerQueue},
     wire::{CloseCode, Head, Protocol},
@@ -111,16 +110,6 @@ pub(super) struct Shared {
     pub(super) restricted: SortedSet<ProducerId>,
     pub(super) records: Records,
     pub(super) succession: Succession,
-    /// The consumer group names of workers that are about to be opened.
-    pub(super) groups: SortedMap<ConsumerId, String>,
-    /// Consumers about to be opened whose window must keep its configured size.
-    pub(super) fixed_windows: SortedSet<ConsumerId>,
-    /// When the application built the consumers that are about to be opened.
-    pub(super) built_at: SortedMap<ConsumerId, Instant>,
-    /// The preferences of consumers that are about to be opened.
-    pub(super) selections: SortedMap<ConsumerId, Selection>,
-    /// The item types of consumers that are about to be opened.
-    pub(super) layouts: SortedMap<ConsumerId, Arc<Layouts>>,
     /// True while discovery may be about to add peers to the catalog (DISC-55).
     pub(super) is_searching: bool,
     /// The time after which no producer lingers, because the node is shutting down.
@@ -148,11 +137,6 @@ impl Shared {
             restricted: SortedSet::new(),
             records: Records::new(),
             succession: Succession::new(),
-            groups: SortedMap::new(),
-            fixed_windows: SortedSet::new(),
-            built_at: SortedMap::new(),
-            selections: SortedMap::new(),
-            layouts: SortedMap::new(),
             is_searching: false,
             linger_limit: None,
             last_incarnation: 0,

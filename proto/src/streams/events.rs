@@ -1,24 +1,26 @@
 //! Events and actions of streams.
 
-use alloc::{sync::Arc, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use core::{fmt, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, EndReason, Replay, Report, Request, StreamKind, Terms};
+use super::{Condition, EndReason, Replay, Report, Request, StreamKind, StreamType, Terms};
 pub use crate::time::Backoff;
 use crate::{
     authorization::Predicate,
     discovery::{Catalog, PeerEntry},
     ids::{ChannelId, ConsumerId, LinkId, PeerId, ProducerId, StreamId, SubscriptionId},
     limits,
+    preference::Ranking,
+    schema::layouts::Layouts,
     support::{
         channels::ChannelEvent,
         paths::{DownReason, Paths},
     },
     tickets::TicketValidator,
-    time::Now,
+    time::{Instant, Now},
     wire::{CloseCode, Head},
 };
 
@@ -69,10 +71,19 @@ pub struct ProducerConfig {
     pub tail_items: u64,
     /// The replay buffer size in bytes; see [`limits::TAIL_BYTES`].
     pub tail_bytes: u64,
+    /// Whether a replay buffer of the default size keeps that size, as any other does (WIN-06).
+    pub fixed_tail: bool,
+    /// Whether items wait for the next subscriber until a flush has delivered them (STR-53).
+    pub retains: bool,
     /// Whether to return unacknowledged items to the host ([`Output::Undelivered`]).
     pub undelivered: bool,
     /// If jobs are repeatable, the silence of a worker after which others get its jobs (STR-70).
     pub job_silence: Option<Duration>,
+    /// The failed deliveries after which a job is dead-lettered; 0 counts as 1 (STR-39).
+    pub max_deliveries: Option<u32>,
+    /// The item type. Consumers that would misread it are refused (STR-63).
+    #[doc(hidden)]
+    pub layouts: Option<Arc<Layouts>>,
 }
 
 impl ProducerConfig {
@@ -91,8 +102,12 @@ impl ProducerConfig {
             online_when: Condition::at_least(1),
             tail_items: limits::TAIL_ITEMS,
             tail_bytes: limits::TAIL_BYTES,
+            fixed_tail: false,
+            retains: false,
             undelivered: false,
             job_silence: None,
+            max_deliveries: None,
+            layouts: None,
         }
     }
 }
@@ -109,6 +124,7 @@ impl fmt::Debug for ProducerConfig {
 }
 
 /// Settings of one local consumer.
+// Rare options are boxed, because this type decides how many bytes each event of a node moves.
 #[derive(Clone)]
 pub struct ConsumerConfig {
     /// The id of the stream to consume.
@@ -129,6 +145,23 @@ pub struct ConsumerConfig {
     pub window_items: u64,
     /// The flow-control window in bytes, per producer.
     pub window_bytes: u64,
+    /// Whether a window of the default size keeps that size, as any other does (WIN-03).
+    pub fixed_window: bool,
+    /// The consumer group in which this consumer is a worker (STR-29). The name has at most
+    /// [`limits::CONSUMER_GROUP_NAME`] bytes. A worker's window limits its unconfirmed jobs, and its host
+    /// handles [`Report::Jobs`], [`Report::Job`] and [`Report::Recall`].
+    pub consumer_group: Option<Box<str>>,
+    /// Which producers to subscribe to, if not all (PREF-09).
+    pub preference: Option<Box<Preference>>,
+    /// The item type, if the stream's id is derived from it. Peers' types with a different path
+    /// can then match it (STR-22).
+    pub item_type: Option<Box<StreamType>>,
+    /// The item type, which producers compare with theirs (STR-63).
+    #[doc(hidden)]
+    pub layouts: Option<Arc<Layouts>>,
+    /// When the application built the consumer, if the host opens it later (STR-54).
+    #[doc(hidden)]
+    pub built_at: Option<Instant>,
 }
 
 impl ConsumerConfig {
@@ -146,6 +179,12 @@ impl ConsumerConfig {
             backoff: Backoff::default(),
             window_items: limits::WINDOW_ITEMS,
             window_bytes: limits::WINDOW_BYTES,
+            fixed_window: false,
+            consumer_group: None,
+            preference: None,
+            item_type: None,
+            layouts: None,
+            built_at: None,
         }
     }
 }
@@ -156,6 +195,21 @@ impl fmt::Debug for ConsumerConfig {
             .field("stream", &self.stream)
             .field("validators", &self.validators.len())
             .finish_non_exhaustive()
+    }
+}
+
+/// The producers that a consumer prefers. By default it subscribes to any one.
+#[derive(Clone, Debug)]
+pub struct Preference {
+    /// The order of the producers.
+    pub ranking: Ranking,
+    /// How many producers to subscribe to; 0 counts as 1.
+    pub producers: usize,
+}
+
+impl Default for Preference {
+    fn default() -> Self {
+        Self { ranking: Ranking::default(), producers: 1 }
     }
 }
 

@@ -32,7 +32,6 @@ mod undelivered;
 mod window;
 mod workers;
 
-use alloc::sync::Arc;
 use core::ops::Range;
 
 use bytes::Bytes;
@@ -57,7 +56,6 @@ use crate::{
     authorization::Requirements,
     discovery::{PeerEntry, PeerEntryVersion},
     ids::{PeerId, ProducerId, SubscriptionId},
-    schema::layouts::Layouts,
     support::sorted::SortedMap,
     time::Instant,
     trace::SpanTable,
@@ -72,8 +70,6 @@ type Consumers = SortedMap<SubscriptionId, Outgoing>;
 pub(super) struct Producer {
     id: ProducerId,
     pub(super) config: ProducerConfig,
-    /// The item type, if the host knows it (STR-63).
-    pub(super) layouts: Option<Arc<Layouts>>,
     incarnation: u64,
     log: Log,
     window: Window,
@@ -87,8 +83,6 @@ pub(super) struct Producer {
     audience: Audience,
     reported_gaps: ReportedGaps,
     groups: ConsumerGroups,
-    /// The delivery limit of jobs (STR-39).
-    pub(super) max_deliveries: Option<u32>,
     /// Tracked only if the host asks for undelivered items (STR-20).
     unacknowledged: Option<Unacknowledged>,
     online: bool,
@@ -118,13 +112,12 @@ impl Producer {
         let mut producer = Self {
             id,
             window: Window::new(id, &config, cx),
-            retention: None,
+            retention: config.retains.then(Retention::default),
             beginnings: Beginnings::new(cx),
             linger: Linger::new(cx),
             groups: ConsumerGroups::new(id, &config),
             audience: Audience::new(id, &config, cx.now()),
             config,
-            layouts: None,
             unacknowledged,
             incarnation,
             log: Log::default(),
@@ -132,7 +125,6 @@ impl Producer {
             consumers: SortedMap::new(),
             disconnected: DisconnectedConsumers::default(),
             reported_gaps: ReportedGaps::default(),
-            max_deliveries: None,
             online: false,
             awaited: None,
             total: None,
@@ -562,20 +554,10 @@ impl Producer {
         self.beginnings.on_credentials_changed(before, self.total, &self.log, cx);
     }
 
-    /// Keeps the replay buffer at its configured size.
-    pub(super) fn fix_buffer_size(&mut self, cx: &mut Cx<'_>) {
-        self.window.fix_buffer_size();
-        self.open_window(cx);
-    }
-
     /// Shrinks the replay buffer when departed consumers have had their time to resume.
     pub(super) fn on_buffer_timer(&mut self, cx: &mut Cx<'_>) {
         self.window.forget_departed();
         self.open_window(cx);
-    }
-
-    pub(super) fn retain(&mut self) {
-        self.retention.get_or_insert_default();
     }
 }
 

@@ -45,7 +45,7 @@ pub enum Report {
         /// The new status.
         status: JobStatus,
     },
-    /// A producer with a [delivery limit](super::Request::LimitDeliveries) gave up a job.
+    /// A producer with a [delivery limit](super::ProducerConfig::max_deliveries) gave up a job.
     DeadLetter(DeadJob),
     /// A flush has completed: every consumer's node has received all items before `upto`.
     Arrived {
@@ -127,7 +127,7 @@ pub enum Report {
         /// The consumer that reported the unknown gap.
         consumer: ConsumerId,
     },
-    /// A consumer with a [preference](super::Request::Prefer) has replaced one producer with another
+    /// A consumer with a [preference](super::ConsumerConfig::preference) has replaced one producer with another
     /// (PREF-10).
     Switched {
         /// The consumer that has switched.

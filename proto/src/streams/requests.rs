@@ -1,20 +1,16 @@
-//! Requests from a host about flushes, jobs, types and windows.
+//! Requests from a host about the producers and consumers that it has opened.
 
-use alloc::{string::String, sync::Arc};
 use core::time::Duration;
 
 use super::{
-    Claim, Env, JobUpdate, Output, Owner, Replay, StreamType, StreamsCore,
+    Claim, Env, JobUpdate, Output, Replay, StreamsCore,
     consumer::Consumer,
     frames::{Settle, Undecodable},
-    producer::Producer,
 };
 use crate::{
     core::Outbox,
     discovery::PeerEntryVersion,
-    ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
-    preference::{Ranking, Selection},
-    schema::layouts::Layouts,
+    ids::{ConsumerId, ProducerId, SubscriptionId},
     time::Instant,
     trace::Spans,
 };
@@ -56,14 +52,6 @@ pub enum Request {
     /// End a consumer's subscriptions to other nodes, and start no new ones, because its node is
     /// shutting down (STR-60).
     Unsubscribe(ConsumerId),
-    /// Make a consumer a worker of the named consumer group (STR-29). Send this before the consumer
-    /// is opened. Its window then limits unconfirmed items.
-    Share {
-        /// The consumer that becomes a worker.
-        consumer: ConsumerId,
-        /// The name, of at most [`CONSUMER_GROUP_NAME`](crate::limits::CONSUMER_GROUP_NAME) bytes.
-        group: String,
-    },
     /// Confirm or reject a range of jobs from [`Report::Jobs`](super::Report::Jobs) (STR-31).
     Settle {
         /// The worker that has the jobs.
@@ -97,44 +85,12 @@ pub enum Request {
         /// The subscription whose jobs were released.
         subscription: SubscriptionId,
     },
-    /// Dead-letter jobs after this many failed deliveries (STR-39). Send this after the producer is
-    /// opened.
-    LimitDeliveries {
-        /// The producer that the limit applies to.
-        producer: ProducerId,
-        /// The limit; 0 counts as 1.
-        deliveries: u32,
-    },
-    /// Register a stream's item type, so that peers' types with a different path can match it
-    /// (STR-22). Send this before the consumer is opened. It is removed with the last consumer.
-    NameType {
-        /// The stream to be consumed.
-        stream: StreamId,
-        /// The stream's item type.
-        of: StreamType,
-    },
     /// Attach tracing spans to items (TRC-02). Send this before the items are offered.
     Spans {
         /// The producer of the items.
         producer: ProducerId,
         /// The spans, keyed by the position of their items among all offered items.
         spans: Spans,
-    },
-    /// Disable automatic resizing of a consumer's window, which otherwise applies to the default
-    /// size (WIN-03). Send this before the consumer is opened.
-    FixWindow(ConsumerId),
-    /// Disable automatic resizing of a producer's replay buffer, which otherwise applies to the
-    /// default size (WIN-06). Send this after the producer is opened.
-    FixTail(ProducerId),
-    /// Subscribe a consumer only to its best producers (PREF-09). Send this before the consumer is
-    /// opened.
-    Prefer {
-        /// The consumer that chooses.
-        consumer: ConsumerId,
-        /// The order of the producers.
-        ranking: Ranking,
-        /// How many producers to subscribe to; 0 counts as 1.
-        producers: usize,
     },
     /// The host has accepted this many items, including those that it has not offered yet (STR-48).
     /// A host with a send queue sends this after it opens the producer, and then once for each
@@ -148,9 +104,6 @@ pub enum Request {
     /// End a producer at once, and report none of its items as missed, because another producer
     /// will send them again (STR-52).
     Withdraw(ProducerId),
-    /// Keep a producer's items for its next subscriber until a flush has delivered them (STR-53).
-    /// Send this after the producer is opened.
-    Retain(ProducerId),
     /// Change where a consumer starts with the producers that it finds from now on.
     SetReplay {
         /// The consumer whose setting changes.
@@ -177,18 +130,12 @@ pub enum Request {
     /// The application reached a milestone at this time (STR-54). Only a host that queues the
     /// application's calls needs to send this.
     Reached(Milestone, Instant),
-    /// Refuse peers whose item type would misread this one (STR-63). Send this before a consumer is
-    /// opened, and directly after a producer is opened.
-    #[doc(hidden)]
-    Layouts(Owner, Arc<Layouts>),
 }
 
 /// A call of the application whose time decides where a consumer starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Milestone {
-    /// It built this consumer. Report this before the consumer is opened.
-    Built(ConsumerId),
     /// It sent this producer's first item. Report this after the producer is opened.
     FirstItem(ProducerId),
     /// It added a ticket while the node had none. Report this after the record that has it.
@@ -214,7 +161,6 @@ impl StreamsCore {
             }
             Request::FollowOwn(consumer) => self.follow_own(env, consumer, out),
             Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
-            Request::Share { consumer, group } => drop(self.shared.groups.insert(consumer, group)),
             Request::Settle {
                 consumer,
                 subscription,
@@ -235,16 +181,8 @@ impl StreamsCore {
             Request::Resume { consumer, subscription } => {
                 self.with_consumer(env, consumer, out, |c, cx| c.resume(subscription, cx));
             }
-            Request::LimitDeliveries { producer, deliveries } => {
-                self.with_producer(env, producer, out, |p, _| p.max_deliveries = Some(deliveries));
-            }
             Request::Spans { producer, spans } => {
                 self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));
-            }
-            Request::FixWindow(consumer) => drop(self.shared.fixed_windows.insert(consumer)),
-            Request::FixTail(id) => self.with_producer(env, id, out, Producer::fix_buffer_size),
-            Request::Prefer { consumer, ranking, producers } => {
-                self.shared.selections.insert(consumer, Selection::new(ranking, producers));
             }
             Request::Accepted { producer, total } => {
                 self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
@@ -255,15 +193,12 @@ impl StreamsCore {
                 });
             }
             Request::Reached(milestone, at) => self.on_milestone(milestone, at, env.now.mono),
-            Request::Retain(producer) => self.with_producer(env, producer, out, |p, _| p.retain()),
             Request::Withdraw(producer) => self.withdraw_producer(env, producer, out),
             Request::SetReplay { consumer, replay } => {
                 self.with_consumer(env, consumer, out, |it, _| it.config.replay = replay);
             }
             Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
             Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
-            Request::NameType { stream, of } => self.shared.types.learn(stream, of),
-            Request::Layouts(owner, layouts) => self.set_layouts(owner, layouts),
         }
     }
 
@@ -272,20 +207,8 @@ impl StreamsCore {
         self.with_consumer(env, consumer, out, Consumer::follow_own);
     }
 
-    fn set_layouts(&mut self, owner: Owner, layouts: Arc<Layouts>) {
-        match owner {
-            Owner::Consumer(id) => drop(self.shared.layouts.insert(id, layouts)),
-            Owner::Producer(id) => {
-                if let Some(producer) = self.producers.get_mut(&id) {
-                    producer.layouts = Some(layouts);
-                }
-            }
-        }
-    }
-
     fn on_milestone(&mut self, milestone: Milestone, at: Instant, now: Instant) {
         match milestone {
-            Milestone::Built(consumer) => drop(self.shared.built_at.insert(consumer, at)),
             Milestone::FirstItem(id) => {
                 if let Some(producer) = self.producers.get_mut(&id) {
                     producer.on_first_item(at);

@@ -159,7 +159,7 @@ impl Bench {
             }
             "state" => return self.state(),
             "await" | "seal" | "undecodable" | "own" => return self.ask(request(verb, &args)),
-            "group" | "settle" | "limit" => return self.ask(jobs::request(verb, &args)),
+            "settle" => return self.ask(jobs::request(&args)),
             _ => {}
         }
         let events = self.events(verb, &args);
@@ -243,7 +243,7 @@ impl Bench {
     }
 
     /// Parses the command `producer ID STREAM [max=…] [lag=…] [tail=I/B] [require=TAG] [tickets]
-    /// [online=…] [patient] [lossy] [undelivered]`.
+    /// [online=…] [patient] [lossy] [undelivered] [deliveries=N]`.
     fn producer(&mut self, args: &Args<'_>) -> Input {
         let mut config = ProducerConfig::new(self.stream(args.word(1)));
         config.max_consumers = args.read_key("max").unwrap_or(usize::MAX);
@@ -251,6 +251,7 @@ impl Bench {
         config.disconnect_lagging = !args.has("patient");
         config.kind = kind(args);
         config.undelivered = args.has("undelivered");
+        config.max_deliveries = args.read_key("deliveries");
         (config.tail_items, config.tail_bytes) =
             args.key("tail").map_or((config.tail_items, config.tail_bytes), pair);
         config.require = require(args);
@@ -260,10 +261,11 @@ impl Bench {
     }
 
     /// Parses the command `consumer ID STREAM [window=I/B] [require=TAG] [tickets] [online=…]
-    /// [replay=N|all]`.
+    /// [replay=N|all] [group=NAME]`.
     fn consumer(&mut self, args: &Args<'_>) -> Input {
         let mut config = ConsumerConfig::new(self.stream(args.word(1)));
         config.replay = replay(args);
+        config.consumer_group = args.key("group").map(Into::into);
         (config.window_items, config.window_bytes) = args.key("window").map_or((8, 1_000), pair);
         config.require = require(args);
         config.validators = validators(args);

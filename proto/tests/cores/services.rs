@@ -109,16 +109,18 @@ fn streams_deliver_flush_and_return_items() {
     find!(pair.send(1, Input::CloseConsumer(consumer)).take(1), Output::Unwant(_));
 
     let worker = ConsumerId(2);
-    pair.send(1, Input::Request(Request::Share { consumer: worker, group: "workers".into() }));
-    pair.send(1, Input::OpenConsumer { consumer: worker, config: ConsumerConfig::new(stream) });
+    let consumer_group = Some("workers".into());
+    let config = ConsumerConfig { consumer_group, ..ConsumerConfig::new(stream) };
+    pair.send(1, Input::OpenConsumer { consumer: worker, config });
     for at in [0, 1] {
         find!(pair.take(at), Output::CarriesJobs(_));
     }
     pair.send(1, Input::CloseConsumer(worker));
 
-    let (consumer, ranking) = (ConsumerId(3), Ranking::by_rtt());
-    pair.send(1, Input::Request(Request::Prefer { consumer, ranking, producers: 1 }));
-    pair.send(1, Input::OpenConsumer { consumer, config: ConsumerConfig::new(stream) }).wait(2);
+    let consumer = ConsumerId(3);
+    let preference = Some(streams::Preference { ranking: Ranking::by_rtt(), producers: 1 }.into());
+    let config = ConsumerConfig { preference, ..ConsumerConfig::new(stream) };
+    pair.send(1, Input::OpenConsumer { consumer, config }).wait(2);
     find!(pair.take(1), Output::Measure(peer) if *peer == id("a"));
     pair.send(1, Input::CloseConsumer(consumer));
     pair.send(0, Input::Disconnected { peer: id("b"), link: LINK });

@@ -11,7 +11,7 @@ use mosaik_proto::{
     internal::{Layout, Layouts},
     limits,
     node::Event,
-    streams::{self, ConsumerConfig, Owner, ProducerConfig},
+    streams::{ConsumerConfig, ProducerConfig},
 };
 
 use crate::{
@@ -86,14 +86,14 @@ fn str_63_only_a_consumer_that_would_misread_the_items_is_refused() {
     let stream = "items".into();
     let producer = ProducerId(1);
     let consumer = ConsumerId(1);
-    let typed = |owner, number| Event::Streams(streams::Request::Layouts(owner, layouts(number)));
     let mut world = World::new(&[QUICK, QUICK]);
-    world.step(0, Event::OpenProducer { producer, config: ProducerConfig::new(stream) });
-    world.step(0, typed(Owner::Producer(producer), "u64"));
+    let config = ProducerConfig { layouts: Some(layouts("u64")), ..ProducerConfig::new(stream) };
+    world.step(0, Event::OpenProducer { producer, config });
     world.edit(0, |entry| entry.streams().extend([stream]));
     for (node, number) in [(1, "i64"), (2, "u32")] {
-        world.step(node, typed(Owner::Consumer(consumer), number));
-        world.step(node, Event::OpenConsumer { consumer, config: ConsumerConfig::new(stream) });
+        let config =
+            ConsumerConfig { layouts: Some(layouts(number)), ..ConsumerConfig::new(stream) };
+        world.step(node, Event::OpenConsumer { consumer, config });
         world.run(2 * SECOND);
     }
     let data = Bytes::from_static(&[0, 1, 7]);

@@ -223,9 +223,8 @@ fn str_17_arbitrary_worker_frames_cause_no_panic() {
         }
 
         let window = 1 + rng.below(9);
-        let consumer = format!("consumer 1 s window={window}/100");
-        let mut bench =
-            after(&["group 1 w", &consumer, "peer b streams=s", "link b 1", "welcome 2 1/0"]);
+        let consumer = format!("consumer 1 s window={window}/100 group=w");
+        let mut bench = after(&[&consumer, "peer b streams=s", "link b 1", "welcome 2 1/0"]);
         let mut given = 0;
         loop {
             let (first, count, size) = (rng.below(20), rng.below(4), rng.below(30));
@@ -248,7 +247,7 @@ fn str_34_any_notices_are_survived() {
     const UNDECODABLE: u8 = 7;
     for seed in 0..size::count(200) {
         let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
-        let mut bench = after(&["producer 1 s", "limit 1 2", "peer b"]);
+        let mut bench = after(&["producer 1 s deliveries=2", "peer b"]);
         let share = wire::encode(&(StreamId::from("s"), (4_u64, 300_u64), None::<u64>, "w"));
         let join = |bench: &mut Bench, channel: u64| {
             bench.run(&format!("accept b {channel}"));

@@ -11,10 +11,7 @@ use mosaik_proto::{
     tickets::{TicketValidator, Zone},
 };
 
-use super::{
-    Consumer,
-    shared_state::{ConsumerState, Preference},
-};
+use super::{Consumer, shared_state::ConsumerState};
 use crate::{
     datum::Datum,
     shared::{
@@ -42,9 +39,6 @@ struct Settings<'a> {
     registry: &'a Arc<Registry>,
     config: ConsumerConfig,
     own: bool,
-    /// True if the application set the window size.
-    windowed: bool,
-    preference: Option<Preference>,
     requirements: Requirements<'a>,
     name: Option<String>,
     on_open: Option<OnOpen>,
@@ -132,12 +126,12 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// by the [preference](Self::prefer), or any if there is none. Default: one with a preference,
     /// and otherwise all.
     pub fn with_max_producers(mut self, producers: usize) -> Self {
-        self.settings.preference.get_or_insert_default().producers = producers;
+        self.settings.config.preference.get_or_insert_default().producers = producers;
         self
     }
 
     fn with_ranking(mut self, ranking: Ranking) -> Self {
-        self.settings.preference.get_or_insert_default().ranking = ranking;
+        self.settings.config.preference.get_or_insert_default().ranking = ranking;
         self
     }
 
@@ -196,14 +190,17 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     pub fn with_window(mut self, items: u64, bytes: u64) -> Self {
         self.settings.config.window_items = items.clamp(1, limits::GRANT_ITEMS);
         self.settings.config.window_bytes = bytes.clamp(1, limits::GRANT_BYTES);
-        self.settings.windowed = true;
+        self.settings.config.fixed_window = true;
         self
     }
 
     /// Limits the window to the number of jobs that a worker may prefetch.
     pub(in crate::streams) fn with_worker_window(mut self) -> Self {
-        let most =
-            if self.settings.windowed { limits::WORKER_JOBS_MAX } else { limits::WORKER_JOBS };
+        let most = if self.settings.config.fixed_window {
+            limits::WORKER_JOBS_MAX
+        } else {
+            limits::WORKER_JOBS
+        };
         self.settings.config.window_items = self.settings.config.window_items.min(most);
         self
     }
@@ -254,8 +251,6 @@ impl<'a> Settings<'a> {
             registry,
             config,
             own: false,
-            windowed: false,
-            preference: None,
             requirements: Requirements::new(&registry.shared),
             name: None,
             on_open: None,
@@ -263,22 +258,17 @@ impl<'a> Settings<'a> {
     }
 
     fn open(mut self, item: ItemType, worker: Option<WorkerConfig>) -> Arc<ConsumerState> {
-        let layouts = item.layouts(&self.config.stream, self.name);
+        self.config.layouts = Some(item.layouts(&self.config.stream, self.name));
         let Resolved { id, demands, zone, .. } = self.requirements.resolve(self.config.stream);
         // A stream in a zone must not match streams outside it by their type name.
-        let of = item.of_stream(&self.config.stream).filter(|_| zone.is_none());
+        self.config.item_type =
+            item.of_stream(&self.config.stream).filter(|_| zone.is_none()).map(Box::new);
         let is_typed_in_zone = zone.is_some() && self.config.stream == (item.derived_stream_id)();
         self.config.stream = id;
         self.config.require = demands.require;
         self.config.validators = demands.validators;
-        let state = self.registry.consumer(
-            (self.config, self.windowed),
-            (item, of, layouts),
-            self.own,
-            worker,
-            self.preference,
-            zone.as_ref(),
-        );
+        self.config.consumer_group = worker.as_ref().map(|worker| worker.group.as_str().into());
+        let state = self.registry.consumer(self.config, item, self.own, worker, zone.as_ref());
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());
         }

@@ -9,14 +9,10 @@ use std::{
 use bytes::BytesMut;
 use mosaik_proto::{
     PeerId,
-    functions::Ranking,
     ids::{ConsumerId, SubscriptionId},
-    internal::{Layouts, sorted::SortedMap},
+    internal::sorted::SortedMap,
     node,
-    streams::{
-        Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Milestone, Owner, Request,
-        StreamType,
-    },
+    streams::{Change, Claim, ConsumerConfig, Delivery, JobStatus, Jobs, Request},
     time::Instant,
 };
 
@@ -68,8 +64,6 @@ struct Consumption {
     /// The bytes that the application may consume before they are reported to the core: a quarter
     /// of the smallest window.
     report_bytes: u64,
-    /// True if the application chose the window.
-    fixed_window: bool,
     announced: bool,
     handle: Handle,
     close_reported: bool,
@@ -98,30 +92,11 @@ impl Consumption {
     }
 }
 
-/// Which of its producers a consumer subscribes to.
-#[derive(Clone, Debug)]
-pub(crate) struct Preference {
-    pub(super) ranking: Ranking,
-    pub(super) producers: usize,
-}
-
-impl Default for Preference {
-    fn default() -> Self {
-        Self { ranking: Ranking::default(), producers: 1 }
-    }
-}
-
 /// The state of one consumer, shared by its handle and the event loop.
 #[derive(Debug)]
 pub(crate) struct ConsumerState {
     pub(crate) id: ConsumerId,
     pub(crate) config: ConsumerConfig,
-    built_at: Instant,
-    /// The item type, if the stream id is derived from it.
-    of: Option<StreamType>,
-    /// The item type, which producers compare with theirs (STR-63).
-    layouts: Option<Arc<Layouts>>,
-    preference: Option<Preference>,
     pub(in crate::streams) follows_own: bool,
     pub(in crate::streams) reader: Reader,
     pub(crate) subscriptions: Subscriptions,
@@ -155,8 +130,7 @@ impl ConsumerState {
     /// producer.
     pub(crate) fn new(
         id: ConsumerId,
-        config: ConsumerConfig,
-        of: Option<StreamType>,
+        mut config: ConsumerConfig,
         own: bool,
         subscriptions: Subscriptions,
         inbox: Arc<Inbox>,
@@ -165,13 +139,10 @@ impl ConsumerState {
         let (queue, queued) = (ReceiveQueue::<Delivery, Consumption>::default(), Queued::default());
         queue.lock().extra.requests.extend(own.then_some(Request::FollowOwn(id)));
         queue.lock().extra.report_bytes = config.window_bytes.div_ceil(4);
+        config.built_at = Some(subscriptions.clock.mono());
         Self {
             id,
             config,
-            built_at: subscriptions.clock.mono(),
-            of,
-            layouts: None,
-            preference: None,
             follows_own: own,
             reader: Reader::default(),
             subscriptions,
@@ -186,23 +157,6 @@ impl ConsumerState {
     /// Makes the consumer a worker of a consumer group, if `worker` is set.
     pub(crate) fn with_worker(mut self, worker: Option<WorkerConfig>) -> Self {
         self.job_queue = worker.map(JobQueue::new);
-        self
-    }
-
-    pub(crate) fn with_layouts(mut self, layouts: Arc<Layouts>) -> Self {
-        self.layouts = Some(layouts);
-        self
-    }
-
-    /// Makes the consumer subscribe only to its best producers, if `preference` is set.
-    pub(crate) fn with_preference(mut self, preference: Option<Preference>) -> Self {
-        self.preference = preference;
-        self
-    }
-
-    /// Sets whether the window keeps its configured size even if that is the default.
-    pub(crate) fn with_fixed_window(self, fixed: bool) -> Self {
-        self.queue.lock().extra.fixed_window = fixed;
         self
     }
 
@@ -227,24 +181,6 @@ impl ConsumerState {
         if !queue.announced {
             queue.announced = true;
             let config = self.config.clone();
-            let stream = config.stream;
-            let named = self.of.map(|of| Request::NameType { stream, of });
-            let layouts = |layouts| Request::Layouts(Owner::Consumer(consumer), layouts);
-            let types = named.into_iter().chain(self.layouts.clone().map(layouts));
-            events.extend(types.map(node::Event::Streams));
-            if let Some(job_queue) = &self.job_queue {
-                let share = Request::Share { consumer, group: job_queue.group().to_owned() };
-                events.push_back(node::Event::Streams(share));
-            }
-            events.extend(
-                queue.fixed_window.then_some(node::Event::Streams(Request::FixWindow(consumer))),
-            );
-            if let Some(Preference { ranking, producers }) = self.preference.clone() {
-                let prefer = Request::Prefer { consumer, ranking, producers };
-                events.push_back(node::Event::Streams(prefer));
-            }
-            let built = Request::Reached(Milestone::Built(consumer), self.built_at);
-            events.push_back(node::Event::Streams(built));
             events.push_back(node::Event::OpenConsumer { consumer, config });
         }
         self.progress(queue, events);
@@ -607,7 +543,7 @@ mod tests {
         let budget = Budget::shared(&Arc::new(monitor));
         let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), budget, metrics);
         let config = ConsumerConfig::new(stream);
-        ConsumerState::new(ConsumerId(1), config, None, false, subscriptions, Arc::default())
+        ConsumerState::new(ConsumerId(1), config, false, subscriptions, Arc::default())
     }
 
     /// Totals survive a reconnect. The core counts cumulatively, so a reset would lose credit

@@ -147,7 +147,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     pub const fn with_tail(mut self, items: u64, bytes: u64) -> Self {
         self.settings.config.tail_items = if items == 0 { 1 } else { items };
         self.settings.config.tail_bytes = if bytes == 0 { 1 } else { bytes };
-        self.settings.options.fixed_replay = true;
+        self.settings.config.fixed_tail = true;
         self
     }
 
@@ -195,7 +195,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// [`StreamEvent::DeadLetter`](crate::streams::StreamEvent), and [`flush`](Producer::flush)
     /// stops waiting for it.
     pub const fn with_max_deliveries(mut self, deliveries: u32) -> Self {
-        self.settings.sinks.max_deliveries = Some(deliveries);
+        self.settings.config.max_deliveries = Some(deliveries);
         self
     }
 
@@ -222,6 +222,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
     ) -> Self {
         self.settings.sinks.set_dead_letters(sink);
+        self.settings.config.max_deliveries.get_or_insert(limits::JOB_DELIVERIES);
         self
     }
 
@@ -266,7 +267,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
 
     /// Makes items wait for the next subscriber until a flush has delivered them.
     pub(in crate::streams) const fn retain_items(mut self) -> Self {
-        self.settings.options.retains = true;
+        self.settings.config.retains = true;
         self
     }
 
@@ -326,7 +327,7 @@ impl<'a> Settings<'a> {
             name,
             on_open,
         } = self;
-        options.layouts = Some(item.layouts(&config.stream, name));
+        config.layouts = Some(item.layouts(&config.stream, name));
         let Resolved { id, demands, checks, zone } = requirements.resolve(config.stream);
         let is_typed_in_zone = zone.is_some() && config.stream == (item.derived_stream_id)();
         config.stream = id;

@@ -15,9 +15,8 @@ use event_listener::EventListener;
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
-    internal::Layouts,
     limits, node,
-    streams::{Change, DeadJob, Milestone, Owner, ProducerConfig, Request, Work},
+    streams::{Change, DeadJob, Milestone, ProducerConfig, Request, Work},
 };
 
 use super::waiter_queue::WaiterQueue;
@@ -72,18 +71,12 @@ pub(crate) struct ProducerState {
     inbox: Arc<Inbox>,
 }
 
-/// The settings of a producer that [`ProducerConfig`] has no field for.
+/// The settings of a producer that the core does not need.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
-    /// True if the application chose the size of the replay buffer.
-    pub(super) fixed_replay: bool,
-    /// True if items wait for the next subscriber, as they do in a corridor (STR-53).
-    pub(super) retains: bool,
     pub(super) checks: Checks,
     /// True for a closed producer that stands in for one with other requirements (TKT-24).
     pub(crate) is_refused: bool,
-    /// The item type, which consumers must not misread (STR-63).
-    pub(super) layouts: Option<Arc<Layouts>>,
 }
 
 /// The lag counts all accepted items, including those still in the send queue.
@@ -253,19 +246,6 @@ impl ProducerState {
     /// Passes a batch that reached no consumer to the undelivered sink.
     pub(crate) fn undelivered(&self, data: Bytes) {
         self.sinks.undelivered(&data);
-    }
-
-    /// Returns the requests that configure the producer after it is opened.
-    pub(crate) fn setup(&self) -> Vec<Request> {
-        let producer = self.id;
-        let limit = |deliveries| Request::LimitDeliveries { producer, deliveries };
-        let fix_tail = self.options.fixed_replay.then_some(Request::FixTail(producer));
-        let accepted = Request::Accepted { producer, total: self.accepted() };
-        let retain = self.options.retains.then_some(Request::Retain(producer));
-        let layouts = self.options.layouts.clone();
-        let layouts = layouts.map(|layouts| Request::Layouts(Owner::Producer(producer), layouts));
-        let all = [layouts, self.sinks.max_deliveries.map(limit), fix_tail, retain, Some(accepted)];
-        all.into_iter().flatten().collect()
     }
 
     /// Reports a dead-lettered job and passes it to its sink.

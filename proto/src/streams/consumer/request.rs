@@ -42,7 +42,7 @@ impl Consumer {
         let wait = self.wait(peer, cx);
         let incoming = self.producers.get_mut(peer)?;
         let mut subscribe = incoming.subscribe(&self.config);
-        let Some(group) = self.group.clone() else {
+        let Some(group) = self.config.consumer_group.clone().map(Into::into) else {
             subscribe.wait = wait;
             if self.excluded.contains_key(peer) {
                 subscribe.replay = 0;
@@ -96,6 +96,6 @@ impl Consumer {
 
     /// Returns when a wait began for the application. Only the first one precedes its start in the core.
     fn wanted_since(&self, start: Instant) -> Instant {
-        if start == self.opened_at { self.built_at } else { start }
+        if start == self.opened_at { self.config.built_at.unwrap_or(start) } else { start }
     }
 }

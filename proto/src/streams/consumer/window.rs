@@ -17,9 +17,10 @@ impl Consumer {
     /// Returns whether the consumer has the default window, which is the only one that is resized
     /// automatically.
     pub(super) fn has_default_window(&self) -> bool {
-        let items = if self.group.is_some() { limits::WORKER_JOBS } else { DEFAULT.items };
+        let items =
+            if self.config.consumer_group.is_some() { limits::WORKER_JOBS } else { DEFAULT.items };
         let window = (self.config.window_items, self.config.window_bytes);
-        !self.fixed_window && window == (items, DEFAULT.bytes)
+        !self.config.fixed_window && window == (items, DEFAULT.bytes)
     }
 
     /// Sizes the window for a new channel to a producer.

@@ -44,8 +44,9 @@ impl Window {
     /// the consumers' windows and the memory budget.
     pub(super) fn new(producer: ProducerId, config: &ProducerConfig, cx: &Cx<'_>) -> Self {
         let limit = Credit { items: config.tail_items, bytes: config.tail_bytes };
-        let default = limit == Credit { items: limits::TAIL_ITEMS, bytes: limits::TAIL_BYTES };
-        let reservation = cx.shared.resources.budget.reserve().filter(|_| default);
+        let default = Credit { items: limits::TAIL_ITEMS, bytes: limits::TAIL_BYTES };
+        let adapts = limit == default && !config.fixed_tail;
+        let reservation = cx.shared.resources.budget.reserve().filter(|_| adapts);
         Self {
             producer,
             kind: config.kind,
@@ -56,7 +57,7 @@ impl Window {
             reservation,
             departed: Credit::default(),
             offered_to_consumers: None,
-            stretches: default && config.kind == StreamKind::Lossless,
+            stretches: adapts && config.kind == StreamKind::Lossless,
             unconfirmed: None,
         }
     }
@@ -94,13 +95,6 @@ impl Window {
     pub(super) const fn on_offered(&mut self, items: u32, payload: u64) {
         self.offered.items += items as u64;
         self.offered.bytes += payload;
-    }
-
-    /// Keeps the replay buffer at its configured size.
-    pub(super) fn fix_buffer_size(&mut self) {
-        self.reservation = None;
-        self.stretches = false;
-        self.limit = self.configured;
     }
 
     /// Keeps the replay buffer large for a while after a consumer with a grown window has left.

@@ -40,8 +40,14 @@ impl Producer {
         // A worker that returns has had the first items, even if its group was evicted since.
         let first_start = start.filter(|_| share.known != Some(self.incarnation));
         let retention = self.retention.as_mut();
-        let name =
-            self.groups.open(group, first_start, retention, self.max_deliveries, &self.log, cx);
+        let name = self.groups.open(
+            group,
+            first_start,
+            retention,
+            self.config.max_deliveries,
+            &self.log,
+            cx,
+        );
         let name = name.ok_or(CloseCode::STREAM_NO_CAPACITY)?;
         let cursor = self.groups.by_name()[&name].cursor;
         let (criteria, grant) = (Criteria::default(), Credit::default());

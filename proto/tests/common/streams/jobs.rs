@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mosaik_proto::{
-    ids::{ConsumerId, ProducerId, StreamId, SubscriptionId},
+    ids::{ConsumerId, StreamId, SubscriptionId},
     streams::{Jobs, Request},
     wire,
 };
@@ -36,17 +36,9 @@ pub(super) fn jobs(args: &Args<'_>) -> Vec<u8> {
     [&head.concat()[..], &batch(count, args.read(3))].concat()
 }
 
-/// Parses a work queue request: `group CONSUMER NAME`, `limit PRODUCER DELIVERIES`
-/// or `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`.
-pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
+/// Parses `settle CONSUMER SUBSCRIPTION INCARNATION DELIVERIES FIRST/LAST done|back`.
+pub(super) fn request(args: &Args<'_>) -> Request {
     let consumer = ConsumerId(args.read(0));
-    if verb == "limit" {
-        let producer = ProducerId(args.read(0));
-        return Request::LimitDeliveries { producer, deliveries: args.read(1) };
-    }
-    if verb == "group" {
-        return Request::Share { consumer, group: args.word(1).to_owned() };
-    }
     let (subscription, incarnation) = (SubscriptionId(args.read(1)), args.read(2));
     let (deliveries, (first, last)) = (args.read(3), args.pair(4));
     let done = args.word(5) == "done";
