@@ -39,7 +39,7 @@ use mosaik_proto::{
         Command, CommandError, Draft, EndpointAddr, EntryError, LocalEntry, NamedSeed,
         PeerEntryVersion, SearchEvent, SignedPeerEntry, Tombstone,
     },
-    groups::{Fact, MemberOptions},
+    groups::{MemberOptions, NodeInput},
     ids::{RequestId, StreamId, TypeMark},
     internal::{
         same_credentials,
@@ -144,7 +144,7 @@ struct PendingInput {
     /// Failed and finished dials, bounded by `limits::DIALS`.
     dials: VecDeque<node::Event>,
     /// Inputs for all groups, bounded by the checks that the event loop has started.
-    facts: Vec<Fact>,
+    groups: Vec<NodeInput>,
 }
 
 /// The node-wide state that all handles share with the event loop.
@@ -580,8 +580,8 @@ impl Shared {
         });
     }
 
-    pub(crate) fn report_fact(&self, fact: Fact) {
-        self.post(|input| input.facts.push(fact));
+    pub(crate) fn tell_groups(&self, news: NodeInput) {
+        self.post(|input| input.groups.push(news));
     }
 
     pub(crate) fn dial_failed(&self, event: node::Event) {
@@ -703,7 +703,7 @@ impl Shared {
         events.extend(input.policy.map(node::Event::Admission));
         events.extend(input.limits.map(node::Event::Limits));
         events.extend(input.dials);
-        events.extend(input.facts.into_iter().map(node::Event::Groups));
+        events.extend(input.groups.into_iter().map(node::Event::Groups));
         events.extend(input.seeds.into_values().map(SearchEvent::Seed).map(node::Event::Search));
         if !input.found.is_empty() {
             events.push_back(node::Event::Found(input.found));

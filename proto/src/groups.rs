@@ -89,7 +89,6 @@ mod listing;
 mod log_extent;
 mod member;
 mod operator_notices;
-mod optional_events;
 mod precedence;
 mod redundancy;
 mod rejection;
@@ -113,23 +112,27 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
 pub(crate) use self::write_history::WriteHistory;
+use self::{
+    bonds::frames,
+    context::{Cx, Link, Shared, Timer},
+    group::Group,
+    leader_probes::ProbeAction,
+};
 pub use self::{
     bonds::key::{GroupKey, GroupTerms},
     commands::control::is_snapshot_marker,
-    config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming},
+    config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming, MemberOptions},
     death::ProcessId,
     deleted_leases::DeletedLease,
     events::{
-        Applying, CoreInput, CoreOutput, Counter, Env, Input, InstallFault, OperatorError, Outcome,
-        Output,
+        AdminInput, AdminOutput, Applying, CommandInput, CommitPoint, CoreInput, CoreOutput,
+        Counter, DeletionInput, DeletionOutput, Env, Input, InstallFault, LimitsInput,
+        LimitsOutput, MachineInput, MachineOutput, NodeInput, NodeOutput, OperatorError, Outcome,
+        Output, SearchInput, SessionState, SetAside, StorageInput, StorageOutput,
     },
     health::{Blocked, Member, Status},
     index::{Cursor, Index, IndexRange},
     operator_notices::Notice,
-    optional_events::{
-        CommitPoint, DeletionInput, Fact, MemberOptions, MissingSeeds, Report, SessionState,
-        SetAside,
-    },
     rejection::{Awaited, Rejection},
     restore::Restore,
     snapshots::{
@@ -140,22 +143,19 @@ pub use self::{
     store_marks::LOST_STORE,
     tombstone::{DeletionClaim, Tombstone},
 };
-use self::{
-    bonds::{frames, schemas::Versioned},
-    context::{Cx, Link, Shared, Timer},
-    group::Group,
-    leader_probes::ProbeAction,
-};
-pub use crate::schema::{Mismatch, Schema, Shape};
 use crate::{
     core::{Core, Outbox},
-    discovery::{Presence, SearchObstacles},
+    discovery::Presence,
     ids::{ChannelId, GroupId, PeerId},
     limits, raft,
     rng::Rng,
     support::{channels::Opened, refusals::By, resources::Resources, sorted::SortedMap},
     time::{Instant, earliest},
     wire::CloseCode,
+};
+pub use crate::{
+    discovery::MissingSeeds,
+    schema::{Mismatch, Schema, Shape},
 };
 
 /// The sans-I/O state of all groups of a node. See the [module documentation](self).
@@ -166,8 +166,6 @@ pub struct GroupsCore {
     groups: SortedMap<GroupId, Group>,
     /// Maps legacy group ids and schema family ids to current group ids.
     former: SortedMap<GroupId, GroupId>,
-    /// The schemas of groups that are about to be joined.
-    schemas: SortedMap<GroupId, Versioned>,
     /// Groups to rejoin as soon as their pending leave completes.
     rejoin: SortedMap<GroupId, Box<GroupConfig>>,
     /// Joined groups that this node's record does not list yet. True after their first check.
@@ -187,7 +185,6 @@ impl GroupsCore {
             me,
             groups: SortedMap::new(),
             former: SortedMap::new(),
-            schemas: SortedMap::new(),
             rejoin: SortedMap::new(),
             unlisted: SortedMap::new(),
             shared: Shared::new(rng),
@@ -213,6 +210,7 @@ impl GroupsCore {
 
     fn join(&mut self, env: Env<'_>, config: Box<GroupConfig>, out: &mut Outbox<CoreOutput>) {
         let id = config.id;
+        self.former.extend(config.alias.filter(|alias| *alias != id).map(|alias| (alias, id)));
         if self.groups.contains_key(&id) {
             // The group is still being left. Rejoin it when that completes.
             self.rejoin.insert(id, config);
@@ -223,9 +221,6 @@ impl GroupsCore {
         let mut group = Group::join(*config, &mut cx);
         for (former, _) in self.former.iter().filter(|(_, group)| **group == id) {
             group.member.bonds.also_known_as(*former, &group.member.config);
-        }
-        if let Some(versioned) = self.schemas.remove(&id) {
-            group.member.bonds.set_schema(versioned);
         }
         self.groups.insert(id, group);
         self.await_listing(env, id);
@@ -296,111 +291,51 @@ impl GroupsCore {
                 self.rejoin.remove(&group);
                 self.with_group(env, group, out, |group, cx| group.on_input(Input::Leave, cx));
             }
+            Input::Commands(CommandInput::Deadlines { deadlines }) => {
+                self.annotate(group, |it| it.announce_deadlines(deadlines));
+            }
+            Input::Commands(CommandInput::Spans { spans }) => {
+                self.annotate(group, |it| it.spans.on_own(spans));
+            }
             input => {
                 self.step_group(env, group, out, |group, cx| group.on_input(input, cx));
             }
         }
     }
 
-    fn on_fact(&mut self, env: Env<'_>, fact: Fact, out: &mut Outbox<CoreOutput>) {
-        match fact {
-            Fact::Looking(looking) => self.on_looking(env, looking, out),
-            Fact::AwaitingSeeds(seeds) => self.on_awaited_seeds(env, seeds, out),
-            Fact::Obstacles(obstacles) => self.on_obstacles(env, obstacles, out),
-            Fact::SilentProcesses(peers) => self.on_silent_processes(env, peers, out),
-            Fact::Founded => self.context(env, out).on_founded(),
-            Fact::Refusals => self.on_search(env, out),
-            Fact::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
-            Fact::SeedsConfirmed(count) => self.on_seeds_confirmed(env, count, out),
-            Fact::Process(process) => self.shared.process = Some(process),
-            Fact::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
-            Fact::ProcessEnded { peer, process } => {
+    fn on_node_input(&mut self, env: Env<'_>, input: NodeInput, out: &mut Outbox<CoreOutput>) {
+        match input {
+            NodeInput::Process(process) => self.shared.process = Some(process),
+            NodeInput::ProcessEnded { peer, process } => {
                 self.with_all(env, out, |group, cx| group.on_process_ended(peer, process, cx));
             }
-            Fact::LeaveNow => self.on_leave_now(env, out),
-            Fact::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
-            Fact::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),
-            Fact::KnownStores(stores) => self.on_saved_stores(env, stores, out),
-            Fact::IndexFloors(floors) => self.on_stored_floors(&floors),
-            Fact::Options { group, .. }
-            | Fact::Committed { group, .. }
-            | Fact::RemoveVoter { group, .. }
-            | Fact::Probe { group, .. }
-            | Fact::Session { group, .. }
-            | Fact::EndSession { group, .. }
-            | Fact::SkipPast { group, .. }
-            | Fact::CheckRedundancy { group, .. }
-            | Fact::BarrierReached { group, .. }
-            | Fact::CheckAbilities { group, .. }
-            | Fact::RequireAbilities { group, .. }
-            | Fact::Deletion { group, .. }
-            | Fact::SetAside { group, .. }
-            | Fact::Copied { group }
-            | Fact::Layouts { group, .. }
-            | Fact::Abandoned { group, .. }
-            | Fact::Dropped { group, .. }
-            | Fact::Hold { group, .. }
-            | Fact::LogOnDisk { group, .. }
-            | Fact::LogRead { group, .. }
-            | Fact::LiveSize { group, .. }
-            | Fact::DataDeleted { group }
-            | Fact::Room { group, .. }
-            | Fact::EvictTail { group, .. }
-            | Fact::Memory { group, .. }
-            | Fact::Worker { group }
-            | Fact::Content { group, .. }
-            | Fact::RestoreAborted { group, .. }
-            | Fact::Compact { group, .. }
-            | Fact::Repair { group }
-            | Fact::Released { group }
-            | Fact::Reopened { group }
-            | Fact::Salvage { group, .. }
-            | Fact::BootPending { group } => {
-                self.with_group(env, group, out, |group, cx| group.on_fact(fact, cx));
+            NodeInput::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
+            NodeInput::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
+            NodeInput::IndexFloors(floors) => self.on_stored_floors(&floors),
+            NodeInput::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),
+            NodeInput::KnownStores(stores) => self.on_saved_stores(env, stores, out),
+            NodeInput::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
+            NodeInput::LeaveNow => {
+                self.rejoin.clear();
+                self.with_all(env, out, Group::leave_now);
             }
-            Fact::FormerId { group, former } if group != former => {
-                self.former.insert(former, group);
-            }
-            Fact::FormerId { .. } => {}
-            Fact::Schema { group, family, schema } => {
-                self.former.insert(family, group);
-                self.schemas.insert(group, Versioned { family, schema });
-            }
-            Fact::Deadlines { group, deadlines } => {
-                self.annotate(group, |it| it.announce_deadlines(deadlines))
-            }
-            Fact::Spans { group, spans } => self.annotate(group, |it| it.spans.on_own(spans)),
         }
     }
 
-    fn on_looking(&mut self, env: Env<'_>, is_looking: bool, out: &mut Outbox<CoreOutput>) {
-        self.shared.on_looking(is_looking);
-        self.on_search(env, out);
-    }
-
-    fn on_silent_processes(
-        &mut self,
-        env: Env<'_>,
-        peers: BTreeSet<PeerId>,
-        out: &mut Outbox<CoreOutput>,
-    ) {
-        self.shared.silent_processes = peers;
-        self.wake_blank_groups(env, out);
-    }
-
-    fn on_awaited_seeds(
-        &mut self,
-        env: Env<'_>,
-        seeds: Option<MissingSeeds>,
-        out: &mut Outbox<CoreOutput>,
-    ) {
-        self.shared.seeds = seeds;
-        self.on_search(env, out);
-    }
-
-    fn on_leave_now(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
-        self.rejoin.clear();
-        self.with_all(env, out, Group::leave_now);
+    fn on_search_input(&mut self, env: Env<'_>, input: SearchInput, out: &mut Outbox<CoreOutput>) {
+        match input {
+            SearchInput::Looking(is_looking) => self.shared.on_looking(is_looking),
+            SearchInput::AwaitingSeeds(seeds) => self.shared.seeds = seeds,
+            SearchInput::Obstacles(obstacles) => self.shared.obstacles = obstacles,
+            SearchInput::Refusals => {}
+            SearchInput::SilentProcesses(peers) => {
+                self.shared.silent_processes = peers;
+                return self.wake_blank_groups(env, out);
+            }
+            SearchInput::Founded => return self.context(env, out).on_founded(),
+            SearchInput::SeedsConfirmed(count) => return self.on_seeds_confirmed(env, count, out),
+        }
+        self.with_all(env, out, |group, _| group.on_search());
     }
 
     /// Records something about the commands that a group gets next, which needs no step.
@@ -410,19 +345,10 @@ impl GroupsCore {
         }
     }
 
-    fn on_search(&mut self, env: Env<'_>, out: &mut Outbox<CoreOutput>) {
-        self.with_all(env, out, |group, _| group.on_search());
-    }
-
     fn on_seeds_confirmed(&mut self, env: Env<'_>, count: u64, out: &mut Outbox<CoreOutput>) {
         for id in self.shared.confirmations.get_or_insert_default().on_finished(count) {
             self.with_group(env, id, out, |group, _| group.on_search());
         }
-    }
-
-    fn on_obstacles(&mut self, env: Env<'_>, now: SearchObstacles, out: &mut Outbox<CoreOutput>) {
-        self.shared.obstacles = now;
-        self.on_search(env, out);
     }
 
     fn with_all(
@@ -694,12 +620,13 @@ impl Core for GroupsCore {
                 }
             }
             CoreInput::Input { group, input } => self.on_input(env, group, input, out),
-            CoreInput::Fact(fact) => self.on_fact(env, fact, out),
+            CoreInput::Node(input) => self.on_node_input(env, input, out),
+            CoreInput::Search(input) => self.on_search_input(env, input, out),
             CoreInput::Shutdown => self.on_shutdown(env, out),
         }
         // Reports go first: spans precede their commands, and a tombstone its `Wipe`.
         if !self.shared.reports.is_empty() {
-            out.insert(start, self.shared.reports.drain(..).map(CoreOutput::Report));
+            out.insert(start, self.shared.reports.drain(..));
         }
     }
 

@@ -17,11 +17,11 @@ use mosaik_proto::{
     core::Core as _,
     crypto::SecretKey,
     discovery::Draft,
-    groups::Report,
+    groups::Output::Barrier,
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
     internal::{invariants::Invariants, sorted::SortedMap},
     limits,
-    node::{Event, Output},
+    node::{Action, Event, Output},
     rng::Rng,
     time::Instant,
 };
@@ -369,15 +369,6 @@ impl World {
         self.checkers.groups.step(process, actions);
         let mut barriers = Vec::new();
         for output in out.drain() {
-            if let Output::Groups(Report::Committed { group, point }) = output {
-                self.hosts[process.host.0].commit_points.insert(group, point);
-            }
-            if let Output::Groups(Report::Barrier { group, barrier }) = output {
-                barriers.push((group, barrier));
-            }
-            if let Output::Groups(report) = &output {
-                self.on_log_report(process, report);
-            }
             if let Output::Eventual { report, .. } = output {
                 self.on_replica_report(process, report);
                 continue;
@@ -391,13 +382,16 @@ impl World {
             self.note_last_announcement(process, &action);
             let checked = self.checkers.action(self.now, process, &action);
             self.check(checked);
+            if let Action::Group { group, output: Barrier(barrier) } = action {
+                barriers.push((group, barrier));
+            }
             self.execute(process, action);
             if self.running(process).is_none() {
                 // The process died in the middle of the step.
                 break;
             }
         }
-        // A barrier follows the jobs of its step, although reports precede actions.
+        // A barrier follows the jobs of its step, although the core puts it first.
         for (group, barrier) in barriers {
             self.enqueue(process, group, Job::Barrier(barrier));
         }

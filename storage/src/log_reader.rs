@@ -57,7 +57,7 @@ impl LogReader {
     }
 
     /// Takes the weights of the unloaded runs that the last [`load`](super::LogStore::load) returned,
-    /// for [`Fact::LogOnDisk`](mosaik_proto::groups::Fact::LogOnDisk).
+    /// for [`StorageInput::LogOnDisk`](mosaik_proto::groups::StorageInput::LogOnDisk).
     #[must_use]
     pub fn take_weights(&self) -> Vec<u64> {
         take(&mut lock(&self.shared).weights)

@@ -33,7 +33,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    NetworkId, PeerId, discovery::SignedPeerEntry, groups::Fact, internal::sorted::SortedMap,
+    NetworkId, PeerId, discovery::SignedPeerEntry, groups::NodeInput, internal::sorted::SortedMap,
 };
 
 use super::{
@@ -72,7 +72,7 @@ impl Handler {
     pub(crate) fn new(shared: &Arc<Shared>, mut books: Books, is_tcp_only: bool) -> Self {
         books.set_member_ids(member_ids(shared));
         // Promises that `reread` is called on request, so that automatic recoveries wait for it.
-        shared.report_fact(Fact::RepeatsSearch);
+        shared.tell_groups(NodeInput::RepeatsSearch);
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         let local = books.clone().without_lan();

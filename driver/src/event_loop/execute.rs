@@ -83,11 +83,13 @@ impl EventLoop {
     fn execute_one(&mut self, output: Output) {
         match output {
             Output::Action(action) => self.execute_action(action),
-            Output::Groups(groups::Report::CheckProcess { peer, process }) => {
+            Output::Groups(groups::NodeOutput::CheckProcess { peer, process }) => {
                 self.process_locks.check(peer, process);
             }
-            Output::Groups(groups::Report::RepeatSearch) => self.books.reread(self.reach.state()),
-            Output::Groups(report) => self.groups.report(report),
+            Output::Groups(groups::NodeOutput::RepeatSearch) => {
+                self.books.reread(self.reach.state())
+            }
+            Output::Groups(output) => self.groups.node_output(output),
             Output::Eventual { collection, report } => self.eventual.report(collection, report),
             Output::Streams(report) => self.streams.report(report),
             Output::Functions(functions::Report::Probing(link)) => {

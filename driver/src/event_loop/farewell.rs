@@ -13,7 +13,7 @@ use std::{
 };
 
 use mosaik_host::internal::{process, simulation};
-use mosaik_proto::{groups::Fact, node::Event};
+use mosaik_proto::{groups::NodeInput, node::Event};
 
 use super::{EVENTS, EventLoop, exit_hook::ExitHook};
 use crate::{
@@ -68,7 +68,7 @@ impl EventLoop {
             return;
         }
         self.clock.read_clocks();
-        self.step(Event::Groups(Fact::LeaveNow));
+        self.step(Event::Groups(NodeInput::LeaveNow));
         if !has_sockets {
             // Virtual time stands still, so nothing can be acknowledged.
             _ = (0..EVENTS).all(|_| self.transmit());

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use mosaik_proto::{
     PeerId,
-    groups::{Fact, ProcessId},
+    groups::{NodeInput, ProcessId},
     internal::sorted::SortedSet,
 };
 
@@ -51,7 +51,7 @@ impl ProcessLocks {
         let random = blake3::derive_key("mosaik process id", &material);
         let process = ProcessId(std::array::from_fn(|at| random[at]));
         // The node's requests are first in the inbox, so this precedes every join.
-        shared.report_fact(Fact::Process(process));
+        shared.tell_groups(NodeInput::Process(process));
         let host = Host::of(runtime, books);
         Self { shared: Arc::clone(shared), host, process, held: None, checks: Arc::default() }
     }
@@ -64,7 +64,7 @@ impl ProcessLocks {
         self.shared.background.run(move || held.acquire());
     }
 
-    /// Reports [`Fact::ProcessEnded`] later, if that run has released its lock on this host.
+    /// Reports [`NodeInput::ProcessEnded`] later, if that run has released its lock on this host.
     pub(super) fn check(&self, peer: PeerId, process: ProcessId) {
         let Some(host) = self.host.clone() else { return };
         let run = Run { peer, process };
@@ -82,7 +82,10 @@ impl ProcessLocks {
             let mut next = Some(run);
             while let Some(run) = next {
                 if directories.iter().any(|directory| directory.has_ended(run)) {
-                    shared.report_fact(Fact::ProcessEnded { peer: run.peer, process: run.process });
+                    shared.tell_groups(NodeInput::ProcessEnded {
+                        peer: run.peer,
+                        process: run.process,
+                    });
                 }
                 let mut checks = lock(&checks);
                 checks.remove(&run);

@@ -11,7 +11,8 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::Tombstone, eventual, functions, groups::Fact, limits, node, streams, time::Instant,
+    discovery::Tombstone, eventual, functions, groups::NodeInput, limits, node, streams,
+    time::Instant,
 };
 
 use super::EventLoop;
@@ -91,7 +92,7 @@ impl EventLoop {
         }
         if self.leave_by.is_none_or(|before| by < before) {
             self.leave_by = Some(by);
-            self.step(node::Event::Groups(Fact::LeaveWithin(by.since(self.clock.now.mono))));
+            self.step(node::Event::Groups(NodeInput::LeaveWithin(by.since(self.clock.now.mono))));
         }
         if let Some(tombstone) = tombstone {
             let workers = Stopping::new(self.clock.now.mono, by);

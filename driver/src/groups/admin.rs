@@ -11,7 +11,10 @@ use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
     discovery::Abilities,
-    groups::{Blocked, DeletionInput, Fact, Index, Input, Notice, OperatorError, Status},
+    groups::{
+        AdminInput, Blocked, DeletionInput, Index, Input, LimitsInput, Notice, OperatorError,
+        Status,
+    },
     ids::{GroupId, RequestId},
     internal::admission::Account,
     limits,
@@ -25,7 +28,7 @@ use super::{
         read_barrier::{self, SyncError},
         write_scope::WriteScope,
     },
-    member::{LocalMember, outbox::Message},
+    member::LocalMember,
     retire::{RetireError, Retirement},
     wait_conditions::{GroupFuture, When},
 };
@@ -85,7 +88,7 @@ impl Admin {
     #[doc(hidden)]
     pub fn announce_worker(&self) {
         if !self.member.published.has_worker.swap(true, Ordering::Relaxed) {
-            self.member.out.fact(Fact::Worker { group: *self.id() });
+            self.member.out.report(LimitsInput::Worker);
         }
     }
 
@@ -241,8 +244,7 @@ impl Admin {
     /// [`OperatorError`] if the peer is reachable, or if the group has no quorum. Succeeds if the
     /// peer is not a voter, because a new member may have replaced it already.
     pub fn remove_member(&self, peer: PeerId) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        self.request(|request| Message::Fact(Fact::RemoveVoter { group, request, peer }))
+        self.request(|request| AdminInput::RemoveVoter { request, peer })
     }
 
     /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the
@@ -258,7 +260,7 @@ impl Admin {
         to: impl Into<Option<PeerId>>,
     ) -> GroupFuture<Result<(), OperatorError>> {
         let to = to.into();
-        self.request(|request| Message::Input(Input::Transfer { request, to }))
+        self.request(|request| Input::Transfer { request, to })
     }
 
     /// Forces a new cluster from this member's log after quorum was lost permanently. `gone` lists
@@ -294,16 +296,14 @@ impl Admin {
     /// # Errors
     /// [`OperatorError`] if this member is not the leader or does not know that lineage.
     pub fn yield_to(&self, lineage: Lineage) -> GroupFuture<Result<(), OperatorError>> {
-        self.request(|request| Message::Input(Input::Yield { request, to: lineage }))
+        self.request(|request| Input::Yield { request, to: lineage })
     }
 
     pub(super) fn deletion(
         &self,
         input: impl FnOnce(RequestId) -> DeletionInput,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let group = *self.id();
-        let reply =
-            self.request(|request| Message::Fact(Fact::Deletion { group, input: input(request) }));
+        let reply = self.request(input);
         let title = self.to_string();
         Box::pin(async move {
             let mut result = reply.await;
@@ -315,11 +315,11 @@ impl Admin {
         })
     }
 
-    pub(super) fn request(
+    pub(super) fn request<I: Into<Input>>(
         &self,
-        message: impl FnOnce(RequestId) -> Message,
+        input: impl FnOnce(RequestId) -> I,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let answer = self.member.callers.request(message);
+        let answer = self.member.callers.request(input);
         let budget = Arc::clone(&self.member.published.budget);
         Box::pin(async move {
             budget.proceed_if_stopping().await;
@@ -363,9 +363,7 @@ impl Admin {
         const ATTEMPTS: u32 = 30;
         let this = self.clone();
         Box::pin(async move {
-            let group = *this.id();
-            let ask =
-                move |request| Message::Fact(Fact::CheckAbilities { group, request, abilities });
+            let ask = move |request| AdminInput::CheckAbilities { request, abilities };
             for _ in 0..ATTEMPTS {
                 match this.request(ask).await {
                     Err(OperatorError::VersionUnknown(_)) => {}

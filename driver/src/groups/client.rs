@@ -23,7 +23,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{Fact, Index, Input, OperatorError, Outcome, Rejection},
+    groups::{AdminInput, Index, Input, OperatorError, Outcome, Rejection},
     ids::RequestId,
     internal::sorted::SortedMap,
     limits,
@@ -39,7 +39,7 @@ use super::{
     apply::response_cache::EncodedResponse,
     member::{
         metrics::GroupMetrics,
-        outbox::{Message, Outbox},
+        outbox::Outbox,
         problem::timeout_cause,
         view::{Published, View},
     },
@@ -166,7 +166,7 @@ impl Client {
     }
 
     /// Queues an admin request for the core, and returns the slot for its result.
-    pub(super) fn request(&self, message: impl FnOnce(RequestId) -> Message) -> Answer {
+    pub(super) fn request<I: Into<Input>>(&self, input: impl FnOnce(RequestId) -> I) -> Answer {
         let answer = Answer::default();
         {
             let requests = &mut *lock(&self.requests);
@@ -179,7 +179,7 @@ impl Client {
             requests.last += 1;
             let id = RequestId(requests.last);
             requests.waiting.insert(id, Arc::clone(&answer));
-            self.out.request(message(id));
+            self.out.request(input(id).into());
         }
         self.out.notify();
         answer
@@ -187,9 +187,7 @@ impl Client {
 
     /// GRP-73: runs one redundancy check.
     pub(super) async fn check_redundancy(&self) -> Result<(), OperatorError> {
-        let group = self.out.group;
-        let check = |request| Message::Fact(Fact::CheckRedundancy { group, request });
-        self.request(check).until(Option::take).await
+        self.request(AdminInput::CheckRedundancy).until(Option::take).await
     }
 
     /// Delivers the core's result to the caller of an admin request.

@@ -3,18 +3,17 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     future::Future,
+    iter::once,
     sync::Arc,
 };
 
 use mosaik_proto::{
-    PeerId,
-    groups::{Blocked, Counter, DeletionClaim, Fact, Input, Notice, Output, Report},
-    ids::GroupId,
-    internal::{
-        Hold, abilities,
-        known_data::{StoreRole, StoreTag},
-        sorted::SortedMap,
+    groups::{
+        AdminOutput, Blocked, CommandInput, Counter, DeletionOutput, Input, MachineOutput,
+        NodeOutput, Notice, Output, StorageInput, StorageOutput,
     },
+    ids::GroupId,
+    internal::{Hold, abilities, sorted::SortedMap},
     limits::BATCH_BYTES,
     node::Event,
     time::Instant,
@@ -103,8 +102,8 @@ impl LoopHandler {
     pub(crate) fn turn(&mut self, group: GroupId) -> Option<Turn> {
         let first = match group {
             NO_GROUP => {
-                let facts = self.registry.take_tombstones().into_iter();
-                facts.chain([self.registry.take_known_stores()]).map(Event::Groups).collect()
+                let stored = self.registry.take_tombstones().into_iter();
+                stored.chain([self.registry.take_known_stores()]).map(Event::Groups).collect()
             }
             _ if self.groups.contains_key(&group) => VecDeque::new(),
             _ => self.open(group)?,
@@ -134,17 +133,9 @@ impl LoopHandler {
         let gauges = Arc::new(gauges);
         member.gauges.get_or_init(|| Arc::downgrade(&gauges));
         self.runtime.spawn(gauges.follow(Arc::clone(&member.published)));
-        let former = member.settings.former;
-        let alias = match member.settings.schema.clone() {
-            Some(schema) => Fact::Schema { group, family: former, schema },
-            None => Fact::FormerId { group, former },
-        };
-        let mut first = VecDeque::from([Event::Groups(alias), Event::Group { group, input: join }]);
-        if let Some(layouts) = &member.settings.layouts {
-            first.push_back(Event::Groups(Fact::Layouts { group, layouts: layouts.own.clone() }));
-        }
-        // The options precede the store's reports, so that no decision is made without them.
-        first.extend(member.next_role().and_then(|options| event(&member, options)));
+        let layouts = member.settings.layouts.as_ref();
+        let layouts = layouts.map(|layouts| StorageInput::Layouts(layouts.own.clone()).into());
+        let first = once(join).chain(layouts).map(|input| Event::Group { group, input }).collect();
         self.groups.insert(group, member);
         Some(first)
     }
@@ -216,16 +207,18 @@ impl LoopHandler {
             turn.emptied =
                 data.len() < BATCH_BYTES as usize && !member.callers.commands.has_waiting();
             // These commands may come from a handle that was opened after `take` checked the role.
+            let mut ahead = |input| turn.first.push_back(Event::Group { group, input });
             while let Some(role) = member.next_role() {
-                turn.first.extend(event(member, role));
+                ahead(role);
             }
-            let spans = member.callers.tracer.outgoing();
-            turn.first.extend(spans.map(|spans| Event::Groups(Fact::Spans { group, spans })));
+            if let Some(spans) = member.callers.tracer.outgoing() {
+                ahead(CommandInput::Spans { spans }.into());
+            }
             if let Some(deadlines) = member.callers.commands.take_deadlines() {
-                turn.first.push_back(Event::Groups(Fact::Deadlines { group, deadlines }));
+                ahead(CommandInput::Deadlines { deadlines }.into());
             }
             if let Some(end) = member.callers.commands.held_from(*first) {
-                turn.first.push_back(Event::Groups(Fact::Hold { group, hold: Hold::Before(end) }));
+                ahead(CommandInput::Hold(Hold::Before(end)).into());
             }
         }
         match event(member, message) {
@@ -281,111 +274,102 @@ impl LoopHandler {
 
     // --- actions ---------------------------------------------------------------------------
 
-    pub(crate) fn report(&self, report: Report) {
-        self.try_report(report);
-    }
-
-    /// Returns `None` if the report concerns a group that the node has left.
-    #[deny(clippy::wildcard_enum_match_arm)]
-    fn try_report(&self, report: Report) -> Option<()> {
-        let member = |group: GroupId| self.groups.get(&group);
+    pub(crate) fn node_output(&self, output: NodeOutput) {
         let registry = &self.registry;
-        match report {
-            Report::Health { group, usable_voters, lag } => {
-                member(group)?.published.show_health(Health { usable_voters, lag });
+        match output {
+            NodeOutput::HasCommands => registry.set_flag(abilities::HAS_COMMANDS),
+            NodeOutput::Founded => registry.set_flag(abilities::FOUNDED),
+            NodeOutput::DepartedStores(stores) => registry.on_departed_stores(&stores),
+            NodeOutput::KnownStores(stores) => registry.on_known_stores(stores),
+            NodeOutput::DeletedLeases(leases) => registry.on_leases(leases),
+            NodeOutput::IndexFloors(floors) => registry.on_floors(floors),
+            NodeOutput::DeletionClaims { peer, claims } => {
+                if let Some(task) = registry.on_claims(peer, claims) {
+                    self.runtime.spawn(task);
+                }
             }
-            Report::Founders { group, are_awaited, follows_deletion } => {
+            // The event loop or the node has handled these.
+            NodeOutput::CheckProcess { .. }
+            | NodeOutput::RepeatSearch
+            | NodeOutput::ConfirmSeeds => {}
+        }
+    }
+
+    fn on_storage(&self, member: &Arc<LocalMember>, output: StorageOutput) {
+        match output {
+            StorageOutput::Committed(point) => member.store.save_commit(point),
+            StorageOutput::ReadLog { read, from, to, bytes } => {
+                member.read_log(read, from, to, bytes)
+            }
+            StorageOutput::LogReleased { through } => member.store.release_log(through),
+            StorageOutput::RewriteLog { lineage, runs } => member.store.rewrite_log(lineage, runs),
+            StorageOutput::Salvage => member.on_salvage(),
+            StorageOutput::Layouts(layouts) => member.record_layouts(&layouts),
+            StorageOutput::KeptStore { role, zone } => {
+                self.registry.on_kept_store(&member.settings, role, zone)
+            }
+            StorageOutput::OutsideZone { has_data } => {
+                self.registry.set_outside_zone(*member.id(), has_data)
+            }
+        }
+    }
+
+    fn on_machine(&self, member: &Arc<LocalMember>, output: MachineOutput) {
+        let probes = &member.published.probes;
+        match output {
+            MachineOutput::Spans { spans } => member.callers.tracer.arrived(0, spans),
+            MachineOutput::Sessions { peer, state } => probes.on_sessions(&peer, state),
+            MachineOutput::Silence { peer, silence } => probes.on_report(&peer, silence),
+            MachineOutput::SchemaMismatch { why, withdrawn } => {
+                member.status_log.on_mismatch(&why);
+                if withdrawn {
+                    self.registry.withdraw(member);
+                }
+            }
+        }
+    }
+
+    fn on_deletion(&self, member: &Arc<LocalMember>, output: DeletionOutput) {
+        let locks = &member.deleted_locks;
+        match output {
+            DeletionOutput::Deleted { tombstone, closes } => {
+                self.registry.on_deleted(member, *tombstone, closes)
+            }
+            DeletionOutput::ReplicaDeleted { is_current } => locks.on_replica_deleted(is_current),
+            DeletionOutput::WithheldLocks { leases } => locks.withheld.change(|it| *it = leases),
+        }
+    }
+
+    fn on_admin(&self, member: &Arc<LocalMember>, output: &AdminOutput) {
+        let published = &member.published;
+        match *output {
+            AdminOutput::Health { usable_voters, lag } => {
+                published.show_health(Health { usable_voters, lag })
+            }
+            AdminOutput::Founders { are_awaited, follows_deletion } => {
                 let wait = are_awaited.then_some(FoundersWait { follows_deletion });
-                member(group)?.published.view.change(|view| view.founders_wait = wait);
+                published.view.change(|view| view.founders_wait = wait);
             }
-            Report::MembershipChange { group, is_pending } => {
-                member(group)?.published.view.change(|view| view.is_changing_voters = is_pending);
+            AdminOutput::MembershipChange { is_pending } => {
+                published.view.change(|view| view.is_changing_voters = is_pending)
             }
-            Report::SchemaMismatch { group, why, withdrawn } => {
-                self.on_mismatch(member(group)?, &why, withdrawn);
-            }
-            Report::Layouts { group, layouts } => member(group)?.record_layouts(&layouts),
-            Report::Committed { group, point } => member(group)?.store.save_commit(point),
-            Report::ReadLog { group, read, from, to, bytes } => {
-                member(group)?.read_log(read, from, to, bytes);
-            }
-            Report::LogReleased { group, through } => member(group)?.store.release_log(through),
-            Report::RewriteLog { group, lineage, runs } => {
-                member(group)?.store.rewrite_log(lineage, runs);
-            }
-            Report::Kept { group } => self.on_kept(member(group)?),
-            Report::Dispensable { group } => member(group)?.on_dispensable(),
-            Report::NotHandedOver { group } => self.on_not_handed_over(member(group)?),
-            Report::Salvage { group } => member(group)?.on_salvage(),
-            Report::Barrier { group, barrier } => member(group)?.out.barrier(barrier),
-            Report::OutsideZone { group, has_data } => registry.set_outside_zone(group, has_data),
-            Report::EvictableTail { group, bytes } => member(group)?.on_evictable_tail(bytes),
-            Report::QuorumRoom { group, bytes } => member(group)?.on_quorum_room(bytes),
-            Report::MembersMemory { group, room, is_worker } => {
-                member(group)?.on_voters_memory(room, is_worker);
-            }
-            Report::MemoryStatus { group, full_members, behind_for_memory } => {
-                member(group)?.on_memory_status(full_members, behind_for_memory);
-            }
-            Report::Postponing { group, is_postponing: now } => member(group)?.on_postponing(now),
-            Report::Sessions { group, peer, state } => {
-                member(group)?.published.probes.on_sessions(&peer, state);
-            }
-            Report::Silence { group, peer, silence } => {
-                member(group)?.published.probes.on_report(&peer, silence);
-            }
-            Report::ReplicaDeleted { group, is_current } => {
-                member(group)?.deleted_locks.on_replica_deleted(is_current);
-            }
-            Report::WithheldLocks { group, leases } => {
-                member(group)?.deleted_locks.withheld.change(|it| *it = leases);
-            }
-            Report::Deleted { group, tombstone, closes } => {
-                registry.on_deleted(member(group)?, tombstone, closes);
-            }
-            Report::HasCommands => registry.set_flag(abilities::HAS_COMMANDS),
-            Report::Founded => registry.set_flag(abilities::FOUNDED),
-            Report::KeptStore { group, role, zone } => self.on_store(group, role, zone),
-            Report::DepartedStores(stores) => registry.on_departed_stores(&stores),
-            Report::KnownStores(stores) => registry.on_known_stores(stores),
-            Report::DeletedLeases(leases) => registry.on_leases(leases),
-            Report::IndexFloors(floors) => registry.on_floors(floors),
-            Report::DeletionClaims { peer, claims } => self.on_claims(peer, claims),
-            Report::Spans { group, spans } => member(group)?.callers.tracer.arrived(0, spans),
-            Report::CheckProcess { .. } | Report::RepeatSearch | Report::ConfirmSeeds => {} // Handled earlier.
-            other => debug_assert!(false, "unhandled report: {other:?}"),
-        }
-        Some(())
-    }
-
-    fn on_not_handed_over(&self, member: &LocalMember) {
-        // Data in memory is expected to end with the node.
-        if self.registry.is_running() {
-            member.on_not_handed_over();
-        }
-    }
-
-    fn on_store(&self, group: GroupId, role: StoreRole, zone: StoreTag) {
-        if let Some(member) = self.groups.get(&group) {
-            self.registry.on_kept_store(&member.settings, role, zone);
-        }
-    }
-
-    fn on_claims(&self, peer: PeerId, claims: Vec<DeletionClaim>) {
-        if let Some(task) = self.registry.on_claims(peer, claims) {
-            self.runtime.spawn(task);
-        }
-    }
-
-    fn on_mismatch(&self, member: &Arc<LocalMember>, why: &str, is_withdrawn: bool) {
-        member.status_log.on_mismatch(why);
-        if is_withdrawn {
-            self.registry.withdraw(member);
+            // Data in memory is expected to end with the node.
+            AdminOutput::NotHandedOver if !self.registry.is_running() => {}
+            AdminOutput::NotHandedOver => member.on_not_handed_over(),
+            AdminOutput::Kept => self.on_kept(member),
+            AdminOutput::Dispensable => member.on_dispensable(),
         }
     }
 
     pub(crate) fn output(&mut self, group: GroupId, output: Output) {
         let Some(member) = self.groups.get(&group) else { return };
+        match output {
+            Output::Storage(output) => return self.on_storage(member, output),
+            Output::Machine(output) => return self.on_machine(member, output),
+            Output::Deletion(output) => return self.on_deletion(member, output),
+            Output::Admin(output) => return self.on_admin(member, &output),
+            _ => {}
+        }
         if !member.settings.durable {
             self.diskless_voters.on_output(group, &output);
         }
@@ -507,7 +491,7 @@ impl LoopHandler {
 fn event(member: &LocalMember, message: Message) -> Option<Event> {
     match message {
         Message::Input(input) => Some(Event::Group { group: *member.id(), input }),
-        Message::Fact(fact) => Some(Event::Groups(fact)),
+        Message::Node(input) => Some(Event::Groups(input)),
         Message::Barrier(barrier) => {
             member.barrier(barrier);
             None

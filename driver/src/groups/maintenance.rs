@@ -14,7 +14,7 @@ use mosaik_proto::{
     PeerId, Short,
     collections::{Session, expiry::Outage},
     discovery::Abilities,
-    groups::{Fact, Index, SessionState},
+    groups::{Index, MachineInput, SessionState},
     time::{Instant, UnixMillis},
 };
 
@@ -96,7 +96,7 @@ impl Here<'_> {
     #[must_use]
     pub fn probe_sessions(&self, peer: &PeerId) -> (Duration, Option<SessionState>) {
         let Environment { out, published, .. } = self.0;
-        let send = || out.fact(Fact::Probe { group: out.group, peer: *peer });
+        let send = || out.report(MachineInput::Probe(*peer));
         published.probes.probe(peer, self.now(), send)
     }
 
@@ -111,7 +111,7 @@ impl Here<'_> {
     #[doc(hidden)]
     pub fn end_session(&self, session: Session, removal: Bytes) {
         if let Some(removal) = self.2(removal) {
-            self.0.out.fact(Fact::EndSession { group: self.0.out.group, session, removal });
+            self.0.out.report(MachineInput::EndSession { session, removal });
         }
     }
 
@@ -207,8 +207,7 @@ impl Here<'_> {
         let required = &mut *lock(&self.1.abilities);
         if !required.has(abilities) {
             *required = required.and(abilities);
-            let group = self.0.out.group;
-            self.0.out.fact(Fact::RequireAbilities { group, abilities: *required });
+            self.0.out.report(MachineInput::RequireAbilities { abilities: *required });
         }
     }
 
@@ -222,7 +221,7 @@ impl Here<'_> {
     #[doc(hidden)]
     pub fn erase_through(&self, index: Index) {
         if self.0.snapshots.store.on_data_deleted(index) {
-            self.0.out.fact(Fact::DataDeleted { group: self.0.out.group });
+            self.0.out.report(MachineInput::DataDeleted);
         }
     }
 

@@ -29,10 +29,11 @@ use std::{
 use mosaik_proto::{
     PeerId,
     groups::{
-        Fact, GroupConfig, Input, Mismatch, Notice, Outcome, Output, Rejection, Status, StoreFault,
+        AdminInput, GroupConfig, Input, LimitsInput, LimitsOutput, MemberOptions, Mismatch, Notice,
+        Outcome, Output, Rejection, Status, StoreFault,
     },
     ids::GroupId,
-    internal::{LayoutHistory, UsedName, admission::MemberRoom},
+    internal::{LayoutHistory, UsedName},
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
     time::Instant,
@@ -224,15 +225,17 @@ impl LocalMember {
         let resources = Resources { store: Arc::clone(&self.store), env };
         Executor::start(resources, runner, self.queries.machines, spawner);
         let mut config = self.config.clone();
-        config.can_vote = lock(&self.handles).next_vote().unwrap_or(false);
+        config.alias = Some(self.settings.former);
+        config.schema.clone_from(&self.settings.schema);
+        {
+            let handles = &mut *lock(&self.handles);
+            config.can_vote = handles.next_vote().unwrap_or(false);
+            config.options = self.next_options(handles).unwrap_or(handles.options);
+        }
         let out = Arc::clone(&self.out);
-        self.store
-            .space
-            .watch_memory(move |room| out.fact(Fact::Memory { group: out.group, room }));
+        self.store.space.watch_memory(move |room| out.report(LimitsInput::Memory { room }));
         let out = Arc::clone(&self.out);
-        self.store
-            .space
-            .charge_tail(move |keep| out.fact(Fact::EvictTail { group: out.group, keep }));
+        self.store.space.charge_tail(move |keep| out.report(LimitsInput::EvictTail { keep }));
         if let Some(mut store) = store {
             self.leave_log_on_disk(&mut *store);
             let layouts = self.settings.layouts.clone();
@@ -274,7 +277,7 @@ impl LocalMember {
         self.out.clear_queued();
         self.out
             .next(|| self.next_role())
-            .or_else(|| self.callers.take(now).map(Message::Input).or_else(|| self.next_leave()))
+            .or_else(|| self.callers.take(now).or_else(|| self.next_leave()).map(Message::Input))
     }
 
     /// Returns true if this node has left the group.
@@ -286,20 +289,22 @@ impl LocalMember {
         self.published.view.read(|view| view.deleted)
     }
 
-    pub(super) fn on_quorum_room(&self, bytes: Option<u64>) {
-        self.space().change(|account| account.set_quorum_room(bytes));
-    }
-
-    pub(super) fn on_voters_memory(&self, room: Option<(PeerId, MemberRoom)>, is_worker: bool) {
-        self.space().change(|account| {
-            account.set_others_memory(room);
-            account.set_fullest_is_worker(is_worker);
-        });
-    }
-
-    pub(super) fn on_memory_status(&self, full: Vec<PeerId>, behind: Vec<PeerId>) {
-        self.space().set_behind(behind.contains(&self.me));
-        self.published.show_memory(full, behind);
+    fn on_limits(&self, output: LimitsOutput) {
+        match output {
+            LimitsOutput::QuorumRoom { bytes } => {
+                self.space().change(|account| account.set_quorum_room(bytes))
+            }
+            LimitsOutput::Postponing { is_postponing } => self.on_postponing(is_postponing),
+            LimitsOutput::EvictableTail { bytes } => self.on_evictable_tail(bytes),
+            LimitsOutput::MembersMemory { room, is_worker } => self.space().change(|account| {
+                account.set_others_memory(room);
+                account.set_fullest_is_worker(is_worker);
+            }),
+            LimitsOutput::MemoryStatus { full_members, behind_for_memory } => {
+                self.space().set_behind(behind_for_memory.contains(&self.me));
+                self.published.show_memory(full_members, behind_for_memory);
+            }
+        }
     }
 
     /// MEM-34: records the full member before the writer learns of the refusal.
@@ -315,19 +320,20 @@ impl LocalMember {
 
     /// Returns the next change to the member's options or voting status. Options come first, so
     /// that writes continue.
-    pub(super) fn next_role(&self) -> Option<Message> {
+    pub(super) fn next_role(&self) -> Option<Input> {
         let handles = &mut *lock(&self.handles);
         if handles.usage.take_reopened() {
             self.published.is_unused.store(false, Ordering::SeqCst);
-            return Some(Message::Fact(Fact::Reopened { group: *self.id() }));
+            return Some(AdminInput::Reopened.into());
         }
-        if let Some(options) = handles.next_options(self.settings.retires_on_leave) {
-            self.published
-                .view
-                .change(|view| view.writes_without_vote = options.writes_without_vote);
-            return Some(Message::Fact(Fact::Options { group: *self.id(), options }));
-        }
-        handles.next_vote().map(|can_vote| Message::Input(Input::CanVote(can_vote)))
+        let options = self.next_options(handles).map(Input::Options);
+        options.or_else(|| handles.next_vote().map(Input::CanVote))
+    }
+
+    fn next_options(&self, handles: &mut HandleCounts) -> Option<MemberOptions> {
+        let options = handles.next_options()?;
+        self.published.view.change(|view| view.writes_without_vote = options.writes_without_vote);
+        Some(options)
     }
 
     /// Executes one output of the core. Returns true if the member has left the group.
@@ -386,6 +392,10 @@ impl LocalMember {
                 self.status_log.on_notice(&notice);
                 self.published.notices.send(notice);
             }
+            Output::Barrier(barrier) => self.out.push(Message::Barrier(barrier)),
+            Output::Limits(output) => self.on_limits(output),
+            // They also concern the registry, so the loop's handler executes them.
+            Output::Storage(_) | Output::Machine(_) | Output::Deletion(_) | Output::Admin(_) => {}
             Output::Closed => {
                 self.jobs.push(Job::End);
                 return true;

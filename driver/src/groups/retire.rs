@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc};
 use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
-    groups::{Blocked, Fact, OperatorError, Status},
+    groups::{AdminInput, Blocked, OperatorError, Status},
     limits,
 };
 
@@ -13,7 +13,6 @@ use super::{
     client::read_barrier,
     member::{
         LocalMember,
-        outbox::Message,
         problem::{list, unreachable_voters},
         view::View,
     },
@@ -124,9 +123,9 @@ impl Retirement {
     /// Waits until the core confirms that the removal is committed. The status alone is not enough,
     /// because it lists voters that may be uncommitted.
     async fn committed(&self) -> Result<(), RetireError> {
-        let (group, peer) = (*self.member.id(), self.member.me);
+        let peer = self.member.me;
         loop {
-            let remove = |request| Message::Fact(Fact::RemoveVoter { group, request, peer });
+            let remove = |request| AdminInput::RemoveVoter { request, peer };
             match self.member.callers.request(remove).until(Option::take).await {
                 Ok(()) => return Ok(()),
                 Err(OperatorError::Closed) => return Err(RetireError::Closed),

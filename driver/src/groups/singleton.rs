@@ -10,9 +10,9 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use mosaik_proto::groups::{Fact, GroupKey, Index, OperatorError};
+use mosaik_proto::groups::{AdminInput, GroupKey, Index, OperatorError};
 
-use super::{Group, Groups, NoOp, builder::GroupBuilder, member::outbox::Message};
+use super::{Group, Groups, NoOp, builder::GroupBuilder};
 
 impl Groups {
     /// Runs a task on one of the nodes that call this with the same key, and fails over to another
@@ -140,8 +140,7 @@ async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
     if token > seen {
         return Some(token);
     }
-    let id = *group.id();
-    let skip = |request| Message::Fact(Fact::SkipPast { group: id, request, index: seen });
+    let skip = |request| AdminInput::SkipPast { request, index: seen };
     group.admin().request(skip).await.ok()?;
     group.execute(()).await.ok().filter(|token| *token > seen)
 }

@@ -166,6 +166,13 @@ impl Member {
             Output::Taken { .. } | Output::LogPosition(_) => {}
             // This member enables no digests, makes no operator's requests, and never leaves.
             Output::TakeDigest(_) | Output::Reply { .. } | Output::Closed => {}
+            // It confirms no barriers, and uses none of these features.
+            Output::Barrier(_)
+            | Output::Storage(_)
+            | Output::Machine(_)
+            | Output::Limits(_)
+            | Output::Deletion(_)
+            | Output::Admin(_) => {}
         }
     }
 

@@ -29,7 +29,6 @@ pub enum SearchEvent {
     /// this.
     Start,
     /// The driver has address sources left to read (true), or has reported all their peers (false).
-    /// A node treats [`Fact::Looking`](crate::groups::Fact::Looking) the same way.
     Reading(bool),
     /// A recovery needs a fresh search, for which the driver reads its sources again (GRP-172).
     Repeat,

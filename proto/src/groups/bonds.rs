@@ -53,12 +53,12 @@ use self::{
     liveness::Liveness,
     proof::{seal_for, verify},
     retry::Retry,
-    schemas::{Types, Versioned},
+    schemas::Types,
     stored::StoredPeers,
     zone::ZoneAccess,
 };
 use super::{
-    Counter, GroupConfig, Report,
+    Counter, GroupConfig, StorageOutput,
     context::{Cx, Timer},
 };
 use crate::{
@@ -134,7 +134,7 @@ impl Bonds {
         Self {
             group: config.id,
             identity: Identity::new(config),
-            types: Types::default(),
+            types: Types::new(config),
             admission: Admission::new(config),
             heartbeat: config.timing.heartbeat_interval,
             mine: None,
@@ -157,10 +157,6 @@ impl Bonds {
     /// True if a peer's record lists this group under any of its ids.
     pub(super) fn is_listed_by(&self, entry: &PeerEntry) -> bool {
         self.identity.common(entry).is_some()
-    }
-
-    pub(super) fn set_schema(&mut self, versioned: Versioned) {
-        self.types.set_schema(versioned);
     }
 
     /// Sets the layouts of this member's commands, or adds those that its store has recorded.
@@ -467,7 +463,7 @@ impl Bonds {
         let extended = bond.and_then(|bond| self.types.exchange_layouts(peer, bond, cx));
         let Some(ours) = extended else { return };
         // The store and the other members get the new layouts before any command that has them.
-        cx.shared.reports.push(Report::Layouts { group: self.group, layouts: ours.clone() });
+        cx.report(self.group, StorageOutput::Layouts(ours.clone()));
         let encoded = wire::encode(ours);
         let bonds = self.peers.values_mut().filter_map(|kept| kept.bond.as_mut());
         for bond in bonds.filter(|bond| bond.has_our_layouts) {

@@ -3,8 +3,15 @@
 use alloc::{sync::Arc, vec::Vec};
 use core::{fmt, time::Duration};
 
+use super::Schema;
 use crate::{
-    Digest, ids::GroupId, limits, raft::Founders, streams::Predicate, tickets::TicketValidator,
+    Digest,
+    admission::EntryCounter,
+    ids::{GroupId, UniqueId},
+    limits,
+    raft::Founders,
+    streams::Predicate,
+    tickets::TicketValidator,
 };
 
 /// The timeouts and intervals of a group. Members may use different values, because the leader
@@ -200,6 +207,12 @@ pub enum InvalidTiming {
 pub struct GroupConfig {
     /// The group id, derived from the group key and the state machine signature (GRP-01).
     pub id: GroupId,
+    /// A second id that this node's record lists for the group. With a `schema`, it is the id that
+    /// all versions of the types share (GRP-81). Otherwise it is the legacy id
+    /// ([`GroupKey::group_id`](super::GroupKey::group_id)), under which a store may be listed (GRP-01).
+    pub alias: Option<GroupId>,
+    /// The schema of this member's types, if they can change between deployments (GRP-81).
+    pub schema: Option<Arc<Schema>>,
     /// The shared secret that members prove knowledge of. It is never transmitted.
     pub secret: Digest,
     /// True if the member may vote, lead and write. Otherwise it stays a learner.
@@ -224,6 +237,8 @@ pub struct GroupConfig {
     /// Set for a collection, which is not bootstrapped beside data of other types (COL-53).
     #[doc(hidden)]
     pub used_name: Option<crate::discovery::used_names::UsedName>,
+    /// The options with which the member starts.
+    pub options: MemberOptions,
     /// The timeouts and intervals.
     pub timing: ConsensusConfig,
     /// The number of voters that the leader tries to have.
@@ -243,6 +258,8 @@ impl GroupConfig {
     pub fn new(id: GroupId, secret: Digest) -> Self {
         Self {
             id,
+            alias: None,
+            schema: None,
             secret,
             can_vote: true,
             durable: false,
@@ -253,6 +270,7 @@ impl GroupConfig {
             restartable: false,
             accepts_loss: false,
             used_name: None,
+            options: MemberOptions::default(),
             timing: ConsensusConfig::default(),
             max_voters: limits::MAX_VOTERS,
             founders: Founders::Anybody,
@@ -277,5 +295,68 @@ impl fmt::Debug for GroupConfig {
             .field("founders", &self.founders)
             .field("validators", &self.validators.len())
             .finish_non_exhaustive()
+    }
+}
+
+/// The options of a member, which [`Input::Options`](super::Input::Options) can change. Only
+/// `autopilot` is on by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberOptions {
+    /// The member may write even while it cannot vote (GRP-62).
+    pub writes_without_vote: bool,
+    /// A durable member gives up its vote whenever it leaves, as an in-memory member does (GRP-24).
+    pub retires_on_leave: bool,
+    /// The driver responds to [`Output::Barrier`](super::Output::Barrier). Otherwise the member is
+    /// online however long its state machine takes for the commands that it has been given
+    /// (GRP-71).
+    pub confirms_barriers: bool,
+    /// The driver gets [`AdminOutput::Health`](super::AdminOutput::Health),
+    /// [`AdminOutput::Founders`](super::AdminOutput::Founders) and
+    /// [`AdminOutput::MembershipChange`](super::AdminOutput::MembershipChange).
+    pub reports_health: bool,
+    /// A voter that is short of [room](super::LimitsInput::Room) may keep entries from storage
+    /// (GRP-135). The driver handles [`LimitsOutput::Postponing`](super::LimitsOutput::Postponing),
+    /// and a write that resets the log to a snapshot that it has taken.
+    pub postpones_entries: bool,
+    /// Votes move automatically: to an odd set, and from leaving members to new ones (RAFT-43, RAFT-44).
+    pub autopilot: bool,
+    /// The indexes of a new cluster begin at the time in microseconds, and not at 1 (GRP-146).
+    pub begins_with_gap: bool,
+    /// The member does not bootstrap until this node or a peer has stored commands (GRP-165).
+    pub existing_network: bool,
+    /// The member does not bootstrap unless its group has founders (GRP-180).
+    pub requires_founders: bool,
+    /// The set of hosts that may fail together with this one. Voters are spread over such sets
+    /// (RAFT-40).
+    pub failure_domain: Option<UniqueId>,
+    /// The member leaves the leadership to others, because its host may respond late (GRP-143).
+    pub avoids_leadership: bool,
+    /// The commands that do not keep a restore from replacing this member's cluster (STORE-96).
+    #[doc(hidden)]
+    pub housekeeping: Option<crate::collections::Housekeeping>,
+    /// Lets the member admit the commands that it receives. The driver responds to
+    /// [`Output::Barrier`](super::Output::Barrier) (MEM-19).
+    #[doc(hidden)]
+    pub entry_counter: Option<EntryCounter>,
+}
+
+impl Default for MemberOptions {
+    fn default() -> Self {
+        Self {
+            writes_without_vote: false,
+            retires_on_leave: false,
+            confirms_barriers: false,
+            reports_health: false,
+            postpones_entries: false,
+            autopilot: true,
+            begins_with_gap: false,
+            requires_founders: false,
+            existing_network: false,
+            failure_domain: None,
+            avoids_leadership: false,
+            housekeeping: None,
+            entry_counter: None,
+        }
     }
 }

@@ -5,12 +5,11 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
 
 use super::{
-    CoreOutput, Counter, Env, Output, ProcessId,
+    CoreOutput, Counter, Env, MissingSeeds, Output, ProcessId,
     existing_network::ExistingNetwork,
     known_stores::{KnownStores, ReportedStores},
     leader_probes::Probes,
     lifecycle::Stopwatch,
-    optional_events::{MissingSeeds, Report},
     seed_confirmations::SeedConfirmations,
     tombstones::Tombstones,
 };
@@ -122,8 +121,8 @@ pub(super) struct Shared {
     pub(super) scratch: Vec<u8>,
     /// The groups that need a connection to each peer.
     pub(super) concerned: ByPeer<GroupId>,
-    /// The reports of the current step, which are output at its end.
-    pub(super) reports: Vec<Report>,
+    /// The outputs that go ahead of the others of the current step.
+    pub(super) reports: Vec<CoreOutput>,
     unnamed_waits: SortedMap<(HolderId, UnixMillis), Stopwatch>,
     next_serial: u64,
 }
@@ -246,6 +245,11 @@ impl Cx<'_> {
     /// Sends a group's output to the host.
     pub(super) fn output(&mut self, group: GroupId, output: Output) {
         self.out.push(CoreOutput::Output { group, output });
+    }
+
+    /// Like [`output`](Self::output), but ahead of the step's other outputs.
+    pub(super) fn report(&mut self, group: GroupId, output: impl Into<Output>) {
+        self.shared.reports.push(CoreOutput::Output { group, output: output.into() });
     }
 
     pub(super) fn count(&mut self, counter: Counter) {

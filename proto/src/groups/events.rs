@@ -1,11 +1,28 @@
 //! The events and actions of the groups core, and the inputs and outputs of a single group.
 
+mod admin;
+mod commands;
+mod deletion;
+mod limits;
+mod machine;
+mod node;
+mod storage;
+
 use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 
 use bytes::Bytes;
 
+pub use self::{
+    admin::{AdminInput, AdminOutput},
+    commands::CommandInput,
+    deletion::{DeletionInput, DeletionOutput},
+    limits::{LimitsInput, LimitsOutput},
+    machine::{MachineInput, MachineOutput, SessionState},
+    node::{NodeInput, NodeOutput, SearchInput},
+    storage::{CommitPoint, SetAside, StorageInput, StorageOutput},
+};
 use super::{
-    Cursor, Fact, GroupConfig, Index, Loaded, Notice, Rejection, Report, Status, StoreFault,
+    Cursor, GroupConfig, Index, Loaded, MemberOptions, Notice, Rejection, Status, StoreFault,
 };
 pub use crate::streams::Env;
 use crate::{
@@ -43,8 +60,10 @@ pub enum CoreInput {
     Input { group: GroupId, input: Input },
     /// The node is shutting down, and leaves all groups.
     Shutdown,
-    /// An optional input from the driver, for all groups or for one.
-    Fact(Fact),
+    /// The driver has an input for all groups.
+    Node(NodeInput),
+    /// The search for peers has made progress.
+    Search(SearchInput),
 }
 
 impl CoreInput {
@@ -80,8 +99,9 @@ pub enum CoreOutput {
     Count(Counter),
     /// Tells the node, after [`CoreInput::Shutdown`], that all groups have been left.
     Left,
-    /// An optional output for the driver. The reports of a step precede its other outputs.
-    Report(Report),
+    /// Passes an output of all groups to the driver. It goes ahead of its step, like the
+    /// [outputs of features](Output#order).
+    Node(NodeOutput),
 }
 
 /// An input from the driver to one group.
@@ -99,6 +119,8 @@ pub enum Input {
     Join(Box<GroupConfig>),
     /// Sets whether this member may vote: true while a writer handle exists, false for readers.
     CanVote(bool),
+    /// Replaces [`GroupConfig::options`].
+    Options(MemberOptions),
     /// Leaves the group gracefully. Completes with [`Output::Closed`].
     Leave,
 
@@ -156,6 +178,8 @@ pub enum Input {
     // --- the state machine ---
     /// The state machine has applied all entries up to this log index.
     Applied(LogIndex),
+    /// The state machine has reached the [`Output::Barrier`] with this id.
+    BarrierReached(u64),
     /// The state machine failed and applies no further commands.
     MachineFailed {
         /// The log index at which it failed.
@@ -205,6 +229,20 @@ pub enum Input {
         /// The reason for the failure.
         why: InstallFault,
     },
+
+    // --- features ---
+    /// An input about local commands.
+    Commands(CommandInput),
+    /// An input for a feature of storage.
+    Storage(StorageInput),
+    /// A request of the state machine.
+    Machine(MachineInput),
+    /// An input about disk space or memory.
+    Limits(LimitsInput),
+    /// An input about deletion. Needs [`Abilities::DELETION`](crate::discovery::Abilities::DELETION).
+    Deletion(DeletionInput),
+    /// A request of an operator or a handle.
+    Admin(AdminInput),
 }
 
 /// Why a snapshot was not installed.
@@ -222,6 +260,13 @@ pub enum InstallFault {
 ///
 /// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `TakeSnapshot`, `Install` and `Reset` concern the state
 /// machine. The driver must execute them sequentially, in the order in which they are emitted.
+///
+/// This enum and the nested ones are exhaustive, so that a driver that forgets an output fails to
+/// compile. Each nested enum says which drivers may ignore it.
+///
+/// # Order
+/// The nested outputs and `Barrier` precede the other outputs of their step. So a driver has the
+/// tracing spans before their commands, and a tombstone before its `Wipe`.
 #[derive(Clone, Debug)]
 pub enum Output {
     // --- storage ---
@@ -287,6 +332,9 @@ pub enum Output {
         /// before changing anything.
         digest: Digest,
     },
+    /// Report [`Input::BarrierReached`] with this id once the state machine has processed all outputs
+    /// so far, **including the later ones of this step**. Needs [`MemberOptions::confirms_barriers`] (GRP-71).
+    Barrier(u64),
     /// Reset the state machine, because its log was discarded. If it cannot be reset
     /// ([`GroupConfig::restartable`]), it serves no reads until the group is rejoined.
     Reset,
@@ -353,7 +401,36 @@ pub enum Output {
     Notice(Notice),
     /// This member has left the group. No further outputs follow.
     Closed,
+
+    // --- features ---
+    /// An output for a feature of storage.
+    Storage(StorageOutput),
+    /// An output for a feature of the state machine.
+    Machine(MachineOutput),
+    /// An output about disk space or memory.
+    Limits(LimitsOutput),
+    /// An output about the deletion of the group.
+    Deletion(DeletionOutput),
+    /// An output for monitoring, or for a released member.
+    Admin(AdminOutput),
 }
+
+macro_rules! nest {
+    ($outer:ident: $($variant:ident($inner:ident)),*) => {$(
+        impl From<$inner> for $outer {
+            fn from(inner: $inner) -> Self {
+                Self::$variant(inner)
+            }
+        }
+    )*};
+}
+
+nest!(Input: Commands(CommandInput), Storage(StorageInput), Machine(MachineInput));
+nest!(Input: Limits(LimitsInput), Deletion(DeletionInput), Admin(AdminInput));
+nest!(Output: Storage(StorageOutput), Machine(MachineOutput), Limits(LimitsOutput));
+nest!(Output: Deletion(DeletionOutput), Admin(AdminOutput));
+nest!(CoreInput: Node(NodeInput), Search(SearchInput));
+nest!(CoreOutput: Node(NodeOutput));
 
 /// A batch of committed commands for the state machine to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]

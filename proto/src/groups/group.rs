@@ -66,13 +66,13 @@ use self::{
     session_ends::SessionEnds, session_state::Sessions, steady::Steadiness,
 };
 use super::{
-    Fact, GroupConfig, Input, ProcessId, Rejection,
+    AdminInput, CommandInput, GroupConfig, Input, LimitsInput, MachineInput, ProcessId, Rejection,
+    StorageInput,
     context::{Cx, Timer},
     dirty_flags::Changes,
     member::LocalMember,
 };
 use crate::{
-    admission::NodeRoom,
     ids::PeerId,
     raft::{self, Run},
     time::{Instant, earliest},
@@ -192,6 +192,7 @@ impl Group {
         let member = &mut self.member;
         match input {
             Input::CanVote(can_vote) => member.on_can_vote(can_vote, cx),
+            Input::Options(options) => member.on_options(options, cx),
             Input::Leave => self.leave(cx),
             Input::Transfer { request, to } => member.transfer(request, to, cx),
             Input::Recover { request, gone } => self.recovery.recover(member, request, &gone, cx),
@@ -204,6 +205,10 @@ impl Group {
             }
             Input::Read(id) => member.commands.read(id, member.serves(), cx.now()),
             Input::Applied(through) => member.commands.on_applied(through),
+            Input::BarrierReached(barrier) => {
+                self.credit.on_barrier(member, barrier);
+                Readiness::on_barrier(member, barrier, cx);
+            }
             Input::MachineFailed { at, what } => {
                 member.fail_pending(Rejection::Closed, cx);
                 member.fence(alloc::format!("failed to apply log entry {at:?}: {what}"), cx);
@@ -219,78 +224,100 @@ impl Group {
                 member.snapshots.on_snapshot_failed(at);
                 self.recovery.on_snapshot_failed(member, at, cx);
             }
+            Input::Commands(CommandInput::Abandoned { command }) => {
+                member.commands.abandon(command)
+            }
+            Input::Commands(CommandInput::Dropped { commands }) => {
+                member.commands.on_dropped(commands)
+            }
+            Input::Commands(CommandInput::Hold(hold)) => member.commands.on_hold(hold),
+            Input::Storage(input) => self.on_storage(input, cx),
+            Input::Machine(input) => self.on_machine(input, cx),
+            Input::Limits(input) => self.on_limits(input, cx),
+            Input::Deletion(input) => self.deletion.on_input(member, input, cx),
+            Input::Admin(input) => self.on_admin(input, cx),
             input => member.on_snapshot_input(input, cx),
         }
     }
 
-    /// Handles a fact that names this group.
-    pub(super) fn on_fact(&mut self, fact: Fact, cx: &mut Cx<'_>) {
+    fn on_storage(&mut self, input: StorageInput, cx: &mut Cx<'_>) {
         let member = &mut self.member;
-        match fact {
-            Fact::Options { options, .. } => member.on_options(options, cx),
-            Fact::Committed { point, .. } => member.on_commit_point(point, cx),
-            Fact::SkipPast { request, index, .. } => member.skip_past(request, index, cx),
-            Fact::SetAside { store, .. } => member.on_set_aside(store),
-            Fact::Abandoned { command, .. } => member.commands.abandon(command),
-            Fact::Dropped { commands, .. } => member.commands.on_dropped(commands),
-            Fact::Hold { hold, .. } => member.commands.on_hold(hold),
-            Fact::Layouts { layouts, .. } => member.bonds.add_layouts(layouts),
-            Fact::Copied { .. } => member.cluster.on_copied(),
-            Fact::BootPending { .. } => member.faults.on_boot_pending(),
-            Fact::Probe { peer, .. } => self.probe_writer(peer, cx),
-            Fact::EndSession { session, removal, .. } => self.end_session(session, &removal, cx),
-            Fact::Session { number, .. } => self.sessions.on_session(number, member, cx),
-            Fact::RemoveVoter { request, peer, .. } => {
-                self.removals.remove_voter(member, request, peer, cx)
+        match input {
+            StorageInput::Committed(point) => member.on_commit_point(point, cx),
+            StorageInput::SetAside(store) => member.on_set_aside(store),
+            StorageInput::Copied => member.cluster.on_copied(),
+            StorageInput::BootPending => member.faults.on_boot_pending(),
+            StorageInput::LogOnDisk { tail, weights } => {
+                self.log_on_disk.on_log_on_disk(member, tail, weights);
             }
-            Fact::CheckAbilities { request, abilities, .. } => {
-                member.reply(request, Eligibility::check(member, abilities, cx), cx);
-            }
-            Fact::RequireAbilities { abilities, .. } => Eligibility::require(member, abilities, cx),
-            Fact::CheckRedundancy { request, .. } => {
-                self.checks.check_redundancy(member, request, cx)
-            }
-            Fact::BarrierReached { barrier, .. } => {
-                self.credit.on_barrier(member, barrier);
-                Readiness::on_barrier(member, barrier, cx);
-            }
-            Fact::Deletion { input, .. } => self.deletion.on_input(member, input, cx),
-            Fact::LogOnDisk { tail, weights, .. } => {
-                self.log_on_disk.on_log_on_disk(member, tail, weights)
-            }
-            Fact::LogRead { read, result, .. } => {
+            StorageInput::LogRead { read, result } => {
                 self.log_on_disk.on_log_read(member, &mut self.recovery, read, result, cx);
             }
-            Fact::LiveSize { bytes, at_snapshot, .. } => {
-                member.memory.content.bytes = bytes;
-                self.reclaim.on_live_size(bytes, at_snapshot);
-            }
-            Fact::Room { bytes, .. } => self.reclaim.on_room(bytes),
-            Fact::Memory { room, .. } => self.on_memory(room),
-            Fact::Worker { .. } => self.rooms.on_worker(member),
-            Fact::EvictTail { keep, .. } => {
-                self.log_tail.evict(keep, member, &mut self.log_on_disk, &mut self.reclaim);
-            }
-            Fact::Content { size, at_snapshot, .. } => {
-                self.rooms.on_content(member, size, at_snapshot)
-            }
-            Fact::RestoreAborted { room, .. } => self.halting.on_restore_aborted(member, room, cx),
-            Fact::DataDeleted { .. } => self.reclaim.on_data_deleted(member),
-            Fact::Compact { request, .. } => self.reclaim.compact(member, request, cx),
-            Fact::Salvage { request, .. } => Recovery::salvage(member, request, cx),
-            Fact::Released { .. } => self.on_released(),
-            Fact::Reopened { .. } => self.on_reopened(cx),
-            Fact::Repair { .. } => self.repair.begin(member, &self.recovery, cx),
-            _ => debug_assert!(false, "the groups core handles the other facts"),
+            StorageInput::Repair => self.repair.begin(member, &self.recovery, cx),
+            StorageInput::Layouts(layouts) => member.bonds.add_layouts(layouts),
         }
     }
 
-    fn on_memory(&mut self, room: Option<NodeRoom>) {
+    fn on_machine(&mut self, input: MachineInput, cx: &mut Cx<'_>) {
         let member = &mut self.member;
-        self.reclaim.on_memory(member, room);
-        self.log_on_disk.on_memory(member, room);
-        self.log_tail.on_memory(room);
-        self.rooms.on_room(member, room);
+        match input {
+            MachineInput::Probe(peer) => self.probe_writer(peer, cx),
+            MachineInput::Session { number } => self.sessions.on_session(number, member, cx),
+            MachineInput::EndSession { session, removal } => {
+                self.end_session(session, &removal, cx)
+            }
+            MachineInput::RequireAbilities { abilities } => {
+                Eligibility::require(member, abilities, cx)
+            }
+            MachineInput::DataDeleted => self.reclaim.on_data_deleted(member),
+        }
+    }
+
+    fn on_limits(&mut self, input: LimitsInput, cx: &mut Cx<'_>) {
+        let member = &mut self.member;
+        match input {
+            LimitsInput::LiveSize { bytes, at_snapshot } => {
+                member.memory.content.bytes = bytes;
+                self.reclaim.on_live_size(bytes, at_snapshot);
+            }
+            LimitsInput::Room { bytes } => self.reclaim.on_room(bytes),
+            LimitsInput::Memory { room } => {
+                self.reclaim.on_memory(member, room);
+                self.log_on_disk.on_memory(member, room);
+                self.log_tail.on_memory(room);
+                self.rooms.on_room(member, room);
+            }
+            LimitsInput::Content { size, at_snapshot } => {
+                self.rooms.on_content(member, size, at_snapshot)
+            }
+            LimitsInput::EvictTail { keep } => {
+                self.log_tail.evict(keep, member, &mut self.log_on_disk, &mut self.reclaim);
+            }
+            LimitsInput::Worker => self.rooms.on_worker(member),
+            LimitsInput::RestoreAborted { room } => {
+                self.halting.on_restore_aborted(member, room, cx)
+            }
+        }
+    }
+
+    fn on_admin(&mut self, input: AdminInput, cx: &mut Cx<'_>) {
+        let member = &mut self.member;
+        match input {
+            AdminInput::RemoveVoter { request, peer } => {
+                self.removals.remove_voter(member, request, peer, cx)
+            }
+            AdminInput::CheckRedundancy(request) => {
+                self.checks.check_redundancy(member, request, cx)
+            }
+            AdminInput::SkipPast { request, index } => member.skip_past(request, index, cx),
+            AdminInput::CheckAbilities { request, abilities } => {
+                member.reply(request, Eligibility::check(member, abilities, cx), cx);
+            }
+            AdminInput::Compact(request) => self.reclaim.compact(member, request, cx),
+            AdminInput::Salvage(request) => Recovery::salvage(member, request, cx),
+            AdminInput::Released => self.on_released(),
+            AdminInput::Reopened => self.on_reopened(cx),
+        }
     }
 
     pub(super) fn on_process_ended(&mut self, peer: PeerId, process: ProcessId, cx: &mut Cx<'_>) {

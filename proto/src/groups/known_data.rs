@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    CoreOutput, Env, GroupsCore, Report,
+    CoreOutput, Env, GroupsCore, NodeOutput, StorageOutput,
     context::{Cx, Search, Timer},
     known_stores::{Evidence, KnownStores},
     member::LocalMember,
@@ -87,7 +87,7 @@ impl Cx<'_> {
         listed.truncate(if passes_on { limits::LISTED_DEPARTED_STORES } else { 0 });
         if listed != self.shared.reported_stores.listed {
             self.shared.reported_stores.listed.clone_from(&listed);
-            self.shared.reports.push(Report::DepartedStores(listed));
+            self.shared.reports.push(NodeOutput::DepartedStores(listed).into());
         }
         let has_disk =
             self.env.catalog.local().is_some_and(|it| it.abilities().has(Abilities::DATA_DIR));
@@ -100,7 +100,7 @@ impl Cx<'_> {
     pub(super) fn on_founded(&mut self) {
         if self.reports_data() && !core::mem::replace(&mut self.shared.is_founded, true) {
             self.review_known_stores();
-            self.shared.reports.push(Report::Founded);
+            self.shared.reports.push(NodeOutput::Founded.into());
         }
     }
 
@@ -111,7 +111,7 @@ impl Cx<'_> {
         let floors = &mut self.shared.tombstones.floors;
         let above = floors.last(tag).map_or(0, |last| last + 1);
         let floor = floors.raise(tag, above.max(at.0.saturating_mul(1_000)), at);
-        self.shared.reports.push(Report::IndexFloors(floor.into_iter().collect()));
+        self.shared.reports.push(NodeOutput::IndexFloors(floor.into_iter().collect()).into());
         self.resend_floors();
         self.review_known_stores();
     }
@@ -128,7 +128,7 @@ impl Cx<'_> {
         let saved: Vec<_> = stores.iter().map(comparable).collect();
         if saved != self.shared.reported_stores.saved {
             self.shared.reported_stores.saved = saved;
-            self.shared.reports.push(Report::KnownStores(stores));
+            self.shared.reports.push(NodeOutput::KnownStores(stores).into());
         }
     }
 
@@ -149,21 +149,23 @@ impl LocalMember {
     pub(super) fn report_data(&mut self, cx: &mut Cx<'_>) {
         let Some(last) = self.cluster.last_stored_index() else { return };
         if !last.is_zero() && cx.shared.existing.on_commands() && cx.reports_data() {
-            cx.shared.reports.push(Report::HasCommands);
+            cx.shared.reports.push(NodeOutput::HasCommands.into());
         }
         if !self.config.durable {
             return;
         }
         let role = if last.is_zero() || self.withdrawn {
             StoreRole::Dispensable
-        } else if self.options.retires_on_leave || !self.config.can_vote && !self.cluster.holds() {
+        } else if self.config.options.retires_on_leave
+            || !self.config.can_vote && !self.cluster.holds()
+        {
             StoreRole::Copy
         } else {
             StoreRole::Data
         };
         if self.store_role.replace(role) != Some(role) && cx.reports_data() {
             let zone = StoreTag::of_zone(&self.config.validators);
-            cx.shared.reports.push(Report::KeptStore { group: self.config.id, role, zone });
+            cx.report(self.config.id, StorageOutput::KeptStore { role, zone });
         }
     }
 }

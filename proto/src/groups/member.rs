@@ -60,7 +60,6 @@ type AppendResult = Result<LogIndex, raft::Refused>;
 #[derive(Debug)]
 pub(super) struct LocalMember {
     pub(super) config: GroupConfig,
-    pub(super) options: MemberOptions,
     pub(super) bonds: Bonds,
     pub(super) cluster: ClusterState,
     pub(super) commands: Commands,
@@ -73,7 +72,7 @@ pub(super) struct LocalMember {
     pub(super) retention: Retention,
     /// GRP-82: true if this member stopped participating because its schema is incompatible.
     pub(super) withdrawn: bool,
-    /// The value of the last [`Report::KeptStore`](super::Report::KeptStore).
+    /// The value of the last [`StorageOutput::KeptStore`](super::StorageOutput::KeptStore).
     pub(super) store_role: Option<StoreRole>,
     /// GRP-180: set while the last decision lacked only stated founders, or a free name.
     start_refusal: Option<Rejection>,
@@ -103,9 +102,9 @@ impl LocalMember {
         let idle = config.durable || config.timing.check().is_err();
         let replica = (!idle).then(|| new_replica_id(cx.me, cx.shared.process, &mut rng));
         let nonce = rng.next_u64();
-        let commands = Commands::new(cx.me, nonce, &config.timing);
+        let mut commands = Commands::new(cx.me, nonce, &config.timing);
+        commands.set_entry_counter(config.options.entry_counter);
         let mut member = Self {
-            options: MemberOptions::default(),
             bonds: Bonds::new(&config),
             cluster: ClusterState::new(replica, rng.next_u64(), rng, cx),
             commands,
@@ -374,8 +373,8 @@ impl LocalMember {
 
     pub(super) fn on_options(&mut self, options: MemberOptions, cx: &mut Cx<'_>) {
         let placement = |it: &MemberOptions| (it.autopilot, it.failure_domain);
-        self.changes |= Changes::BONDS.when(placement(&self.options) != placement(&options));
-        self.options = options;
+        self.changes |= Changes::BONDS.when(placement(&self.config.options) != placement(&options));
+        self.config.options = options;
         self.commands.set_entry_counter(options.entry_counter);
         self.update_rejection();
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
@@ -385,7 +384,7 @@ impl LocalMember {
 
     /// GRP-62: tells a member if this one writes without a vote.
     pub(super) fn declare_writes(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if self.options.writes_without_vote {
+        if self.config.options.writes_without_vote {
             self.bonds.signal(peer, Signal::Writes, cx);
         }
     }
@@ -400,7 +399,7 @@ impl LocalMember {
             Some(Rejection::Timing)
         } else if self.cluster.is_storage_unusable() {
             Some(Rejection::StoreFailed)
-        } else if !self.config.can_vote && !self.options.writes_without_vote {
+        } else if !self.config.can_vote && !self.config.options.writes_without_vote {
             Some(Rejection::ReadOnly)
         } else if self.start_refusal.is_some() {
             self.start_refusal

@@ -4,7 +4,7 @@
 //! met the successors yet, although its address sources list them.
 
 use super::{
-    Report,
+    NodeOutput,
     context::{Search, Shared},
     lifecycle::{Blocker, Decision, Origin, Step},
 };
@@ -40,7 +40,7 @@ impl NeededSearch {
         if decision.waits_for(Blocker::FreshSearch) {
             self.0.get_or_insert_with(|| next + u64::from(searches.is_running));
             if !core::mem::replace(&mut searches.is_running, true) {
-                shared.reports.push(Report::RepeatSearch);
+                shared.reports.push(NodeOutput::RepeatSearch.into());
             }
         } else if decision.step != Step::Start(Origin::OwnLog)
             && !decision.waits_for(Blocker::LostQuorum)

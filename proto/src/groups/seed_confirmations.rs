@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Report,
+    CoreOutput, NodeOutput,
     lifecycle::{Blocker, Decision, Origin, Step},
 };
 use crate::ids::GroupId;
@@ -42,14 +42,14 @@ impl NeededConfirmation {
         group: GroupId,
         decision: &Decision,
         confirmations: &mut SeedConfirmations,
-        reports: &mut Vec<Report>,
+        reports: &mut Vec<CoreOutput>,
     ) {
         if decision.waits_for(Blocker::SeedConfirmation) {
             let next = confirmations.finished + 1 + u64::from(confirmations.is_running);
             self.0.get_or_insert(next);
             confirmations.waiting.insert(group);
             if !core::mem::replace(&mut confirmations.is_running, true) {
-                reports.push(Report::ConfirmSeeds);
+                reports.push(NodeOutput::ConfirmSeeds.into());
             }
         } else if decision.step != Step::Start(Origin::Empty) && self.0.take().is_some() {
             // A result ages during any other wait.

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use super::{
-    Blocked, Cursor, Index, Member, MissingSeeds, Output, Report, Status,
+    AdminOutput, Blocked, Cursor, Index, Member, MissingSeeds, Output, Status,
     bonds::Bonds,
     cluster::{ClusterState, Phase, Replica},
     config::GroupConfig,
@@ -30,9 +30,9 @@ pub(super) struct Published {
     voters: Option<LogIndex>,
     /// The usable voters and the lag that were reported last.
     health: (usize, u64),
-    /// The fields of the last [`Report::Founders`].
+    /// The fields of the last [`AdminOutput::Founders`].
     founders: (bool, bool),
-    /// The value of the last [`Report::MembershipChange`].
+    /// The value of the last [`AdminOutput::MembershipChange`].
     is_changing_voters: bool,
     /// When the next rate-limited update of the log positions is due.
     due: Option<Instant>,
@@ -148,7 +148,7 @@ impl Published {
         let is_pending =
             view.reports_health && view.cluster.raft().is_some_and(RaftCore::is_changing_voters);
         if core::mem::replace(&mut self.is_changing_voters, is_pending) != is_pending {
-            cx.shared.reports.push(Report::MembershipChange { group, is_pending });
+            cx.report(group, AdminOutput::MembershipChange { is_pending });
         }
         let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
         if view.reports_health && (view.cluster.is_blank() || self.founders.0) {
@@ -168,7 +168,7 @@ impl Published {
         if view.reports_health && health != self.health {
             self.health = health;
             let (usable_voters, lag) = health;
-            cx.shared.reports.push(Report::Health { group, usable_voters, lag });
+            cx.report(group, AdminOutput::Health { usable_voters, lag });
         }
         let mut status = view.status(self.status.as_ref());
         status.blocked = status.blocked.map(|it| cause.of(it, cx));
@@ -191,7 +191,7 @@ impl Published {
         if self.founders != (are_awaited, follows_deletion) {
             self.founders = (are_awaited, follows_deletion);
             let group = view.config.id;
-            cx.shared.reports.push(Report::Founders { group, are_awaited, follows_deletion });
+            cx.report(group, AdminOutput::Founders { are_awaited, follows_deletion });
         }
     }
 }

@@ -7,7 +7,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    CoreOutput, DeletedLease, DeletionClaim, Env, GroupsCore, Report, Tombstone,
+    CoreOutput, DeletedLease, DeletionClaim, Env, GroupsCore, NodeOutput, Tombstone,
     bonds::frames,
     context::{Cx, Timer},
     tombstones::{Delivery, names},
@@ -215,12 +215,12 @@ impl GroupsCore {
         let note = |claim| tombstones.floors.on_claim(peer, claim, env.now.wall);
         let floors: Vec<_> = claims.iter().filter_map(note).collect();
         if !floors.is_empty() {
-            self.shared.reports.push(Report::IndexFloors(floors));
+            self.shared.reports.push(NodeOutput::IndexFloors(floors).into());
         }
         let known: BTreeSet<_> = tombstones.claims().map(|claim| claim.token).collect();
         claims.retain(|claim| claim.names_lineage() && !known.contains(&claim.token));
         if !claims.is_empty() {
-            self.shared.reports.push(Report::DeletionClaims { peer, claims });
+            self.shared.reports.push(NodeOutput::DeletionClaims { peer, claims }.into());
         }
         if !self.shared.known_stores.is_empty() {
             self.context(env, out).review_known_stores();

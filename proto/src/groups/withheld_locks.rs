@@ -3,7 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{
-    CoreOutput, DeletedLease, DeletionClaim, Env, GroupConfig, GroupsCore, Report,
+    CoreOutput, DeletedLease, DeletionClaim, DeletionOutput, Env, GroupConfig, GroupsCore,
+    NodeOutput,
     context::{Cx, Timer},
     tombstones::Tombstones,
 };
@@ -114,7 +115,7 @@ impl GroupsCore {
                 if core::mem::replace(&mut group.withholds_locks, !leases.is_empty())
                     || !leases.is_empty()
                 {
-                    cx.shared.reports.push(Report::WithheldLocks { group: *id, leases });
+                    cx.report(*id, DeletionOutput::WithheldLocks { leases });
                 }
             }
         }
@@ -147,8 +148,8 @@ impl Cx<'_> {
     }
 }
 
-fn store(leases: Vec<DeletedLease>, reports: &mut Vec<Report>) {
+fn store(leases: Vec<DeletedLease>, reports: &mut Vec<CoreOutput>) {
     if !leases.is_empty() {
-        reports.push(Report::DeletedLeases(leases));
+        reports.push(NodeOutput::DeletedLeases(leases).into());
     }
 }

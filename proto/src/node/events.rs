@@ -192,8 +192,8 @@ pub enum Event {
     Streams(streams::Request),
     /// A request to the functions core, such as serving or calling a function.
     Functions(functions::Request),
-    /// A node-wide input for groups, in addition to the per-group inputs of [`Group`](Self::Group).
-    Groups(groups::Fact),
+    /// An input for all groups of the node.
+    Groups(groups::NodeInput),
     /// Shuts the node down gracefully with this signed leave message. It first closes its eventual
     /// collections and leaves its groups, which may take up to the longest
     /// [`leave_timeout`](groups::ConsensusConfig). Ends with [`Action::Stopped`].
@@ -340,8 +340,8 @@ pub enum Output {
     Action(Action),
     /// A report from the streams core.
     Streams(streams::Report),
-    /// A report from the groups core.
-    Groups(groups::Report),
+    /// An output that concerns all groups of the node.
+    Groups(groups::NodeOutput),
     /// A report from the functions core.
     Functions(functions::Report),
     /// A request from the NAT traversal core, if the host has enabled it.

@@ -28,7 +28,8 @@ use super::{Action, Event, Output, channels::Channels};
 use crate::{
     core::{CoreId, Outbox},
     discovery::{self, SearchEvent, SearchStatus, Tombstone},
-    eventual, functions, groups,
+    eventual, functions,
+    groups::{self, NodeInput, NodeOutput, SearchInput},
     ids::{ChannelId, LinkId, PeerId},
     links, reach, streams,
     support::channels::ChannelEvent,
@@ -124,7 +125,7 @@ impl Router {
                 self.start_search_if(matches!(input, groups::Input::Join(_)));
                 Groups(groups::CoreInput::Input { group, input })
             }
-            Event::Groups(fact) => self.on_fact(fact),
+            Event::Groups(input) => self.on_groups_input(input),
             Event::Eventual { collection, input } => {
                 self.start_search_if(matches!(input, eventual::Input::Open(_)));
                 Eventual(eventual::Event::Input(collection, input))
@@ -134,15 +135,12 @@ impl Router {
         self.queue.push_back(input);
     }
 
-    fn on_fact(&mut self, fact: groups::Fact) -> Routed {
-        if let groups::Fact::Looking(on) = fact {
-            return Discovery(discovery::Input::Search(SearchEvent::Reading(on)));
-        }
-        if let groups::Fact::LeaveWithin(time) = fact {
+    fn on_groups_input(&mut self, input: NodeInput) -> Routed {
+        if let NodeInput::LeaveWithin(time) = input {
             let request = streams::Request::LeaveWithin(time);
             self.queue.push_back(Streams(streams::Input::Request(request)));
         }
-        Groups(groups::CoreInput::Fact(fact))
+        Groups(input.into())
     }
 
     fn on_policy(&mut self, policy: links::Policy) {
@@ -219,7 +217,7 @@ impl Router {
             L::KeepAlive(..) if !self.controls_keep_alive => return,
             L::KeepAlive(link, mode) => return out.push(Output::KeepAlive { link, mode }),
             L::RefusalsChanged => {
-                self.deferred.push_back(Groups(groups::CoreInput::Fact(groups::Fact::Refusals)));
+                self.deferred.push_back(Groups(SearchInput::Refusals.into()));
                 Discovery(D::Search(SearchEvent::Refusals))
             }
             L::Connected { peer, link, side, entry, binding } => {
@@ -346,13 +344,12 @@ impl Router {
             self.queue.push_front(Links(links::Input::AwaitedSeeds(now.awaited)));
         }
         let SearchStatus { looking, seeds, seeds_until, obstacles, confirmations, .. } = now;
-        // This lifts a delay, so it ends up behind the facts below.
+        // This lifts a delay, so it ends up behind the inputs below.
         if let Some(count) = confirmations.filter(|_| confirmations != before.confirmations) {
-            let fact = groups::Fact::SeedsConfirmed(count);
-            self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
+            self.queue.push_front(Groups(SearchInput::SeedsConfirmed(count).into()));
         }
         if now.is_founded != before.is_founded {
-            self.queue.push_front(Groups(groups::CoreInput::Fact(groups::Fact::Founded)));
+            self.queue.push_front(Groups(SearchInput::Founded.into()));
         }
         if (looking, seeds_until) != (before.looking, before.seeds_until) {
             let looking = looking == Some(true);
@@ -363,11 +360,11 @@ impl Router {
         let awaits_seeds = seeds.is_some();
         let is_looking = looking == Some(true);
         let obstacles =
-            (obstacles != before.obstacles).then_some(groups::Fact::Obstacles(obstacles));
-        let looking = looking.filter(|_| looking != before.looking).map(groups::Fact::Looking);
-        let seeds = (seeds != before.seeds).then_some(groups::Fact::AwaitingSeeds(seeds));
+            (obstacles != before.obstacles).then_some(SearchInput::Obstacles(obstacles));
+        let looking = looking.filter(|_| looking != before.looking).map(SearchInput::Looking);
+        let seeds = (seeds != before.seeds).then_some(SearchInput::AwaitingSeeds(seeds));
         // A new reason to delay the bootstrap is delivered before an old one is lifted.
-        let facts = if awaits_seeds {
+        let inputs = if awaits_seeds {
             [seeds, obstacles, looking]
         } else if is_looking {
             [looking, obstacles, seeds]
@@ -375,9 +372,9 @@ impl Router {
             [obstacles, looking, seeds]
         };
         let processes = (now.silent_processes != before.silent_processes)
-            .then_some(groups::Fact::SilentProcesses(now.silent_processes));
-        for fact in processes.into_iter().chain(facts.into_iter().flatten()).rev() {
-            self.queue.push_front(Groups(groups::CoreInput::Fact(fact)));
+            .then_some(SearchInput::SilentProcesses(now.silent_processes));
+        for input in processes.into_iter().chain(inputs.into_iter().flatten()).rev() {
+            self.queue.push_front(Groups(input.into()));
         }
     }
 
@@ -436,16 +433,16 @@ impl Router {
             G::Close { channel, code } => self.close(channel, code),
             G::Output { group, output } => return out.push(Action::Group { group, output }.into()),
             G::Count(counter) => return out.push(Action::CountGroups(counter).into()),
-            G::Report(report @ groups::Report::RepeatSearch) => {
-                out.push(Output::Groups(report));
+            G::Node(output @ NodeOutput::RepeatSearch) => {
+                out.push(Output::Groups(output));
                 self.queue.push_back(Discovery(discovery::Input::Search(SearchEvent::Repeat)));
                 links::Input::Steer(links::Steer::Retry)
             }
-            G::Report(groups::Report::ConfirmSeeds) => {
+            G::Node(NodeOutput::ConfirmSeeds) => {
                 let confirm = discovery::Input::Search(SearchEvent::ConfirmSeeds);
                 return self.queue.push_back(Discovery(confirm));
             }
-            G::Report(report) => return out.push(Output::Groups(report)),
+            G::Node(output) => return out.push(Output::Groups(output)),
             G::Left => {
                 let depart = self.leave_message.take().map(discovery::Input::Depart);
                 return self.queue.extend(depart.map(Discovery));

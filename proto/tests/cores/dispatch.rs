@@ -16,7 +16,6 @@ fn no_report_is_hidden_from_the_drivers_lint() {
     let enums = [
         (include_str!("../../src/eventual/events.rs"), "Report"),
         (include_str!("../../src/functions/events.rs"), "Report"),
-        (include_str!("../../src/groups/optional_events.rs"), "Report"),
         (include_str!("../../src/node/events.rs"), "Output"),
         (include_str!("../../src/reach/events.rs"), "Counter"),
         (include_str!("../../src/reach/events.rs"), "Report"),
@@ -26,7 +25,7 @@ fn no_report_is_hidden_from_the_drivers_lint() {
         enums.iter().flat_map(|(text, name)| hidden_variants(text, name)).collect();
     assert_eq!(
         hidden,
-        ["Difference", "Layouts", "MembersMemory", "IndexFloors", "ProbeUdp", "DialTcp"],
+        ["Difference", "ProbeUdp", "DialTcp"],
         "`wildcard_enum_match_arm` ignores hidden variants: give a new one its arm in the driver, and list it here"
     );
 }

@@ -6,9 +6,7 @@ use bytes::Bytes;
 use mosaik_proto::{
     Core as _, Outbox, UniqueId,
     discovery::{Draft, LocalEntry, PeerEntry, Presence},
-    groups::{
-        self, Fact, GroupConfig, Input, Loaded, Notice, SnapshotDigest, SnapshotHead, StoreFault,
-    },
+    groups::{self, GroupConfig, Input, Loaded, Notice, SnapshotDigest, SnapshotHead, StoreFault},
     ids::GroupId,
     limits,
     node::{Action, Config, Event, NodeCore, Output},
@@ -157,8 +155,8 @@ fn grp_178_every_form_of_listing_counts() {
 
     let former = GroupId::from("legacy");
     let mut legacy = Node::new(|draft| draft.add_group(former));
-    legacy.feed(Event::Groups(Fact::FormerId { group: GROUP, former }));
-    assert_eq!(legacy.join(false).wait(60).notices, []);
+    let config = GroupConfig { alias: Some(former), ..GroupConfig::new(GROUP, GROUP) };
+    assert_eq!(legacy.input(Input::Join(config.into())).wait(60).notices, []);
 }
 
 /// The built-in driver enters a zone after the join, whether or not the node has a ticket.

@@ -174,7 +174,10 @@ fn functions_answer_a_call_and_drain() {
 
 #[test]
 fn groups_replicate_a_command_and_leave() {
-    use groups::{CoreInput, CoreOutput, Fact, Input, Output, Report};
+    use groups::{
+        CoreInput, CoreOutput, Input, MachineInput, MachineOutput, NodeInput, NodeOutput, Output,
+        SearchInput,
+    };
     let group = GroupId::from("group");
     let mut pair = Pair::new(|me| GroupsCore::new(me, rng(me)), |_, draft| draft.add_group(group));
     let input = |input| CoreInput::Input { group, input };
@@ -188,8 +191,18 @@ fn groups_replicate_a_command_and_leave() {
     for at in [0, 1] {
         find!(pair.take(at), CoreOutput::Output { output: Output::Apply(it), .. } if it.data == one_item());
     }
-    pair.send(0, CoreInput::Fact(Fact::Probe { group, peer: id("b") }));
-    find!(pair.take(0), CoreOutput::Report(Report::Silence { .. }));
+    pair.send(0, input(MachineInput::Probe(id("b")).into()));
+    find!(
+        pair.take(0),
+        CoreOutput::Output { output: Output::Machine(MachineOutput::Silence { .. }), .. }
+    );
+
+    let lone = GroupId::from("lone");
+    let join = Input::Join(GroupConfig::new(lone, Digest::from("key")).into());
+    pair.send(0, SearchInput::SeedsConfirmed(0).into());
+    pair.send(0, CoreInput::Input { group: lone, input: join }).wait(10);
+    find!(pair.take(0), CoreOutput::Node(NodeOutput::ConfirmSeeds));
+    pair.send(0, NodeInput::LeaveWithin(Duration::from_secs(10)).into());
     find!(pair.send(0, CoreInput::Shutdown).wait(30).take(0), CoreOutput::Left);
     pair.send(1, CoreInput::Disconnected { peer: id("a") });
     assert_reached_all(include_str!("../../src/groups/events.rs"), ["CoreInput", "CoreOutput"]);

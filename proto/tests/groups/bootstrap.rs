@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mosaik_proto::{
     Core as _, Outbox,
     discovery::{self, DiscoveryCore, SearchEvent, SearchObstacles},
-    groups::{Blocked, Fact, Input, MemberOptions, MissingSeeds},
+    groups::{Blocked, Input, MemberOptions, MissingSeeds, SearchInput},
     ids::RequestId,
     links::Paths,
     rng::Rng,
@@ -14,7 +14,7 @@ use mosaik_proto::{
 
 use crate::{
     SECOND,
-    cluster::{Cluster, config, group, peer},
+    cluster::{Cluster, config, peer},
     restarts::durable,
 };
 
@@ -22,14 +22,14 @@ use crate::{
 fn grp_56_bootstrap_waits_for_the_search_and_the_seeds() {
     let mut cluster = Cluster::apart(1, 1, |_| config());
     let seeds = MissingSeeds { reached: 0, needed: 1, missing: vec!["seed:4400".into()] };
-    cluster.learn(0, Fact::Looking(true));
+    cluster.learn(0, SearchInput::Looking(true));
     cluster.run(100 * SECOND);
-    cluster.learn(0, Fact::AwaitingSeeds(Some(seeds.clone())));
-    cluster.learn(0, Fact::Looking(false));
+    cluster.learn(0, SearchInput::AwaitingSeeds(Some(seeds.clone())));
+    cluster.learn(0, SearchInput::Looking(false));
     cluster.run(100 * SECOND);
     assert_eq!(cluster.hosts[0].lineage(), None);
     assert_eq!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingSeeds(seeds)));
-    cluster.learn(0, Fact::AwaitingSeeds(None));
+    cluster.learn(0, SearchInput::AwaitingSeeds(None));
     cluster.until("it bootstraps", SECOND / 2, Cluster::is_formed);
 }
 
@@ -109,14 +109,14 @@ fn grp_162_a_silent_dht_delays_a_bootstrap_for_a_limited_time() {
         let mut cluster = Cluster::apart(1, 1, |_| config());
         let mut options = MemberOptions::default();
         options.autopilot = autopilot;
-        cluster.learn(0, Fact::Options { group: group(), options });
-        cluster.learn(0, Fact::Obstacles(silent_dht()));
-        cluster.learn(0, Fact::Looking(false));
+        cluster.input(0, Input::Options(options));
+        cluster.learn(0, SearchInput::Obstacles(silent_dht()));
+        cluster.learn(0, SearchInput::Looking(false));
         cluster.run(if answers { timeout / 2 } else { timeout - SECOND });
         let waits = matches!(cluster.hosts[0].status().blocked, Some(Blocked::AwaitingDht { .. }));
         assert!(waits && !cluster.is_formed());
         if answers {
-            cluster.learn(0, Fact::Obstacles(SearchObstacles::default()));
+            cluster.learn(0, SearchInput::Obstacles(SearchObstacles::default()));
         }
         cluster.until("it bootstraps", 2 * SECOND, Cluster::is_formed);
     }

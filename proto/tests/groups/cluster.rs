@@ -12,8 +12,8 @@ use mosaik_proto::{
     Core, Digest, Outbox, PeerId,
     discovery::{Catalog, LocalEntry, SignedPeerEntry},
     groups::{
-        CoreInput, CoreOutput, Counter, Cursor, Env, Fact, GroupConfig, GroupsCore, Input,
-        MemberOptions, Notice, OperatorError, Outcome, Output, ProcessId, Report, Status,
+        CoreInput, CoreOutput, Counter, Cursor, Env, GroupConfig, GroupsCore, Input, MemberOptions,
+        NodeInput, NodeOutput, Notice, OperatorError, Outcome, Output, ProcessId, Status,
     },
     ids::{ChannelId, GroupId, RequestId, Side},
     limits,
@@ -56,8 +56,10 @@ pub(crate) struct Host {
     pub(crate) notices: Vec<Notice>,
     pub(crate) closed: bool,
     pub(crate) replies: Vec<Reply>,
-    /// The reports since the last start that no test has taken yet.
-    pub(crate) reports: Vec<Report>,
+    /// The barriers and nested outputs since the last start that no test has taken yet.
+    pub(crate) reports: Vec<Output>,
+    /// The outputs of all groups since the last start.
+    pub(crate) node_outputs: Vec<NodeOutput>,
     /// The commands submitted since the last start, in order.
     pub(crate) sent: Vec<Command>,
     pub(crate) window: (u64, u64),
@@ -199,6 +201,7 @@ impl Cluster {
             closed: false,
             replies: Vec::new(),
             reports: Vec::new(),
+            node_outputs: Vec::new(),
             sent: Vec::new(),
             window: (0, 0),
             bytes: 0,
@@ -245,7 +248,7 @@ impl Cluster {
         if !self.has_autopilot && self.hosts[at].is_up() {
             let mut options = MemberOptions::default();
             options.autopilot = false;
-            self.learn(at, Fact::Options { group: self.hosts[at].config.id, options });
+            self.input(at, Input::Options(options));
         }
     }
 
@@ -258,6 +261,7 @@ impl Cluster {
         assert!(!host.is_up());
         host.lives += 1;
         host.reports.clear();
+        host.node_outputs.clear();
         host.groups = Some(GroupsCore::new(peer(at), rng));
         host.begin();
         host.catalog = Catalog::new(network(), peer(at));
@@ -267,16 +271,13 @@ impl Cluster {
             draft.groups().clear();
             draft.groups().extend([id].into_iter().chain(former));
         });
-        let config = host.config.clone();
+        let config = GroupConfig { alias: former, ..host.config.clone() };
         let all: Vec<_> =
             self.known_to(at).into_iter().map(|it| self.hosts[it].entry.signed().clone()).collect();
         all.into_iter().for_each(|entry| self.hosts[at].catalog.set(entry));
         self.know(at, &entry);
         if let Some(process) = self.hosts[at].process {
-            self.learn(at, Fact::Process(process));
-        }
-        if let Some(former) = former {
-            self.learn(at, Fact::FormerId { group: id, former });
+            self.learn(at, NodeInput::Process(process));
         }
         self.input(at, Input::Join(Box::new(config.clone())));
         self.send_options(at);
@@ -376,12 +377,12 @@ impl Cluster {
         first
     }
 
-    pub(crate) fn input(&mut self, at: usize, input: Input) {
-        self.feed(at, CoreInput::Input { group: self.hosts[at].config.id, input });
+    pub(crate) fn input(&mut self, at: usize, input: impl Into<Input>) {
+        self.feed(at, CoreInput::Input { group: self.hosts[at].config.id, input: input.into() });
     }
 
-    pub(crate) fn learn(&mut self, at: usize, fact: Fact) {
-        self.feed(at, CoreInput::Fact(fact));
+    pub(crate) fn learn(&mut self, at: usize, input: impl Into<CoreInput>) {
+        self.feed(at, input.into());
     }
 
     // --- simulation ------------------------------------------------------------------------
@@ -430,14 +431,23 @@ impl Cluster {
             }
             CoreOutput::Output { group: of, output } => {
                 assert_eq!(of, self.hosts[at].config.id);
-                self.output(at, output);
+                // These draw no random delays, so that a new one does not change a seed's run.
+                match output {
+                    Output::Barrier(_)
+                    | Output::Storage(_)
+                    | Output::Machine(_)
+                    | Output::Limits(_)
+                    | Output::Deletion(_)
+                    | Output::Admin(_) => self.hosts[at].reports.push(output),
+                    output => self.output(at, output),
+                }
             }
             CoreOutput::Count(Counter::Violation(_)) => panic!("nobody here breaks the rules"),
             CoreOutput::Want(_)
             | CoreOutput::Unwant(_)
             | CoreOutput::Count(_)
             | CoreOutput::Left => {}
-            CoreOutput::Report(report) => self.hosts[at].reports.push(report),
+            CoreOutput::Node(output) => self.hosts[at].node_outputs.push(output),
             other => panic!("unexpected {other:?}"),
         }
     }

@@ -1,11 +1,11 @@
 //! Tests the votes of members that know that their storage is a copy.
 
-use mosaik_proto::groups::{Blocked, Fact};
+use mosaik_proto::groups::{Blocked, StorageInput};
 use mosaik_testkit::size;
 
 use crate::{
     SECOND,
-    cluster::{Cluster, group, peer},
+    cluster::{Cluster, peer},
     disk::Contents,
     restarts::{durable, formed, led, settles},
 };
@@ -13,7 +13,7 @@ use crate::{
 fn start_copy(cluster: &mut Cluster, at: usize, copy: Option<Contents>) {
     cluster.hosts[at].disk.put_back(copy);
     cluster.start(at);
-    cluster.learn(at, Fact::Copied { group: group() });
+    cluster.input(at, StorageInput::Copied);
 }
 
 #[test]

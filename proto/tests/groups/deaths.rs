@@ -1,7 +1,7 @@
 //! Proofs of death, and the recovery of a group without disks.
 
 use mosaik_proto::{
-    groups::{Blocked, Fact, GroupConfig, Input, Notice, ProcessId, Report},
+    groups::{Blocked, GroupConfig, Input, NodeInput, NodeOutput, Notice, ProcessId, SearchInput},
     ids::RequestId,
 };
 use mosaik_testkit::size;
@@ -22,7 +22,7 @@ fn has_recovered(cluster: &Cluster, at: usize) -> bool {
 
 /// Ends these processes at the same moment, each with a farewell.
 fn exit(cluster: &mut Cluster, hosts: &[usize]) {
-    hosts.iter().for_each(|at| cluster.learn(*at, Fact::LeaveNow));
+    hosts.iter().for_each(|at| cluster.learn(*at, NodeInput::LeaveNow));
     cluster.run(SECOND / 100);
     cluster.crash_all(hosts.iter().copied());
 }
@@ -48,12 +48,12 @@ fn grp_140_a_witness_proves_what_silence_does_not() {
     settles(&mut cluster, "a pair", SECOND, &[command]);
     cluster.crash(1);
     cluster.start(2);
-    cluster.learn(0, Fact::ProcessEnded { peer: peer(1), process: process(9) });
+    cluster.learn(0, NodeInput::ProcessEnded { peer: peer(1), process: process(9) });
     cluster.run(200 * SECOND);
     assert!(!cluster.has_leader());
-    let question = Report::CheckProcess { peer: peer(1), process: process(1) };
-    assert!(cluster.hosts[2].reports.contains(&question));
-    cluster.learn(2, Fact::ProcessEnded { peer: peer(1), process: process(1) });
+    let question = NodeOutput::CheckProcess { peer: peer(1), process: process(1) };
+    assert!(cluster.hosts[2].node_outputs.contains(&question));
+    cluster.learn(2, NodeInput::ProcessEnded { peer: peer(1), process: process(1) });
     settles(&mut cluster, "a new pair", 5 * SECOND + PROBATION, &[command]);
 }
 
@@ -71,9 +71,9 @@ fn grp_183_a_reader_drops_a_killed_leader_of_its_host_when_a_newcomer_connects()
     cluster.paused.insert(0);
     cluster.start(2);
     cluster.run(SECOND / 10);
-    let question = Report::CheckProcess { peer: peer(0), process: process(0) };
-    assert!(cluster.hosts[1].reports.contains(&question));
-    cluster.learn(1, Fact::ProcessEnded { peer: peer(0), process: process(0) });
+    let question = NodeOutput::CheckProcess { peer: peer(0), process: process(0) };
+    assert!(cluster.hosts[1].node_outputs.contains(&question));
+    cluster.learn(1, NodeInput::ProcessEnded { peer: peer(0), process: process(0) });
     assert_eq!(cluster.hosts[1].status().leader, None);
 }
 
@@ -250,12 +250,12 @@ fn grp_140_a_new_replica_id_is_no_proof_for_others_or_for_later() {
 }
 
 fn can_search(cluster: &mut Cluster, at: usize) {
-    cluster.learn(at, Fact::RepeatsSearch);
-    cluster.learn(at, Fact::Looking(false));
+    cluster.learn(at, NodeInput::RepeatsSearch);
+    cluster.learn(at, SearchInput::Looking(false));
 }
 
 fn searches(cluster: &Cluster, at: usize) -> usize {
-    cluster.hosts[at].reports.iter().filter(|it| **it == Report::RepeatSearch).count()
+    cluster.hosts[at].node_outputs.iter().filter(|it| **it == NodeOutput::RepeatSearch).count()
 }
 
 #[test]
@@ -268,11 +268,11 @@ fn grp_172_a_recovery_needs_a_search_that_began_after_the_last_proof() {
     cluster.run(15 * SECOND);
     let survivor = (0..2).find(|at| searches(&cluster, *at) == 1).unwrap();
     exit(&mut cluster, &[1 - survivor]);
-    cluster.learn(survivor, Fact::Looking(false));
+    cluster.learn(survivor, SearchInput::Looking(false));
     cluster.run(5 * SECOND);
     assert!(!has_recovered(&cluster, survivor));
     assert_eq!(searches(&cluster, survivor), 2);
-    cluster.learn(survivor, Fact::Looking(false));
+    cluster.learn(survivor, SearchInput::Looking(false));
     settles(&mut cluster, "a recovery", SECOND, &commands);
 }
 
@@ -282,7 +282,7 @@ fn grp_172_a_survivor_that_needs_an_operator_searches_once() {
     can_search(&mut cluster, 0);
     exit(&mut cluster, &[1, 2]);
     cluster.run(5 * SECOND);
-    cluster.learn(0, Fact::Looking(false));
+    cluster.learn(0, SearchInput::Looking(false));
     needs_operator(&mut cluster, 0, &commands);
     assert_eq!(searches(&cluster, 0), 1);
 }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    groups::{Blocked, Fact, Input, OperatorError},
+    groups::{Blocked, Input, OperatorError, SearchInput},
     ids::RequestId,
 };
 use mosaik_testkit::size;
@@ -114,16 +114,16 @@ fn grp_10_a_member_that_saw_a_cluster_bootstraps_no_second() {
 fn grp_56_a_member_with_a_store_founds_after_its_host_has_looked_around() {
     for seed in 0..size::count(10) {
         let mut cluster = Cluster::apart(seed, 2, |_| durable());
-        (0..2).for_each(|at| cluster.learn(at, Fact::Looking(true)));
+        (0..2).for_each(|at| cluster.learn(at, SearchInput::Looking(true)));
         cluster.run(60 * SECOND);
         assert_eq!(cluster.leader(), None);
         // The second host finds the first through its address source.
-        cluster.learn(0, Fact::Looking(false));
+        cluster.learn(0, SearchInput::Looking(false));
         cluster.until("one founds", 10 * SECOND, |cluster| cluster.hosts[0].leads());
         let first = cluster.execute(0);
         cluster.run(SECOND);
         cluster.heal();
-        cluster.learn(1, Fact::Looking(false));
+        cluster.learn(1, SearchInput::Looking(false));
         settles(&mut cluster, "one history", 5 * SECOND, &[first]);
     }
 }

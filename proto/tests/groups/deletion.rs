@@ -2,7 +2,7 @@
 
 use mosaik_proto::{
     discovery::{Abilities, StoredGroup},
-    groups::{Blocked, DeletionInput, Fact, GroupConfig, GroupKey, OperatorError, Tombstone},
+    groups::{Blocked, DeletionInput, GroupConfig, GroupKey, OperatorError, Tombstone},
     ids::{RequestId, UniqueId},
     raft::Lineage,
     streams::Predicate,
@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     fn deletion(&mut self, at: usize, input: DeletionInput) {
-        self.learn(at, Fact::Deletion { group: group(), input });
+        self.input(at, input);
     }
 
     fn ask(

@@ -3,14 +3,17 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    groups::{Fact, GroupConfig, Input, MemberOptions, Notice, OperatorError, Report},
+    groups::{
+        AdminInput, GroupConfig, Input, MemberOptions, Notice, OperatorError, Output, StorageInput,
+        StorageOutput,
+    },
     ids::RequestId,
 };
 use mosaik_testkit::size;
 
 use crate::{
     SECOND,
-    cluster::{Cluster, config, group, peer},
+    cluster::{Cluster, config, peer},
     deaths::cache,
     restarts::{durable, formed, holds_all, led},
 };
@@ -120,7 +123,7 @@ fn grp_62_the_crash_of_a_tool_costs_no_quorum() {
         cluster.commit(0);
         cluster.start(1);
         if !tool.can_vote {
-            cluster.learn(1, Fact::Options { group: group(), options });
+            cluster.input(1, Input::Options(options));
         }
         cluster.commit(1);
         cluster.run(SECOND);
@@ -134,10 +137,8 @@ fn grp_63_only_a_dead_voter_is_removed() {
     for asks in 0..2 {
         let (mut cluster, _) = formed(1, 3, |_| durable());
         let remove = |cluster: &mut Cluster, host| {
-            cluster.learn(
-                asks,
-                Fact::RemoveVoter { group: group(), request: RequestId(1), peer: peer(host) },
-            );
+            cluster
+                .input(asks, AdminInput::RemoveVoter { request: RequestId(1), peer: peer(host) });
             cluster.until("a reply", 10 * SECOND, |c| !c.replies(asks).is_empty());
             cluster.hosts[asks].replies.remove(0).1
         };
@@ -160,13 +161,13 @@ fn grp_64_a_restart_without_quorum_applies_what_was_committed() {
     cluster.execute(leader);
     cluster.run(SECOND);
     let reports = cluster.hosts[leader].reports.drain(..);
-    let last = reports.rev().find(|report| matches!(report, Report::Committed { .. }));
-    let Some(Report::Committed { group, point }) = last else {
+    let last = reports.rev().find(|it| matches!(it, Output::Storage(StorageOutput::Committed(_))));
+    let Some(Output::Storage(StorageOutput::Committed(point))) = last else {
         panic!("no commit point was reported");
     };
     cluster.restart_all([leader]);
     cluster.run(SECOND);
-    cluster.learn(leader, Fact::Committed { group, point });
+    cluster.input(leader, StorageInput::Committed(point));
     cluster.run(SECOND);
     holds_all(&cluster, &commands);
     assert_eq!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mosaik_proto::{
     Core as _, Outbox,
     discovery::{Abilities, Command},
-    groups::{self, Blocked, Fact, Input, MemberOptions, Status},
+    groups::{self, Blocked, Input, Status},
     ids::RequestId,
     links::Counter,
     node::{Action, Event, Output},
@@ -47,10 +47,9 @@ impl Pair {
     }
 
     fn join_with_autopilot(&mut self) {
-        let mut options = MemberOptions::default();
-        options.autopilot = true;
-        self.feed(0, Event::Group { group: group(), input: Input::Join(Box::new(config())) });
-        self.feed(0, Event::Groups(Fact::Options { group: group(), options }));
+        let mut config = Box::new(config());
+        config.options.autopilot = true;
+        self.feed(0, Event::Group { group: group(), input: Input::Join(config) });
     }
 
     fn dial_from(&mut self, dialler: usize) {

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    groups::{Blocked, Fact, GroupConfig, Input, MemberOptions, OperatorError, Report, StoreFault},
+    groups::{
+        AdminInput, Blocked, GroupConfig, Input, MemberOptions, OperatorError, Output, StoreFault,
+    },
     ids::RequestId,
 };
 
 use crate::{
     SECOND,
-    cluster::{Cluster, group, peer},
+    cluster::{Cluster, peer},
     restarts::{durable, led},
 };
 
@@ -36,7 +38,7 @@ fn blocked(cluster: &Cluster, at: usize) -> Option<Blocked> {
 
 fn check(cluster: &mut Cluster, at: usize) -> Result<(), OperatorError> {
     let before = cluster.replies(at).len();
-    cluster.learn(at, Fact::CheckRedundancy { group: group(), request: RequestId(before as u64) });
+    cluster.input(at, AdminInput::CheckRedundancy(RequestId(before as u64)));
     cluster.until("the check ends", 3 * SECOND, |c| c.replies(at).len() > before);
     cluster.replies(at)[before].1.clone()
 }
@@ -128,14 +130,14 @@ fn grp_71_a_member_whose_state_machine_is_stuck_goes_offline() {
     let (mut cluster, leader, stuck, _) = three(2, durable);
     let mut options = MemberOptions::default();
     options.confirms_barriers = true;
-    cluster.learn(stuck, Fact::Options { group: group(), options });
+    cluster.input(stuck, Input::Options(options));
     cluster.commit(leader);
     cluster.until("offline", 7 * SECOND, |c| blocked(c, stuck) == Some(Blocked::Lagging));
     let barrier = cluster.hosts[stuck].reports.drain(..).find_map(|report| match report {
-        Report::Barrier { barrier, .. } => Some(barrier),
+        Output::Barrier(barrier) => Some(barrier),
         _ => None,
     });
-    cluster.learn(stuck, Fact::BarrierReached { group: group(), barrier: barrier.unwrap() });
+    cluster.input(stuck, Input::BarrierReached(barrier.unwrap()));
     cluster.until("online", SECOND, |c| is_online(c, stuck));
 }
 

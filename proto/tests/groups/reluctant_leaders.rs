@@ -1,10 +1,10 @@
 //! Members that leave the leadership to others.
 
-use mosaik_proto::groups::{ConsensusConfig, Fact, GroupConfig, MemberOptions};
+use mosaik_proto::groups::{ConsensusConfig, GroupConfig, Input, MemberOptions};
 
 use crate::{
     SECOND,
-    cluster::{Cluster, config, group},
+    cluster::{Cluster, config},
     restarts::led,
 };
 
@@ -19,7 +19,7 @@ fn config_of(is_reluctant: bool) -> GroupConfig {
 fn avoid_leadership(cluster: &mut Cluster, at: usize) {
     let mut options = MemberOptions::default();
     options.avoids_leadership = true;
-    cluster.learn(at, Fact::Options { group: group(), options });
+    cluster.input(at, Input::Options(options));
 }
 
 #[track_caller]

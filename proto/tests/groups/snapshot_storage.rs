@@ -1,12 +1,9 @@
 //! Simulates the storage of snapshots, and of damaged stores that were set aside.
 
-use mosaik_proto::groups::{Fact, Index, Input, SetAside, StoreFault};
+use mosaik_proto::groups::{Index, Input, SetAside, StorageInput, StoreFault};
 use mosaik_testkit::net::random_delay;
 
-use crate::{
-    cluster::{Cluster, group},
-    state_machine::StoredSnapshot,
-};
+use crate::{cluster::Cluster, state_machine::StoredSnapshot};
 
 impl Cluster {
     /// Erases the disk of a stopped host.
@@ -27,7 +24,7 @@ impl Cluster {
 
     fn tell_set_aside(&mut self, at: usize, reached: Index) {
         let store = SetAside::new("log.damaged".into(), Some(reached));
-        self.learn(at, Fact::SetAside { group: group(), store });
+        self.input(at, StorageInput::SetAside(store));
     }
 
     /// Handles a completed snapshot. A durable host reports it only after writing it to disk.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use mosaik_proto::{
     discovery::Abilities,
-    groups::{Fact, Outcome, Report},
+    groups::{CommandInput, MachineOutput, Outcome, Output},
     trace::SpanContext,
 };
 
-use crate::cluster::{Cluster, Host, config, group};
+use crate::cluster::{Cluster, Host, config};
 
 /// TRC-01, TRC-04: a span follows its command to the next leader, and is not sent to members
 /// without tracing.
@@ -25,7 +25,7 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     let caller = (leader + 1) % 3;
     cluster.execute_many(leader, 5);
     cluster.run(Duration::from_secs(1));
-    cluster.learn(caller, Fact::Spans { group: group(), spans: vec![(1, span)] });
+    cluster.input(caller, CommandInput::Spans { spans: vec![(1, span)] });
     let [_, traced, _] = [(); 3].map(|()| cluster.execute(caller));
     cluster.crash(leader);
     cluster.run(Duration::from_secs(10));
@@ -34,8 +34,11 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     };
     for at in (0..4).filter(|at| *at != leader) {
         assert_eq!(cluster.hosts[at].log, cluster.hosts[caller].log);
-        let expected =
-            (at < 3).then(|| Report::Spans { group: group(), spans: vec![(index.0, span)] });
-        assert_eq!(cluster.hosts[at].reports, expected.as_slice(), "member {at}");
+        let expected = (at < 3).then(|| MachineOutput::Spans { spans: vec![(index.0, span)] });
+        let reported = cluster.hosts[at].reports.drain(..).map(|output| match output {
+            Output::Machine(output) => output,
+            other => panic!("unexpected {other:?}"),
+        });
+        assert_eq!(Vec::from_iter(reported), expected.as_slice(), "member {at}");
     }
 }

@@ -3,7 +3,9 @@
 use mosaik_proto::{
     Digest,
     discovery::Abilities,
-    groups::{Fact, GroupConfig, Input, MemberOptions, MissingSeeds, Notice},
+    groups::{
+        AdminInput, GroupConfig, Input, MemberOptions, MissingSeeds, NodeInput, Notice, SearchInput,
+    },
     ids::RequestId,
     internal::abilities::FIRST_VOTERS,
 };
@@ -11,7 +13,7 @@ use mosaik_testkit::size;
 
 use crate::{
     SECOND,
-    cluster::{Cluster, config, group},
+    cluster::{Cluster, config},
     restarts::{durable, holds_all, led, settles},
 };
 
@@ -19,7 +21,7 @@ use crate::{
 fn set_zone(cluster: &mut Cluster, at: usize) {
     let mut options = MemberOptions::default();
     options.failure_domain = Some(Digest::from(["a", "b", "c"][at % 3]));
-    cluster.learn(at, Fact::Options { group: group(), options });
+    cluster.input(at, Input::Options(options));
 }
 
 fn nine_in_three_zones(seed: u64) -> Cluster {
@@ -32,7 +34,7 @@ fn nine_in_three_zones(seed: u64) -> Cluster {
 }
 
 fn is_redundant(cluster: &mut Cluster, at: usize) -> bool {
-    cluster.learn(at, Fact::CheckRedundancy { group: group(), request: RequestId(1) });
+    cluster.input(at, AdminInput::CheckRedundancy(RequestId(1)));
     cluster.until("a reply", 3 * SECOND, |c| !c.replies(at).is_empty());
     cluster.hosts[at].replies.remove(0).1.is_ok()
 }
@@ -107,7 +109,7 @@ fn joined(hosts: &[(bool, &[[u8; 4]])], autopilot: bool) -> Cluster {
     let mut cluster = Cluster::without(1, hosts.len(), &late, config);
     let mut options = MemberOptions::default();
     options.autopilot = autopilot;
-    cluster.learn(0, Fact::Options { group: group(), options });
+    cluster.input(0, Input::Options(options));
     cluster.commit(0);
     for (at, (_, ips)) in hosts.iter().enumerate() {
         cluster.set_ips(at, ips);
@@ -184,11 +186,11 @@ fn grp_56_a_first_write_waits_for_the_seeds() {
     let mut cluster = Cluster::elected(1, 3, |_| durable());
     let leader = cluster.leader().unwrap();
     let seeds = MissingSeeds { reached: 1, needed: 2, missing: vec!["seed:4400".into()] };
-    cluster.learn(leader, Fact::AwaitingSeeds(Some(seeds)));
+    cluster.learn(leader, SearchInput::AwaitingSeeds(Some(seeds)));
     let command = cluster.execute(leader);
     cluster.run(10 * SECOND);
     assert!(!cluster.committed(leader, command));
-    cluster.learn(leader, Fact::AwaitingSeeds(None));
+    cluster.learn(leader, SearchInput::AwaitingSeeds(None));
     cluster.until("it is committed", SECOND, |c| c.committed(leader, command));
 }
 
@@ -215,7 +217,7 @@ fn grp_24_a_handover_uses_the_time_of_the_shutdown_or_reports_failure() {
         cluster.start(1);
         cluster.until("a bond", SECOND, |c| !c.hosts[0].status().bonds.is_empty());
         cluster.queueing.insert(1, SECOND * 9 / 10);
-        cluster.learn(0, Fact::LeaveWithin(seconds * SECOND));
+        cluster.learn(0, NodeInput::LeaveWithin(seconds * SECOND));
         cluster.leave(0, seconds * SECOND);
         assert_eq!(cluster.hosts[0].notices.contains(&Notice::HandoverFailed), fails);
         if !fails {

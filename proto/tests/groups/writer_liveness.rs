@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use mosaik_proto::{
     discovery::Abilities,
-    groups::{Fact, OperatorError, Report},
+    groups::{AdminInput, MachineInput, MachineOutput, OperatorError, Output},
     ids::RequestId,
     limits,
 };
 
 use crate::{
     SECOND,
-    cluster::{Cluster, group, peer},
+    cluster::{Cluster, peer},
     restarts::{durable, formed, led},
 };
 
@@ -21,7 +21,7 @@ const NEW: Abilities = Abilities::REACH;
 /// Probes a host for five seconds, and returns the longest silence that was reported.
 fn longest_silence(cluster: &mut Cluster, at: usize, host: usize) -> Duration {
     for _ in 0..20 {
-        cluster.learn(at, Fact::Probe { group: group(), peer: peer(host) });
+        cluster.input(at, MachineInput::Probe(peer(host)));
         cluster.run(limits::MEMBER_PROBE);
     }
     take_silences(cluster, at).into_iter().max().unwrap()
@@ -29,7 +29,7 @@ fn longest_silence(cluster: &mut Cluster, at: usize, host: usize) -> Duration {
 
 fn take_silences(cluster: &mut Cluster, at: usize) -> Vec<Duration> {
     let silences = cluster.hosts[at].reports.drain(..).filter_map(|report| match report {
-        Report::Silence { silence, .. } => Some(silence),
+        Output::Machine(MachineOutput::Silence { silence, .. }) => Some(silence),
         _ => None,
     });
     silences.collect()
@@ -56,7 +56,7 @@ fn col_05_data_on_a_bond_between_two_probes_ends_the_silence() {
     cluster.link(leader, holder);
     cluster.run(limits::MEMBER_PROBE / 2);
     cluster.unlink(leader, holder);
-    cluster.learn(leader, Fact::Probe { group: group(), peer: peer(holder) });
+    cluster.input(leader, MachineInput::Probe(peer(holder)));
     let silence = take_silences(&mut cluster, leader).pop().unwrap();
     assert!(silence <= limits::MEMBER_PROBE / 2, "{silence:?}");
 }
@@ -88,7 +88,7 @@ fn que_21_a_member_without_an_ability_or_a_voter_without_a_record_is_named() {
     let (mut cluster, _) = formed(1, 3, |_| durable());
     let check = |cluster: &mut Cluster| {
         let abilities = NEW;
-        cluster.learn(0, Fact::CheckAbilities { group: group(), request: RequestId(1), abilities });
+        cluster.input(0, AdminInput::CheckAbilities { request: RequestId(1), abilities });
         cluster.hosts[0].replies.remove(0).1
     };
     (0..3).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(NEW)));
@@ -104,7 +104,7 @@ fn que_21_a_member_without_an_ability_or_a_voter_without_a_record_is_named() {
 fn que_21_a_member_without_a_required_ability_gets_no_entries() {
     let mut cluster = Cluster::without(1, 2, &[1], |_| durable());
     cluster.commit(0);
-    cluster.learn(0, Fact::RequireAbilities { group: group(), abilities: NEW });
+    cluster.input(0, MachineInput::RequireAbilities { abilities: NEW });
     cluster.start(1);
     cluster.run(30 * SECOND);
     assert!(cluster.hosts[1].status().log.index().is_zero());

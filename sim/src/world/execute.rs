@@ -4,8 +4,7 @@ use std::{mem, time::Duration};
 
 use mosaik_proto::{
     NetworkId,
-    discovery::Change,
-    groups::Fact,
+    discovery::{Change, SearchEvent},
     ids::RequestId,
     internal::sorted::{SortedMap, SortedSet},
     node::{Action, Event},
@@ -117,7 +116,7 @@ impl World {
         let at = self.now + BOOK_DELAY;
         self.queue.push(at, Task::Feed(process, Event::Found(found)));
         if self.hosts[process.host.0].reports_search() {
-            self.queue.push(at, Task::Feed(process, Event::Groups(Fact::Looking(false))));
+            self.queue.push(at, Task::Feed(process, Event::Search(SearchEvent::Reading(false))));
         }
         let address = self.hosts[process.host.0].address();
         for other in others {

@@ -11,7 +11,7 @@ pub use self::clients::Answer;
 
 use bytes::{Bytes, BytesMut};
 use mosaik_proto::{
-    groups::{Fact, Input, MemberOptions, Output, SnapshotHead},
+    groups::{Input, OperatorError, Output, SnapshotHead, StorageInput},
     ids::{GroupId, RequestId},
     limits,
     node::Event,
@@ -72,10 +72,9 @@ impl World {
             disk.open(self.now);
         }
         self.announce_groups(id);
-        self.feed_group(process, group, Input::Join(Box::new(spec.config)));
-        let mut options = MemberOptions::default();
-        options.confirms_barriers = true;
-        self.tell_groups(process, Fact::Options { group, options });
+        let mut config = Box::new(spec.config);
+        config.options.confirms_barriers = true;
+        self.feed_group(process, group, Input::Join(config));
         self.arm_disk(process, group);
         self.queue.push(self.now, Task::Clients(process, group));
         self.queue.push(self.now, Task::Status(process, group));
@@ -129,14 +128,9 @@ impl World {
     }
 
     /// Queues an input after all events already scheduled for now, so that steps never nest.
-    pub(super) fn feed_group(&mut self, process: Process, group: GroupId, input: Input) {
-        let event = Event::Group { group, input };
+    pub(super) fn feed_group(&mut self, process: Process, group: GroupId, input: impl Into<Input>) {
+        let event = Event::Group { group, input: input.into() };
         self.queue.push(self.now, Task::Feed(process, event));
-    }
-
-    /// Like [`feed_group`](Self::feed_group), for an optional input.
-    fn tell_groups(&mut self, process: Process, fact: Fact) {
-        self.queue.push(self.now, Task::Feed(process, Event::Groups(fact)));
     }
 
     // --- what the core asks for ------------------------------------------------------------
@@ -191,23 +185,38 @@ impl World {
             Output::Window { commands, bytes } => {
                 (app.window.commands, app.window.bytes) = (commands, bytes);
             }
-            Output::Reply { request, result } => {
-                if result.is_ok() {
-                    self.queue.push(self.now, Task::Confirmed(process, group, request));
-                }
-                let Some(running) = self.running(process) else { return };
-                running.group_replies.insert(request, result);
-            }
+            Output::Reply { request, result } => self.on_reply(process, group, request, result),
             Output::Status(status) => {
                 app.status = Some(*status);
                 self.check_status(process, group);
             }
             Output::Closed => self.group_closed(process, group),
-            Output::Compact(_)
+            Output::Storage(output) => self.on_storage_output(process, group, &output),
+            // The world queues a barrier at the end of the step.
+            Output::Barrier(_)
+            | Output::Machine(_)
+            | Output::Limits(_)
+            | Output::Deletion(_)
+            | Output::Admin(_)
+            | Output::Compact(_)
             | Output::Taken { .. }
             | Output::LogPosition(_)
             | Output::Notice(_) => {}
         }
+    }
+
+    fn on_reply(
+        &mut self,
+        process: Process,
+        group: GroupId,
+        request: RequestId,
+        result: Result<(), OperatorError>,
+    ) {
+        if result.is_ok() {
+            self.queue.push(self.now, Task::Confirmed(process, group, request));
+        }
+        let Some(running) = self.running(process) else { return };
+        running.group_replies.insert(request, result);
     }
 
     fn keep_chunk(&mut self, process: Process, group: GroupId, bytes: &[u8]) {
@@ -332,7 +341,7 @@ impl World {
     fn restore_commit_point(&mut self, process: Process, group: GroupId) {
         let host = &self.hosts[process.host.0];
         if let Some(&point) = host.commit_points.get(&group) {
-            self.tell_groups(process, Fact::Committed { group, point });
+            self.feed_group(process, group, StorageInput::Committed(point));
         }
     }
 }

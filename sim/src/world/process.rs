@@ -5,7 +5,6 @@ use std::mem;
 use mosaik_proto::{
     core::Core as _,
     discovery::SearchEvent,
-    groups::Fact,
     ids::{ConsumerId, ProducerId},
     node::{self, Event, NodeCore},
 };
@@ -53,7 +52,7 @@ impl World {
         self.feed(process, first);
         if looks {
             // No group bootstraps before the address source has responded (GRP-56).
-            self.feed(process, Event::Groups(Fact::Looking(true)));
+            self.feed(process, Event::Search(SearchEvent::Reading(true)));
         }
         producers.into_iter().for_each(|spec| self.open_producer(id, spec));
         consumers.into_iter().for_each(|spec| self.open_consumer(id, spec));

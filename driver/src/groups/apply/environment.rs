@@ -5,7 +5,7 @@ use std::sync::Arc;
 use metrics::{Gauge, SharedString};
 use mosaik_proto::{
     NetworkId,
-    groups::{Cursor, Fact, Input},
+    groups::{Cursor, Input, LimitsInput},
     internal::admission::ContentSize,
     raft::LogIndex,
     time::Instant,
@@ -65,12 +65,12 @@ impl Environment {
     ) {
         let Ok(Some(size @ ContentSize { bytes, entries, .. })) = guarded(size) else { return };
         if at_snapshot {
-            self.out.fact(Fact::Content { group: self.out.group, size, at_snapshot });
+            self.out.report(LimitsInput::Content { size, at_snapshot });
         }
         self.snapshots.store.space.set_content(bytes);
         self.snapshots.store.space.set_footprint(bytes, entries);
         if self.snapshots.store.space.set_live(bytes) || at_snapshot {
-            self.out.fact(Fact::LiveSize { group: self.out.group, bytes, at_snapshot });
+            self.out.report(LimitsInput::LiveSize { bytes, at_snapshot });
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{discovery::Abilities, groups::Fact, limits, time::Instant};
+use mosaik_proto::{discovery::Abilities, groups::MachineInput, limits, time::Instant};
 
 use super::{
     environment::Environment,
@@ -76,7 +76,7 @@ impl UpkeepTimers {
     pub(crate) fn reset(&mut self, env: &Environment) {
         if std::mem::take(&mut *lock(&self.requests.abilities)) != Abilities::NONE {
             let abilities = Abilities::NONE;
-            env.out.fact(Fact::RequireAbilities { group: env.out.group, abilities });
+            env.out.report(MachineInput::RequireAbilities { abilities });
         }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mosaik_host::internal::allocator;
 use mosaik_proto::{
     Digest,
-    groups::{Applying, Cursor, Fact, Index, Input, InstallFault, SnapshotHead},
+    groups::{Applying, Cursor, Index, Input, InstallFault, LimitsInput, SnapshotHead},
     internal::{invariants::Pace, last_command},
     limits,
     raft::{LogIndex, Snapshot},
@@ -122,11 +122,10 @@ impl Runner {
 
     /// Confirms a barrier, after the size that the commands before it have left (MEM-19).
     pub(crate) fn on_barrier(&self, barrier: u64, env: &Environment) {
-        let group = env.out.group;
         if let Ok(Some(size)) = guarded(|| self.machine_lock.read().machine.size_with_keys()) {
-            env.out.fact(Fact::Content { group, size, at_snapshot: false });
+            env.out.report(LimitsInput::Content { size, at_snapshot: false });
         }
-        env.out.fact(Fact::BarrierReached { group, barrier });
+        env.out.report(Input::BarrierReached(barrier));
     }
 
     /// Applies commands until the time slice runs out, and returns the remainder.

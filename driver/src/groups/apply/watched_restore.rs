@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use mosaik_host::internal::allocator;
-use mosaik_proto::{groups::Fact, internal::admission::NodeRoom, raft::Snapshot};
+use mosaik_proto::{groups::LimitsInput, internal::admission::NodeRoom, raft::Snapshot};
 use mosaik_storage::internal::Space;
 
 use super::{environment::Environment, panics::guarded, snapshot_stream::Undecoded};
@@ -36,7 +36,7 @@ pub(super) fn watch<R>(
     // The application's `drop` may panic.
     let _ = guarded(|| drop(result));
     allocator::trim_now();
-    env.out.fact(Fact::RestoreAborted { group: env.out.group, room: before.room.rewrites });
+    env.out.report(LimitsInput::RestoreAborted { room: before.room.rewrites });
     Err(Undecoded::Refused("it does not fit in this member's memory".into()))
 }
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mosaik_proto::groups::Fact;
+use mosaik_proto::groups::CommandInput;
 
 use super::current_request::{Entered, Request};
 use crate::groups::{admin::Admin, member::LocalMember};
@@ -133,10 +133,10 @@ impl<T> Future for ForClient<'_, T> {
 
 impl<T> Drop for ForClient<'_, T> {
     fn drop(&mut self) {
-        if let Some(Request::Client { group, last: Some(command), .. }) = self.request.take()
+        if let Some(Request::Client { last: Some(command), .. }) = self.request.take()
             && !self.member.callers.commands.abandon(command)
         {
-            self.member.out.fact(Fact::Abandoned { group, command });
+            self.member.out.report(CommandInput::Abandoned { command });
         }
     }
 }

@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use mosaik_proto::groups::{Fact, Index, IndexRange, Rejection};
+use mosaik_proto::groups::{CommandInput, Index, IndexRange, Rejection};
 
 use super::{
     caller::WriteLoad,
@@ -165,7 +165,7 @@ impl Drop for Queued {
             && self.call.ends_with_caller()
         {
             let commands = [&[self.first], &self.rest[..]].concat();
-            out.fact(Fact::Dropped { group: out.group, commands });
+            out.report(CommandInput::Dropped { commands });
         }
     }
 }

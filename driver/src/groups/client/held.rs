@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mosaik_proto::{groups::Fact, internal::Hold};
+use mosaik_proto::{groups::CommandInput, internal::Hold};
 
 use super::write_options::Revised;
 use crate::groups::member::LocalMember;
@@ -20,7 +20,6 @@ pub(super) fn release_later(member: &Arc<LocalMember>) {
 
 async fn release(member: Arc<LocalMember>) {
     let LocalMember { published, callers, out, .. } = &*member;
-    let group = out.group;
     published.view.until(|view| (view.closed || view.has_caught_up()).then_some(())).await;
     let end = loop {
         let (command, revision) = match callers.commands.next_held() {
@@ -30,12 +29,12 @@ async fn release(member: Arc<LocalMember>) {
         match (revision.0)() {
             Revised::Unchanged => {}
             Revised::Changed(data) => {
-                out.fact(Fact::Hold { group, hold: Hold::Replace(command, data) });
+                out.report(CommandInput::Hold(Hold::Replace(command, data)));
             }
             Revised::Refused if callers.commands.abandon(command) => {}
-            Revised::Refused => out.fact(Fact::Abandoned { group, command }),
+            Revised::Refused => out.report(CommandInput::Abandoned { command }),
         }
         published.budget.proceed().await;
     };
-    out.fact(Fact::Hold { group, hold: Hold::Release(end) });
+    out.report(CommandInput::Hold(Hold::Release(end)));
 }

@@ -4,13 +4,13 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
-    groups::{Fact, OperatorError},
+    groups::{AdminInput, OperatorError},
     internal::admission::Account,
     raft::Position,
 };
 use mosaik_storage::internal::Space;
 
-use super::{LocalMember, outbox::Message};
+use super::LocalMember;
 use crate::groups::{
     admin::Admin, client::read_barrier::SyncError, group::Group, state_machine::StateMachine,
     wait_conditions::GroupFuture,
@@ -70,7 +70,7 @@ impl Admin {
     /// [`OperatorError`] if the group has no quorum, the state machine has no snapshots, or the disk
     /// has no room for one.
     pub fn compact(&self) -> GroupFuture<Result<(), OperatorError>> {
-        let (admin, group) = (self.clone(), *self.id());
+        let admin = self.clone();
         Box::pin(async move {
             let store = &admin.member.store;
             store.space.change(Account::claim_reserve);
@@ -79,7 +79,7 @@ impl Admin {
                 SyncError::Busy => OperatorError::TimedOut,
                 _ => OperatorError::NoQuorum,
             })?;
-            admin.request(|request| Message::Fact(Fact::Compact { group, request })).await?;
+            admin.request(AdminInput::Compact).await?;
             if !admin.member.settings.durable {
                 return Ok(());
             }

@@ -38,7 +38,7 @@ pub(crate) struct HandleCounts {
     /// already, with its writes still queued.
     has_new_voter: bool,
     can_vote: bool,
-    options: MemberOptions,
+    pub(super) options: MemberOptions,
     pub(crate) usage: ReplicaUse,
     /// Set by `Group::leave`: the member leaves with its last handle, even if its writes are lost.
     pub(crate) must_leave: bool,
@@ -51,6 +51,10 @@ pub(crate) struct HandleCounts {
 impl HandleCounts {
     /// Starts without handles, and with the options that the node gives all its members.
     pub(crate) fn new(mut options: MemberOptions, settings: &GroupConfig) -> Self {
+        options.confirms_barriers = true;
+        options.reports_health = true;
+        options.postpones_entries = true;
+        options.retires_on_leave = settings.retires_on_leave;
         options.housekeeping = settings.housekeeping;
         options.entry_counter = settings.entry_counter;
         options.begins_with_gap |= settings.issues_tokens;
@@ -86,12 +90,8 @@ impl HandleCounts {
     }
 
     /// The member's options, if they changed.
-    pub(crate) fn next_options(&mut self, retires_on_leave: bool) -> Option<MemberOptions> {
+    pub(crate) fn next_options(&mut self) -> Option<MemberOptions> {
         let mut options = self.options;
-        options.retires_on_leave = retires_on_leave;
-        options.confirms_barriers = true;
-        options.reports_health = true;
-        options.postpones_entries = true;
         // A retiring voter writes until it has left or has its vote back.
         let retiring = self.demotions > 0 || options.writes_without_vote && !self.can_vote;
         options.writes_without_vote =

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mosaik_proto::{groups::Fact, limits, raft::LogIndex};
+use mosaik_proto::{groups::StorageInput, limits, raft::LogIndex};
 
 use super::LocalMember;
 use crate::{
@@ -28,7 +28,7 @@ impl LocalMember {
         self.background.run(move || {
             let runs = reader.ok_or(StoreError::Poisoned).and_then(|it| it.read(from, to, bytes));
             let result = runs.inspect_err(|_| store.suspect()).map_err(|error| fault_of(&error));
-            out.fact(Fact::LogRead { group: out.group, read, result });
+            out.report(StorageInput::LogRead { read, result });
         });
     }
 }

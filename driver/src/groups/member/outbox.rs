@@ -6,7 +6,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    groups::{CommitPoint, Fact, Input, Loaded},
+    groups::{CommitPoint, Input, Loaded, NodeInput, StorageInput},
     ids::GroupId,
     limits,
     raft::LogIndex,
@@ -36,7 +36,8 @@ pub(crate) struct Outbox {
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
-    Fact(Fact),
+    /// An input for all groups, in order with those of this one.
+    Node(NodeInput),
     /// Marks the point at which the core has been given everything that the store holds.
     StoreRead,
     /// A barrier for the executor. It passes through this queue, because the core reports it before
@@ -51,7 +52,7 @@ struct Pending {
     /// Reports from the store and the executor.
     reports: VecDeque<Message>,
     /// Admin requests. At most [`limits::REQUESTS`] can be waiting for a result.
-    requests: VecDeque<Message>,
+    requests: VecDeque<Input>,
 }
 
 impl Outbox {
@@ -80,19 +81,13 @@ impl Outbox {
     }
 
     /// Queues a report. None may be dropped: Raft counts a write only after all earlier ones.
-    pub(crate) fn report(&self, input: Input) {
-        lock(&self.pending).reports.push_back(Message::Input(input));
-        self.notify();
+    pub(crate) fn report(&self, input: impl Into<Input>) {
+        self.push(Message::Input(input.into()));
     }
 
-    /// Queues an optional input ([`Fact`]) for the core, in order with the reports.
-    pub(crate) fn fact(&self, fact: Fact) {
-        lock(&self.pending).reports.push_back(Message::Fact(fact));
-        self.notify();
-    }
-
-    pub(crate) fn barrier(&self, barrier: u64) {
-        lock(&self.pending).reports.push_back(Message::Barrier(barrier));
+    /// Queues a message in order with the reports.
+    pub(crate) fn push(&self, message: Message) {
+        lock(&self.pending).reports.push_back(message);
         self.notify();
     }
 
@@ -100,14 +95,13 @@ impl Outbox {
     pub(crate) fn loaded(&self, loaded: Loaded, committed: Option<CommitPoint>) {
         self.report(Input::Loaded(Box::new(loaded)));
         if let Some(point) = committed {
-            self.fact(Fact::Committed { group: self.group, point });
+            self.report(StorageInput::Committed(point));
         }
-        lock(&self.pending).reports.push_back(Message::StoreRead);
-        self.notify();
+        self.push(Message::StoreRead);
     }
 
     /// Queues an admin request. The caller must then call [`notify`](Self::notify).
-    pub(crate) fn request(&self, request: Message) {
+    pub(crate) fn request(&self, request: Input) {
         lock(&self.pending).requests.push_back(request);
     }
 
@@ -130,14 +124,14 @@ impl Outbox {
     }
 
     /// Takes the next message: reports first, then the result of `between`, then admin requests.
-    pub(crate) fn next(&self, between: impl FnOnce() -> Option<Message>) -> Option<Message> {
+    pub(crate) fn next(&self, between: impl FnOnce() -> Option<Input>) -> Option<Message> {
         let pending = &mut *lock(&self.pending);
         if pending.should_report_applied() {
             pending.applied.1 = 0;
             return Some(Message::Input(Input::Applied(pending.applied.0)));
         }
-        let report = pending.reports.pop_front().or_else(between);
-        report.or_else(|| pending.requests.pop_front())
+        let report = pending.reports.pop_front();
+        report.or_else(|| between().or_else(|| pending.requests.pop_front()).map(Message::Input))
     }
 
     /// Returns true if a message is waiting.

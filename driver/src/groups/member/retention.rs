@@ -2,19 +2,19 @@
 
 use std::sync::atomic::Ordering;
 
-use mosaik_proto::groups::{Fact, Input, Notice};
+use mosaik_proto::groups::{AdminInput, Input, Notice};
 
-use super::{LocalMember, outbox::Message};
+use super::LocalMember;
 use crate::sync::{replica_use::Unused, watch::lock};
 
 impl LocalMember {
     /// Returns the message that releases the member or makes it leave, if one is due.
-    pub(super) fn next_leave(&self) -> Option<Message> {
+    pub(super) fn next_leave(&self) -> Option<Input> {
         let queued = || self.callers.commands.has_waiting();
         let next = lock(&self.handles).next_leave(self.settings.durable, queued)?;
         Some(match next {
-            Unused::Release => Message::Fact(Fact::Released { group: *self.id() }),
-            Unused::Close => Message::Input(Input::Leave),
+            Unused::Release => AdminInput::Released.into(),
+            Unused::Close => Input::Leave,
         })
     }
 

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use mosaik_proto::{
     PeerId,
-    groups::{Fact, Input, OperatorError},
+    groups::{AdminInput, Input, OperatorError},
 };
 
-use super::{LocalMember, outbox::Message};
+use super::LocalMember;
 use crate::{
     backup::prefix::Salvaged, groups::wait_conditions::GroupFuture, sync::oneshot,
     telemetry::id_names::title,
@@ -19,7 +19,7 @@ impl LocalMember {
         self: &Arc<Self>,
         gone: BTreeSet<PeerId>,
     ) -> GroupFuture<Result<(), OperatorError>> {
-        let recover = |request| Message::Input(Input::Recover { request, gone });
+        let recover = |request| Input::Recover { request, gone };
         let has_lost = self.store.is_empty_replacement()
             && self.published.log.read(|log| log.index().is_zero());
         let registration = self.store.registration.as_ref().filter(|_| has_lost);
@@ -33,7 +33,7 @@ impl LocalMember {
         self.background.run(move || {
             let answer = if Salvaged::find(group, &path).is_some() {
                 this.store.await_salvage(done);
-                this.callers.request(|request| Message::Fact(Fact::Salvage { group, request }))
+                this.callers.request(AdminInput::Salvage)
             } else {
                 _ = done.send(true);
                 this.callers.request(recover)

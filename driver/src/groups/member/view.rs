@@ -243,7 +243,7 @@ pub(crate) struct View {
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
     pub(crate) lost_voters: LostVoters,
-    /// The lists of [`Report::MemoryStatus`](mosaik_proto::groups::Report::MemoryStatus).
+    /// The lists of [`MemoryStatus`](mosaik_proto::groups::LimitsOutput::MemoryStatus).
     pub(crate) full_members: Vec<PeerId>,
     pub(crate) behind_for_memory: Vec<PeerId>,
     /// True while the latest configuration is joint, or not known to be committed.
@@ -254,13 +254,13 @@ pub(crate) struct View {
     pub(crate) resumed_at: Option<Instant>,
 }
 
-/// The circumstances of [`Report::Founders`](mosaik_proto::groups::Report::Founders).
+/// The circumstances of [`AdminOutput::Founders`](mosaik_proto::groups::AdminOutput::Founders).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FoundersWait {
     pub(crate) follows_deletion: bool,
 }
 
-/// The figures of [`Report::Health`](mosaik_proto::groups::Report::Health).
+/// The figures of [`AdminOutput::Health`](mosaik_proto::groups::AdminOutput::Health).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Health {
     pub(crate) usable_voters: usize,

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_proto::{groups::Fact, internal::LayoutHistory};
+use mosaik_proto::{groups::StorageInput, internal::LayoutHistory};
 use mosaik_storage::internal::{Owner, Request, kept_files};
 
 use crate::{
@@ -52,7 +52,7 @@ impl CommandLayouts {
     pub(crate) fn on_loaded(&self, out: &Outbox) {
         let stored = lock(&self.stored).take();
         if let Some(layouts) = stored {
-            out.fact(Fact::Layouts { group: out.group, layouts });
+            out.report(StorageInput::Layouts(layouts));
         }
     }
 

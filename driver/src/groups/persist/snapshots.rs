@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use mosaik_proto::{
     Digest,
-    groups::{Fact, Input, InstallFault, Loaded, SnapshotHead, StoreFault},
+    groups::{Input, InstallFault, Loaded, SnapshotHead, StorageInput, StoreFault},
     raft::{LogIndex, Position, Snapshot},
 };
 use mosaik_storage::internal::Request;
@@ -446,7 +446,7 @@ impl Snapshots {
     pub(crate) fn report_loaded(&self, loaded: storage::Loaded, snapshot: Option<SnapshotHead>) {
         let storage::Loaded { storage_id, boot, boots, stored, .. } = loaded;
         if self.store.is_new_copy() {
-            self.out.fact(Fact::Copied { group: self.out.group });
+            self.out.report(StorageInput::Copied);
         }
         self.out.loaded(
             Loaded { storage_id, boot, boots, stored, snapshot },

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mosaik_proto::groups::{Fact, Input, StoreFault};
+use mosaik_proto::groups::{Input, LimitsInput, StorageInput, StoreFault};
 use mosaik_storage::internal::Request;
 
 use super::snapshots::Snapshots;
@@ -20,7 +20,7 @@ pub(crate) fn open(
 ) {
     snapshots.set_reads_staged(store.can_open_staged_snapshot());
     let out = Arc::clone(&snapshots.out);
-    snapshots.store.space.subscribe(move |bytes| out.fact(Fact::Room { group: out.group, bytes }));
+    snapshots.store.space.subscribe(move |bytes| out.report(LimitsInput::Room { bytes }));
     let weak = Arc::downgrade(snapshots);
     let report = move |report| {
         if let Some(snapshots) = weak.upgrade() {
@@ -51,10 +51,10 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
             }
             if let Some(reader) = store.log_reader() {
                 let (tail, weights) = (reader.tail(), reader.take_weights());
-                out.fact(Fact::LogOnDisk { group: out.group, tail, weights });
+                out.report(StorageInput::LogOnDisk { tail, weights });
             }
             if store.is_boot_pending() {
-                out.fact(Fact::BootPending { group: out.group });
+                out.report(StorageInput::BootPending);
             }
             snapshots.on_loaded(*loaded);
         }
@@ -94,7 +94,7 @@ impl OpenStore for Snapshots {
 
     fn rewrite(&self, done: Rewritten) {
         self.store.await_rewrite(done);
-        self.out.fact(Fact::Repair { group: self.out.group });
+        self.out.report(StorageInput::Repair);
     }
 }
 

@@ -11,7 +11,7 @@ use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
     groups::{
-        DeletedLease, DeletionClaim, DeletionInput, Fact, Index, Notice, Rejection, Tombstone,
+        DeletedLease, DeletionClaim, DeletionInput, Index, NodeInput, Notice, Rejection, Tombstone,
     },
     ids::{GroupId, UniqueId},
     internal::{WriteHistory, sorted::SortedMap},
@@ -156,13 +156,13 @@ impl Deletions {
 
 impl Registry {
     /// Takes the tombstones that the core has not been given yet.
-    pub(in crate::groups) fn take_tombstones(&self) -> [Fact; 3] {
+    pub(in crate::groups) fn take_tombstones(&self) -> [NodeInput; 3] {
         let stored = std::mem::take(&mut *lock(&self.deletions.unreported));
         let leases = std::mem::take(&mut *lock(&self.deletions.unreported_leases));
         [
-            Fact::DeletedLeases(leases),
-            Fact::IndexFloors(stored.floors),
-            Fact::Tombstones(stored.tombstones),
+            NodeInput::DeletedLeases(leases),
+            NodeInput::IndexFloors(stored.floors),
+            NodeInput::Tombstones(stored.tombstones),
         ]
     }
 
@@ -261,7 +261,7 @@ impl Registry {
             let tag = DeletionClaim::tag_of(&member.settings.key.group_of(&UniqueId::zero()));
             for (peer, claim) in claims.get(&tag).into_iter().flatten() {
                 if let Some(input) = peer.map(|peer| DeletionInput::Claim(peer, *claim)) {
-                    member.out.fact(Fact::Deletion { group: *member.id(), input });
+                    member.out.report(input);
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use mosaik_proto::{
     discovery::Abilities,
-    groups::Fact,
+    groups::NodeInput,
     ids::GroupId,
     internal::known_data::{self, KnownStore, StoreRole, StoreTag},
 };
@@ -87,8 +87,8 @@ impl Registry {
     }
 
     /// Takes the saved stores, unless the core has been given them.
-    pub(in crate::groups) fn take_known_stores(&self) -> Fact {
-        Fact::KnownStores(std::mem::take(&mut *lock(&self.known_stores.unreported)))
+    pub(in crate::groups) fn take_known_stores(&self) -> NodeInput {
+        NodeInput::KnownStores(std::mem::take(&mut *lock(&self.known_stores.unreported)))
     }
 
     /// GRP-169: saves the stores of peers.

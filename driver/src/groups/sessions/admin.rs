@@ -16,12 +16,12 @@
 use std::{sync::Arc, time::Duration};
 
 use mosaik_proto::{
-    groups::{DeletedLease, Fact},
+    groups::{DeletedLease, MachineInput, NodeInput},
     ids::UniqueId,
 };
 
 use super::{deleted_locks::public_id, renewal::SessionHold};
-use crate::groups::{Admin, GroupFuture};
+use crate::groups::{Admin, GroupFuture, member::outbox::Message};
 
 /// The methods of [`Admin`] for workers and locks.
 pub trait AdminSessions {
@@ -104,7 +104,7 @@ impl Drop for OpenClaim {
 
 impl AdminSessions for Admin {
     fn announce_session(&self, number: [u8; 8]) {
-        self.member.out.fact(Fact::Session { group: *self.id(), number });
+        self.member.out.report(MachineInput::Session { number });
     }
 
     fn hold_session(&self) -> SessionHold {
@@ -177,6 +177,6 @@ impl AdminDeletedLocks for Admin {
 
     fn release_deleted_lease(&self, lease: DeletedLease) {
         // Nodes exchange their leases. A removed one could come back, so it is marked as released.
-        self.member.out.fact(Fact::DeletedLeases(vec![lease.released()]));
+        self.member.out.push(Message::Node(NodeInput::DeletedLeases(vec![lease.released()])));
     }
 }

@@ -43,7 +43,8 @@ pub trait Member {
         false
     }
 
-    /// Passes the removal of these keys to the group as a [`Fact::EndSession`](crate::groups::Fact::EndSession).
+    /// Passes the removal of these keys to the group as a
+    /// [`MachineInput::EndSession`](crate::groups::MachineInput::EndSession).
     fn end_session(&mut self, _session: Session, _keys: Vec<(Blob, Index)>) {}
 }
 

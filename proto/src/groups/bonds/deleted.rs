@@ -9,7 +9,7 @@ use super::{
 use crate::{
     authorization::Stage,
     discovery::PeerEntry,
-    groups::{DeletionClaim, Report, Tombstone, context::Cx},
+    groups::{DeletionClaim, NodeOutput, Tombstone, context::Cx},
     ids::{PeerId, UniqueId},
     limits,
     raft::Lineage,
@@ -48,7 +48,7 @@ impl Bonds {
         let tag = DeletionClaim::tag_of(&self.key());
         let last = last.min(limits::RESTORE_INDEX);
         if let Some(floor) = cx.shared.tombstones.floors.raise(tag, last, cx.env.now.wall) {
-            cx.shared.reports.push(Report::IndexFloors(alloc::vec![floor]));
+            cx.shared.reports.push(NodeOutput::IndexFloors(alloc::vec![floor]).into());
         }
     }
 

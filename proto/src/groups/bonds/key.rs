@@ -66,7 +66,7 @@ impl GroupKey {
 
     /// Returns the legacy group id, which is derived from the key and all settings. A store may be
     /// named after it, so members advertise it as well (GRP-01). See
-    /// [`Fact::FormerId`](crate::groups::Fact::FormerId).
+    /// [`GroupConfig::alias`](crate::groups::GroupConfig::alias).
     #[must_use]
     pub fn group_id(&self, terms: &GroupTerms<'_>) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(FORMER_ID);

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use super::bond::Bond;
 use crate::{
-    groups::{Report, context::Cx},
+    groups::{MachineOutput, context::Cx},
     ids::{GroupId, PeerId},
     limits,
     support::sorted::SortedMap,
@@ -55,7 +55,7 @@ impl Liveness {
             && bond.heard_as_writer_at().is_some()
         {
             series.is_reported_away = false;
-            cx.shared.reports.push(Report::Silence { group, peer: *peer, silence: Duration::ZERO });
+            cx.report(group, MachineOutput::Silence { peer: *peer, silence: Duration::ZERO });
         }
     }
 

@@ -8,7 +8,7 @@ use crate::{
     authorization::Stage,
     discovery::{PeerEntry, known_data::padded},
     groups::{
-        Blocked, DeletionClaim, GroupConfig, ProcessId, Report,
+        Blocked, DeletionClaim, GroupConfig, NodeOutput, ProcessId,
         context::{Cx, Timer},
     },
     ids::PeerId,
@@ -184,7 +184,9 @@ impl Bonds {
             for peer in self.awaited.peers() {
                 let is_alive = cx.shared.silent_processes.contains(&peer);
                 if cx.shared.process.is_some() && !is_alive && cx.is_on_host(&peer) {
-                    cx.shared.reports.push(Report::CheckProcess { peer, process: ProcessId::ALL });
+                    cx.shared
+                        .reports
+                        .push(NodeOutput::CheckProcess { peer, process: ProcessId::ALL }.into());
                 }
             }
         }

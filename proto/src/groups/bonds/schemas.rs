@@ -4,7 +4,7 @@ use alloc::{format, string::String, sync::Arc};
 
 use super::bond::Bond;
 use crate::{
-    groups::{Schema, context::Cx},
+    groups::{GroupConfig, Schema, context::Cx},
     ids::{GroupId, PeerId},
     schema::layout::history::LayoutHistory,
     wire::{self, CloseCode},
@@ -12,9 +12,9 @@ use crate::{
 
 /// The schema of this member, and the group id that all versions of its types share.
 #[derive(Clone, Debug)]
-pub(in crate::groups) struct Versioned {
-    pub(in crate::groups) family: GroupId,
-    pub(in crate::groups) schema: Arc<Schema>,
+struct Versioned {
+    family: GroupId,
+    schema: Arc<Schema>,
 }
 
 /// What this member knows about its types. The result of each comparison is kept in the bond.
@@ -26,8 +26,10 @@ pub(super) struct Types {
 }
 
 impl Types {
-    pub(super) fn set_schema(&mut self, versioned: Versioned) {
-        self.versioned = Some(versioned);
+    pub(super) fn new(config: &GroupConfig) -> Self {
+        let family = config.alias.unwrap_or(config.id);
+        let versioned = config.schema.clone().map(|schema| Versioned { family, schema });
+        Self { versioned, ..Self::default() }
     }
 
     pub(super) fn add_layouts(&mut self, layouts: LayoutHistory) {

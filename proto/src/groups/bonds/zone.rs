@@ -9,7 +9,7 @@ use super::admission::Admission;
 use crate::{
     discovery::{PeerEntry, PeerEntryVersion},
     groups::{
-        Report,
+        StorageOutput,
         context::{Cx, Timer},
     },
     ids::GroupId,
@@ -22,7 +22,7 @@ use crate::{
 pub(super) struct ZoneAccess {
     stage: Stage,
     tickets: Option<TicketCheck>,
-    /// The last value of [`Report::OutsideZone`].
+    /// The last value of [`StorageOutput::OutsideZone`].
     reported: bool,
 }
 
@@ -118,7 +118,7 @@ impl ZoneAccess {
         // commands that it has. The driver advertises a store, which makes them wait (GRP-91).
         let has_data = has_commands && !is_inside;
         if core::mem::replace(&mut self.reported, has_data) != has_data {
-            cx.shared.reports.push(Report::OutsideZone { group, has_data });
+            cx.report(group, StorageOutput::OutsideZone { has_data });
         }
     }
 }

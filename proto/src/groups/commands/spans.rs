@@ -3,9 +3,8 @@
 
 use crate::{
     groups::{
-        Index,
+        Index, MachineOutput,
         bonds::frames::{Class, Frame},
-        optional_events::Report,
         step_context::Step,
     },
     ids::PeerId,
@@ -82,9 +81,8 @@ impl CommandSpans {
         }
         let spans =
             self.by_session.range((run.origin.session, run.origin.number), run.count, first.0);
-        let reports = &mut step.cx.shared.reports;
-        if !spans.is_empty() && reports.len() < limits::SPANS_KEPT {
-            reports.push(Report::Spans { group: step.group, spans });
+        if !spans.is_empty() && step.cx.shared.reports.len() < limits::SPANS_KEPT {
+            step.cx.report(step.group, MachineOutput::Spans { spans });
         }
     }
 }

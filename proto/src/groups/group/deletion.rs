@@ -11,7 +11,7 @@ use super::eligibility::Eligibility;
 use crate::{
     discovery::Abilities,
     groups::{
-        DeletionInput, Notice, OperatorError, Rejection, Report, Tombstone,
+        DeletionInput, DeletionOutput, Notice, OperatorError, Rejection, Tombstone,
         bonds::frames::{Announcement, Signal},
         cluster::{Leaving, Replica, Vote},
         commands::control::Control,
@@ -183,7 +183,7 @@ impl Deletion {
     fn report_replica(member: &LocalMember, is_current: bool, cx: &mut Cx<'_>) {
         if !member.commands.index().is_zero() {
             cx.keep_lease_audience(&member.bonds.key(), &member.config);
-            cx.shared.reports.push(Report::ReplicaDeleted { group: member.config.id, is_current });
+            cx.report(member.config.id, DeletionOutput::ReplicaDeleted { is_current });
         }
     }
 
@@ -207,7 +207,10 @@ impl Deletion {
             || member.retention.release != Release::None
             || member.leaving.has_begun();
         member.retention = Retention::default();
-        cx.shared.reports.push(Report::Deleted { group: member.config.id, tombstone, closes });
+        cx.report(
+            member.config.id,
+            DeletionOutput::Deleted { tombstone: tombstone.into(), closes },
+        );
         cx.add_tombstones(&[tombstone]);
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             if let Some(end) = end.filter(|_| cx.reads_log_ends(&peer)) {
@@ -308,7 +311,7 @@ impl Deletion {
     }
 
     const fn check_writer(member: &LocalMember) -> Result<(), OperatorError> {
-        let writes = member.config.can_vote || member.options.writes_without_vote;
+        let writes = member.config.can_vote || member.config.options.writes_without_vote;
         if writes { Ok(()) } else { Err(OperatorError::ReadOnly) }
     }
 

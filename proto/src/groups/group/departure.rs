@@ -36,13 +36,13 @@ impl Group {
         let end = cx.now() + member.config.timing.leave_timeout;
         let led = member.cluster.leads();
         let resigns = !member.config.durable
-            || member.options.retires_on_leave
+            || member.config.options.retires_on_leave
             || member.cluster.should_resign(member.config.max_voters, &member.bonds);
         let vote = if resigns { Vote::Resigning } else { Vote::Kept };
         member.leaving = Leaving::Until { since: cx.now(), end, led, vote };
         // Writes in flight stay valid after the vote is given up.
-        member.options.writes_without_vote |= resigns && member.config.can_vote;
-        member.on_options(member.options, cx);
+        member.config.options.writes_without_vote |= resigns && member.config.can_vote;
+        member.on_options(member.config.options, cx);
         member.changes |= Changes::BONDS | Changes::STATUS;
         if resigns {
             member.raft(raft::Input::CanVote(false), cx);
@@ -158,7 +158,7 @@ fn awaits_replacement(member: &LocalMember) -> bool {
     // The members of both sets vote until a change is committed.
     has_spare
         || raft.is_changing_voters()
-        || member.options.autopilot && voters.len() > MIN_VOTERS_KEPT
+        || member.config.options.autopilot && voters.len() > MIN_VOTERS_KEPT
 }
 
 /// Returns when a handover that is not complete last showed progress, or `None` if there is none.

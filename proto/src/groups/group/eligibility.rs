@@ -64,7 +64,7 @@ impl Eligibility {
             preference: preference(&group, &cx.me),
         };
         let placement = Placement {
-            autopilot: member.options.autopilot,
+            autopilot: member.config.options.autopilot,
             members: others.chain([(raft.id(), own)]).collect(),
             dead: member.cluster.roster().dead().collect(),
         };

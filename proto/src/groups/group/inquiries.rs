@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::{
     groups::{
-        ProcessId, Report,
+        NodeOutput, ProcessId,
         bonds::frames::{Frame, Signal},
         context::Cx,
         death::Death,
@@ -177,6 +177,6 @@ fn suspects(member: &LocalMember) -> Vec<ReplicaId> {
 fn check_on_host(replica: ReplicaId, cx: &mut Cx<'_>) {
     if cx.shared.process.is_some() {
         let process = ProcessId::of(replica.id);
-        cx.shared.reports.push(Report::CheckProcess { peer: replica.peer, process });
+        cx.shared.reports.push(NodeOutput::CheckProcess { peer: replica.peer, process }.into());
     }
 }

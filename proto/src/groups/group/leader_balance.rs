@@ -63,7 +63,7 @@ impl LeaderBalance {
 /// GRP-143: returns a voter that is clearly more willing to lead than this member.
 fn less_reluctant_voter(member: &LocalMember, now: Instant) -> Option<ReplicaId> {
     // A transfer would restart a singleton's task.
-    if member.options.retires_on_leave || member.leaving.has_begun() {
+    if member.config.options.retires_on_leave || member.leaving.has_begun() {
         return None;
     }
     let limit = member.reluctance() / limits::RELUCTANCE_FACTOR;

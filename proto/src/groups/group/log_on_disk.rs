@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::recovery::Recovery;
 use crate::{
     admission::NodeRoom,
-    groups::{Report, StoreFault, context::Cx, dirty_flags::Changes, member::LocalMember},
+    groups::{StorageOutput, StoreFault, context::Cx, dirty_flags::Changes, member::LocalMember},
     limits,
     raft::{self, LogIndex, Position, Run},
     support::title::Title,
@@ -127,7 +127,7 @@ impl LogOnDisk {
         if through > self.released {
             self.released = through;
             member.raft(raft::Input::Release(snapshot), cx);
-            cx.shared.reports.push(Report::LogReleased { group: member.config.id, through });
+            cx.report(member.config.id, StorageOutput::LogReleased { through });
         }
     }
 
@@ -155,10 +155,10 @@ impl LogOnDisk {
         self.turn = self.turn.wrapping_add(1);
         self.read = Some(Read { id: read, from, to: Position { term, index: last } });
         let (group, bytes) = (member.config.id, limits::LOG_PAGE_BYTES.min(tail).max(1));
-        cx.shared.reports.push(Report::ReadLog { group, read, from, to: last, bytes });
+        cx.report(group, StorageOutput::ReadLog { read, from, to: last, bytes });
     }
 
-    /// Handles the driver's response to a [`Report::ReadLog`].
+    /// Handles the driver's response to a [`StorageOutput::ReadLog`].
     pub(super) fn on_log_read(
         &mut self,
         member: &mut LocalMember,

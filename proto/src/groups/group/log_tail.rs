@@ -3,7 +3,7 @@
 use super::{log_on_disk::LogOnDisk, reclaim::Reclaim};
 use crate::{
     admission::{NodeRoom, is_charge_outdated, kept_tail_bytes},
-    groups::{Report, context::Cx, member::LocalMember},
+    groups::{LimitsOutput, context::Cx, member::LocalMember},
     raft::{Log, RaftCore},
 };
 
@@ -40,7 +40,7 @@ impl LogTail {
         });
         if is_charge_outdated(self.charged, bytes) {
             self.charged = bytes;
-            cx.shared.reports.push(Report::EvictableTail { group: member.config.id, bytes });
+            cx.report(member.config.id, LimitsOutput::EvictableTail { bytes });
         }
     }
 

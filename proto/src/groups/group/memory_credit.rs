@@ -7,7 +7,7 @@
 use super::{memory_rooms, worker_rooms};
 use crate::{
     admission::ContentSize,
-    groups::{Report, context::Cx, member::LocalMember},
+    groups::{Output, context::Cx, member::LocalMember},
     limits,
     raft::LogIndex,
 };
@@ -102,7 +102,7 @@ impl MemoryCredit {
     /// Decides on a proposal. Its writer has applied MEM-03 to the rooms that it knows.
     pub(super) fn admit_proposal(&mut self, member: &LocalMember, batch: &[u8]) -> Verdict {
         if self.takes_only_removals
-            && let Some(counter) = member.options.entry_counter
+            && let Some(counter) = member.config.options.entry_counter
             && let Some(size) = counter.each(batch).flatten().next()
         {
             return Verdict::Lacks(size.bytes);
@@ -166,7 +166,7 @@ impl MemoryCredit {
         let last = member.cluster.raft().map_or(LogIndex(0), |raft| raft.log().last().index);
         if member.commands.dispatched() >= settlement.through.min(last) {
             let barrier = *settlement.barrier.insert(cx.next_serial());
-            cx.shared.reports.push(Report::Barrier { group: member.config.id, barrier });
+            cx.report(member.config.id, Output::Barrier(barrier));
         }
     }
 
@@ -240,7 +240,7 @@ impl MemoryCredit {
 
     /// Returns what a batch may add, or charges it and returns `None` if it fits whatever it holds.
     fn weigh(&mut self, member: &LocalMember, batch: &[u8], allowance: u64) -> Option<ContentSize> {
-        let counter = member.options.entry_counter?;
+        let counter = member.config.options.entry_counter?;
         let most = batch.len() as u64 * limits::MEMORY_EXPANSION;
         if self.charged.saturating_add(most) > allowance / 4 {
             return Some(counter.total(batch));

@@ -7,7 +7,7 @@ use super::worker_rooms::{self, WorkerRooms};
 use crate::{
     admission::{ContentSize, MemberRoom, MemoryRoom, NodeRoom},
     groups::{
-        Report,
+        LimitsOutput,
         bonds::{
             frames::{CatchUp, Halt},
             health::MemorySignals,
@@ -188,7 +188,7 @@ impl MemoryRooms {
         });
         if replace(&mut self.least, (room, is_worker)) != (room, is_worker) {
             let group = member.config.id;
-            cx.shared.reports.push(Report::MembersMemory { group, room, is_worker });
+            cx.report(group, LimitsOutput::MembersMemory { room, is_worker });
         }
     }
 
@@ -209,11 +209,10 @@ impl MemoryRooms {
         if full != self.full || behind != self.behind {
             self.full.clone_from(&full);
             self.behind.clone_from(&behind);
-            cx.shared.reports.push(Report::MemoryStatus {
-                group: member.config.id,
-                full_members: full,
-                behind_for_memory: behind,
-            });
+            cx.report(
+                member.config.id,
+                LimitsOutput::MemoryStatus { full_members: full, behind_for_memory: behind },
+            );
         }
     }
 }

@@ -6,7 +6,9 @@
 
 use super::{reclaim::Reclaim, recovery::Recovery};
 use crate::{
-    groups::{Report, cluster::Replica, context::Cx, dirty_flags::Changes, member::LocalMember},
+    groups::{
+        LimitsOutput, cluster::Replica, context::Cx, dirty_flags::Changes, member::LocalMember,
+    },
     limits,
     raft::{self, LogIndex, RaftCore, ReplicaId, Term, Ticket},
     time::Instant,
@@ -171,7 +173,7 @@ impl Postponement {
     fn set_budget(member: &mut LocalMember, reclaim: &Reclaim, cx: &mut Cx<'_>) {
         let Some(replica) = member.cluster.replica() else { return };
         let (raft, garbage) = (replica.raft(), reclaim.garbage());
-        let is_limited = member.options.postpones_entries
+        let is_limited = member.config.options.postpones_entries
             && member.config.snapshots
             && garbage.has_room_to_keep()
             && raft.membership().lists(&raft.id())
@@ -193,7 +195,7 @@ impl Postponement {
         let before = core::mem::replace(&mut self.reported, next);
         if (before == Reported::Stored) != (next == Reported::Stored) {
             let (group, is_postponing) = (member.config.id, next != Reported::Stored);
-            cx.shared.reports.push(Report::Postponing { group, is_postponing });
+            cx.report(group, LimitsOutput::Postponing { is_postponing });
         }
         member.changes |= Changes::STATUS.when(before != next);
     }

@@ -36,7 +36,7 @@ impl Group {
         if let Some(last) = self
             .member
             .cluster
-            .replaced_history(&self.member.bonds, self.member.options.begins_with_gap, cx)
+            .replaced_history(&self.member.bonds, self.member.config.options.begins_with_gap, cx)
             .filter(|_| kind == Kind::Commands)
             && !self.member.append_gap(last.0, cx)
         {

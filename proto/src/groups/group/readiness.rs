@@ -3,7 +3,7 @@
 use super::reclaim::Reclaim;
 use crate::{
     groups::{
-        Report,
+        Output,
         cluster::Replica,
         context::Cx,
         dirty_flags::Changes,
@@ -100,7 +100,7 @@ impl Readiness {
             stopped: member.commands.split_brain().stopped,
             usable: self.usable,
             dispatched: member.commands.dispatched(),
-            reports_health: member.options.reports_health,
+            reports_health: member.config.options.reports_health,
         };
         self.published.publish(&view, changed, cx);
     }
@@ -192,10 +192,10 @@ impl Readiness {
             return;
         }
         let last = member.commands.index();
-        if member.options.confirms_barriers && last != freshness.applied() {
+        if member.config.options.confirms_barriers && last != freshness.applied() {
             let barrier = cx.next_serial();
             freshness.advance(Stage::Barrier(barrier, last));
-            cx.shared.reports.push(Report::Barrier { group: member.config.id, barrier });
+            cx.report(member.config.id, Output::Barrier(barrier));
         } else {
             freshness.finish(last, &member.config.timing, cx.now());
         }

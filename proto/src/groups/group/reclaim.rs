@@ -7,7 +7,9 @@ use super::erasure::Erasure;
 use crate::{
     admission::NodeRoom,
     compaction::Garbage,
-    groups::{OperatorError, Report, bonds::frames::Signal, context::Cx, member::LocalMember},
+    groups::{
+        LimitsOutput, OperatorError, bonds::frames::Signal, context::Cx, member::LocalMember,
+    },
     ids::{PeerId, RequestId},
     limits,
     raft::{LogIndex, ReplicaId, Run},
@@ -208,7 +210,7 @@ impl Reclaim {
         member.bonds.announce_room(own, cx);
         let bytes = Self::quorum_room(member, cx.me).filter(|it| *it != u64::MAX);
         if replace(&mut self.quorum_room, bytes) != bytes {
-            cx.shared.reports.push(Report::QuorumRoom { group: member.config.id, bytes });
+            cx.report(member.config.id, LimitsOutput::QuorumRoom { bytes });
         }
     }
 

@@ -5,7 +5,7 @@ use alloc::{boxed::Box, collections::BTreeSet};
 use crate::{
     Digest,
     groups::{
-        OperatorError, Output, Report, SnapshotHead, context::Cx, dirty_flags::Changes,
+        OperatorError, Output, SnapshotHead, StorageOutput, context::Cx, dirty_flags::Changes,
         lifecycle::Discard, member::LocalMember, snapshots::header,
     },
     ids::{PeerId, RequestId},
@@ -163,7 +163,7 @@ impl Recovery {
         let result = result.unwrap_or(Err(OperatorError::NothingToRecover));
         if result.is_ok() {
             member.bonds.give_up_absent_data(cx);
-            cx.shared.reports.push(Report::Salvage { group: member.config.id });
+            cx.report(member.config.id, StorageOutput::Salvage);
             member.discard_replica(Discard::Empty, cx);
         }
         member.reply(request, result, cx);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::recovery::Recovery;
 use crate::{
-    groups::{Report, context::Cx, member::LocalMember},
+    groups::{StorageOutput, context::Cx, member::LocalMember},
     raft::{Lineage, Run},
     time::Instant,
 };
@@ -60,6 +60,6 @@ impl Repair {
             }
             None => (Lineage::default(), Vec::new()),
         };
-        cx.shared.reports.push(Report::RewriteLog { group: member.config.id, lineage, runs });
+        cx.report(member.config.id, StorageOutput::RewriteLog { lineage, runs });
     }
 }

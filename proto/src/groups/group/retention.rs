@@ -4,7 +4,7 @@ use super::Group;
 use crate::{
     collections::Housekeeping,
     groups::{
-        Report,
+        AdminOutput,
         cluster::{Leaving, successors},
         context::Cx,
         dirty_flags::Changes,
@@ -55,7 +55,7 @@ impl Group {
             }
             Release::HandingOver => {
                 member.retention.release = Release::Dispensable;
-                cx.shared.reports.push(Report::Dispensable { group: member.config.id });
+                cx.report(member.config.id, AdminOutput::Dispensable);
                 self.report_not_handed_over(cx);
             }
             Release::Dispensable => {}
@@ -69,8 +69,9 @@ impl Group {
 
     pub(super) fn report_not_handed_over(&self, cx: &mut Cx<'_>) {
         let member = &self.member;
-        if member.options.reports_health && is_needed(member) && has_volatile_writes(member) {
-            cx.shared.reports.push(Report::NotHandedOver { group: member.config.id });
+        if member.config.options.reports_health && is_needed(member) && has_volatile_writes(member)
+        {
+            cx.report(member.config.id, AdminOutput::NotHandedOver);
         }
     }
 }
@@ -95,17 +96,17 @@ fn can_keep(member: &LocalMember) -> bool {
 fn has_volatile_writes(member: &LocalMember) -> bool {
     let Some(raft) = member.cluster.raft() else { return false };
     let log = raft.log();
-    let is_singleton = member.options.retires_on_leave;
+    let is_singleton = member.config.options.retires_on_leave;
     let covers_log = |kind: Housekeeping| kind == Housekeeping::Lock || kind.covers_log(log);
     !member.config.durable
         && !is_singleton
         && log.commands() > 0
-        && !member.options.housekeeping.is_some_and(covers_log)
+        && !member.config.options.housekeeping.is_some_and(covers_log)
 }
 
 fn keep(member: &mut LocalMember, cx: &mut Cx<'_>) {
     member.retention = Retention::KEPT;
-    cx.shared.reports.push(Report::Kept { group: member.config.id });
+    cx.report(member.config.id, AdminOutput::Kept);
 }
 
 fn cancel_leave(member: &mut LocalMember, cx: &mut Cx<'_>) {

@@ -4,7 +4,7 @@ use alloc::{string::String, vec::Vec};
 
 use super::Group;
 use crate::{
-    groups::{Rejection, Report, bonds::frames::Announcement, context::Cx},
+    groups::{MachineOutput, Rejection, bonds::frames::Announcement, context::Cx},
     wire::CloseCode,
 };
 
@@ -49,6 +49,6 @@ impl Group {
 
     fn report_mismatch(&self, why: String, withdrawn: bool, cx: &mut Cx<'_>) {
         let group = self.member.config.id;
-        cx.shared.reports.push(Report::SchemaMismatch { group, why, withdrawn });
+        cx.report(group, MachineOutput::SchemaMismatch { why, withdrawn });
     }
 }

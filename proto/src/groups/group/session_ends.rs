@@ -10,7 +10,7 @@ use core::time::Duration;
 use super::Group;
 use crate::{
     collections::Session,
-    groups::{Report, SessionState, context::Cx, member::LocalMember},
+    groups::{MachineOutput, SessionState, context::Cx, member::LocalMember},
     ids::PeerId,
     limits,
     raft::{self, Lineage, LogIndex, Message, ReplicaId, Term},
@@ -116,9 +116,9 @@ impl Group {
         }
         let group = self.member.config.id;
         if let Some(state) = self.member.bonds.sessions(&peer) {
-            cx.shared.reports.push(Report::Sessions { group, peer, state });
+            cx.report(group, MachineOutput::Sessions { peer, state });
         }
-        cx.shared.reports.push(Report::Silence { group, peer, silence });
+        cx.report(group, MachineOutput::Silence { peer, silence });
     }
 
     /// COL-34: appends a removal now or never. The state machine proposes another if one is needed.

@@ -57,7 +57,7 @@ impl LocalMember {
     }
 
     pub(in crate::groups) fn failure_domain(&self) -> Option<FailureDomain> {
-        let name = self.options.failure_domain.as_ref()?.as_bytes();
+        let name = self.config.options.failure_domain.as_ref()?.as_bytes();
         // An id need not be a hash, so all of its bytes count.
         let fold =
             |at| name.iter().skip(at).step_by(8).fold(0_u8, |sum, it| sum.wrapping_mul(3) ^ it);
@@ -66,7 +66,7 @@ impl LocalMember {
 
     /// GRP-24: true if this durable member is leaving, and keeps its vote unless it is replaced.
     pub(in crate::groups) fn seeks_replacement(&self) -> bool {
-        let may_move = self.config.max_voters > 1 || self.options.autopilot;
+        let may_move = self.config.max_voters > 1 || self.config.options.autopilot;
         self.leaving.has_begun() && self.config.durable && self.votes() && may_move
     }
 
@@ -136,14 +136,15 @@ impl LocalMember {
     /// GRP-141: false for a singleton, and if the settings say who should lead.
     pub(in crate::groups) fn shares_leadership(&self) -> bool {
         self.config.timing.has_fast_failover()
-            && !self.options.retires_on_leave
-            && !self.options.avoids_leadership
+            && !self.config.options.retires_on_leave
+            && !self.config.options.avoids_leadership
     }
 
     /// GRP-143: returns how unwilling this member is to lead. Programs express that by a longer
     /// election timeout.
     pub(in crate::groups) const fn reluctance(&self) -> Duration {
-        let factor = if self.options.avoids_leadership { limits::RELUCTANCE_FACTOR } else { 1 };
+        let factor =
+            if self.config.options.avoids_leadership { limits::RELUCTANCE_FACTOR } else { 1 };
         self.config.timing.election_timeout.saturating_mul(factor)
     }
 }

@@ -51,7 +51,7 @@ impl LocalMember {
         self.update_established();
         self.cluster.observe(&self.config, &self.bonds, cx);
         self.replaced_by =
-            self.cluster.replacing_restore(self.options.housekeeping, &self.bonds, cx);
+            self.cluster.replacing_restore(self.config.options.housekeeping, &self.bonds, cx);
         let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
         self.bonds.check_zone(has_commands, cx);
         if has_commands {
@@ -111,7 +111,7 @@ impl LocalMember {
 
     pub(super) fn update_established(&mut self) {
         if let Some(replica) = self.cluster.replica_mut() {
-            replica.update_established(&self.config, self.options.housekeeping);
+            replica.update_established(&self.config, self.config.options.housekeeping);
         }
     }
 
@@ -125,11 +125,11 @@ impl LocalMember {
         // This may search the whole log, and matters only if there is another cluster to join.
         let has_stranger = view.strangers().next().is_some();
         let replica = self.cluster.replica().filter(|_| has_stranger);
-        view.replica.is_expendable =
-            replica.is_some_and(|it| it.is_expendable(&self.config, self.options.housekeeping));
+        view.replica.is_expendable = replica
+            .is_some_and(|it| it.is_expendable(&self.config, self.config.options.housekeeping));
         view.waits.seeds |= self.search_obstacle(cx).is_some();
-        view.waits.network &= self.options.existing_network;
-        view.waits.unstated_founders &= self.options.requires_founders;
+        view.waits.network &= self.config.options.existing_network;
+        view.waits.unstated_founders &= self.config.options.requires_founders;
         // COL-53: a name that is taken has the same effect, and only another explanation.
         view.waits.unstated_founders |=
             view.own.lineage.is_none() && self.config.is_name_taken(cx.env.catalog);

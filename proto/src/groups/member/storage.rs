@@ -3,7 +3,7 @@
 use super::{LocalMember, write_time::WriteTime};
 use crate::{
     groups::{
-        CommitPoint, Loaded, Notice, Output, Rejection, Report, SetAside, StoreFault,
+        CommitPoint, Loaded, Notice, Output, Rejection, SetAside, StorageOutput, StoreFault,
         cluster::Phase, commands::control::Control, context::Cx, dirty_flags::Changes,
         lifecycle::Discard,
     },
@@ -94,7 +94,7 @@ impl LocalMember {
         let (replica, closed) =
             (self.cluster.replica().filter(|_| self.config.durable), self.is_closed());
         if let Some(point) = self.commit_reports.poll(replica, closed, cx.now()) {
-            cx.shared.reports.push(Report::Committed { group: self.config.id, point });
+            cx.report(self.config.id, StorageOutput::Committed(point));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Serves the members that keep only a tail of their log in memory.
 
 use mosaik_proto::{
-    groups::{Fact, Report},
+    groups::{StorageInput, StorageOutput},
     ids::GroupId,
     node::Event,
     raft::Stored,
@@ -27,28 +27,35 @@ impl World {
         let Some(disk) = self.hosts[process.host.0].disks.get_mut(&group) else { return };
         if let Some(tail) = disk.memory_tail {
             let weights = disk.unload(stored, tail);
-            self.tell_groups(process, Fact::LogOnDisk { group, tail, weights });
+            self.feed_group(process, group, StorageInput::LogOnDisk { tail, weights });
         }
     }
 
-    /// Carries out a report, if it is about the log on disk.
-    pub(in crate::world) fn on_log_report(&mut self, process: Process, report: &Report) {
-        let disks = &mut self.hosts[process.host.0].disks;
-        match *report {
-            Report::LogReleased { group, through } => {
+    /// Carries out an output about the commit point or the log on disk.
+    pub(super) fn on_storage_output(
+        &mut self,
+        process: Process,
+        group: GroupId,
+        output: &StorageOutput,
+    ) {
+        let host = &mut self.hosts[process.host.0];
+        let disks = &mut host.disks;
+        match *output {
+            StorageOutput::Committed(point) => _ = host.commit_points.insert(group, point),
+            StorageOutput::LogReleased { through } => {
                 if let Some(disk) = disks.get_mut(&group) {
                     disk.release(through);
                 }
             }
-            Report::ReadLog { group, read, from, to, bytes } => {
+            StorageOutput::ReadLog { read, from, to, bytes } => {
                 let Some(disk) = disks.get_mut(&group) else { return };
                 let (at, result) = disk.read_log(self.now, from, to, bytes);
                 if result.as_ref().is_ok_and(Vec::is_empty) {
                     let what = format_args!("{} reads {from:?}, which is not stored", process.host);
                     return self.fail(Failure::safety(what));
                 }
-                let fact = Fact::LogRead { group, read, result: result.map_err(fault) };
-                self.queue.push(at, Task::Feed(process, Event::Groups(fact)));
+                let input = StorageInput::LogRead { read, result: result.map_err(fault) }.into();
+                self.queue.push(at, Task::Feed(process, Event::Group { group, input }));
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use mosaik_proto::{
-    groups::{Applying, Fact, Index, Input, InstallFault},
+    groups::{Applying, Index, Input, InstallFault},
     ids::GroupId,
     limits,
     raft::{Lineage, Snapshot},
@@ -95,7 +95,7 @@ impl World {
             }
             Some(Job::Barrier(barrier)) => {
                 app.executor.pop();
-                self.tell_groups(process, Fact::BarrierReached { group, barrier });
+                self.feed_group(process, group, Input::BarrierReached(barrier));
             }
             Some(Job::Reset) => {
                 app.executor.pop();

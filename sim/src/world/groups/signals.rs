@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    groups::Fact,
+    groups::AdminInput,
     ids::{GroupId, RequestId},
 };
 
@@ -21,7 +21,7 @@ impl World {
         let process = self.hosts[host.0].process();
         if let Some(app) = self.group(process, group) {
             app.redundancy.insert(request, now);
-            self.tell_groups(process, Fact::CheckRedundancy { group, request });
+            self.feed_group(process, group, AdminInput::CheckRedundancy(request));
         }
         request
     }
