@@ -192,15 +192,6 @@ impl NodeCore {
         self.share_resources()
     }
 
-    /// Makes the node emit [`Output::KeepAlive`]. A transport that follows it with a
-    /// [`KeepAliveTimer`](links::KeepAliveTimer) per link sends far fewer pings in a network of ten
-    /// or more nodes, and the node detects failures sooner.
-    #[must_use]
-    pub const fn with_keep_alive_control(mut self) -> Self {
-        self.router.controls_keep_alive = true;
-        self
-    }
-
     /// Returns the bytes of the [memory budget](Self::with_memory_budget) that hold data or are
     /// promised to peers as credit.
     #[must_use]

@@ -179,6 +179,7 @@ impl Cluster {
             Output::Outcome { count, outcome: Outcome::Committed { .. }, .. } => {
                 self.committed += u64::from(count);
             }
+            Output::Barrier(barrier) => reports.push_back(Input::BarrierReached(barrier)),
             Output::ReadReady(_) => self.read += 1,
             Output::TakeSnapshot { snapshot, head } => {
                 let (bytes, digest) = (head.len() as u64, Digest::from("frozen"));

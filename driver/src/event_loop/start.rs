@@ -401,8 +401,7 @@ impl PendingLoop {
         let is_tcp_only = reach.state().status.read(|status| status.is_tcp_only);
         let task = EventLoop {
             node: NodeCore::new(core, shared.network, shared.me, seed, clock.now)
-                .with_memory_budget(budget)
-                .with_keep_alive_control(),
+                .with_memory_budget(budget),
             clock,
             out: Outbox::new(),
             requests: NodeRequests::new(&shared),

@@ -140,6 +140,8 @@ impl Member {
                 self.feed(Input::Applied(batch.through()));
             }
             Output::Reset => self.counter = 0,
+            // The answer is fed after this step, so it follows the step's `Apply` too.
+            Output::Barrier(barrier) => self.feed(Input::BarrierReached(barrier)),
 
             // Snapshots.
             Output::TakeSnapshot { snapshot, head } => self.take_snapshot(snapshot, &head),
@@ -166,9 +168,8 @@ impl Member {
             Output::Taken { .. } | Output::LogPosition(_) => {}
             // This member enables no digests, makes no operator's requests, and never leaves.
             Output::TakeDigest(_) | Output::Reply { .. } | Output::Closed => {}
-            // It confirms no barriers, and uses none of these features.
-            Output::Barrier(_)
-            | Output::Storage(_)
+            // It uses none of these features.
+            Output::Storage(_)
             | Output::Machine(_)
             | Output::Limits(_)
             | Output::Deletion(_)

@@ -307,18 +307,6 @@ pub struct MemberOptions {
     pub writes_without_vote: bool,
     /// A durable member gives up its vote whenever it leaves, as an in-memory member does (GRP-24).
     pub retires_on_leave: bool,
-    /// The driver responds to [`Output::Barrier`](super::Output::Barrier). Otherwise the member is
-    /// online however long its state machine takes for the commands that it has been given
-    /// (GRP-71).
-    pub confirms_barriers: bool,
-    /// The driver gets [`AdminOutput::Health`](super::AdminOutput::Health),
-    /// [`AdminOutput::Founders`](super::AdminOutput::Founders) and
-    /// [`AdminOutput::MembershipChange`](super::AdminOutput::MembershipChange).
-    pub reports_health: bool,
-    /// A voter that is short of [room](super::LimitsInput::Room) may keep entries from storage
-    /// (GRP-135). The driver handles [`LimitsOutput::Postponing`](super::LimitsOutput::Postponing),
-    /// and a write that resets the log to a snapshot that it has taken.
-    pub postpones_entries: bool,
     /// Votes move automatically: to an odd set, and from leaving members to new ones (RAFT-43, RAFT-44).
     pub autopilot: bool,
     /// The indexes of a new cluster begin at the time in microseconds, and not at 1 (GRP-146).
@@ -335,8 +323,7 @@ pub struct MemberOptions {
     /// The commands that do not keep a restore from replacing this member's cluster (STORE-96).
     #[doc(hidden)]
     pub housekeeping: Option<crate::collections::Housekeeping>,
-    /// Lets the member admit the commands that it receives. The driver responds to
-    /// [`Output::Barrier`](super::Output::Barrier) (MEM-19).
+    /// Lets the member admit the commands that it receives (MEM-19).
     #[doc(hidden)]
     pub entry_counter: Option<EntryCounter>,
 }
@@ -346,9 +333,6 @@ impl Default for MemberOptions {
         Self {
             writes_without_vote: false,
             retires_on_leave: false,
-            confirms_barriers: false,
-            reports_health: false,
-            postpones_entries: false,
             autopilot: true,
             begins_with_gap: false,
             requires_founders: false,

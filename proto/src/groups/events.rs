@@ -258,8 +258,9 @@ pub enum InstallFault {
 
 /// An output from one group to the driver.
 ///
-/// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `TakeSnapshot`, `Install` and `Reset` concern the state
-/// machine. The driver must execute them sequentially, in the order in which they are emitted.
+/// `Apply`, `Outcome`, `ReadReady`, `TakeDigest`, `TakeSnapshot`, `Install`, `Barrier` and `Reset`
+/// concern the state machine. The driver must execute them sequentially, in the order in which they
+/// are emitted, except that a barrier follows the other outputs of its step.
 ///
 /// This enum and the nested ones are exhaustive, so that a driver that forgets an output fails to
 /// compile. Each nested enum says which drivers may ignore it.
@@ -333,7 +334,8 @@ pub enum Output {
         digest: Digest,
     },
     /// Report [`Input::BarrierReached`] with this id once the state machine has processed all outputs
-    /// so far, **including the later ones of this step**. Needs [`MemberOptions::confirms_barriers`] (GRP-71).
+    /// so far, **including the later ones of this step**.
+    /// The member is online only while its state machine keeps up with them (GRP-71).
     Barrier(u64),
     /// Reset the state machine, because its log was discarded. If it cannot be reset
     /// ([`GroupConfig::restartable`]), it serves no reads until the group is rejoined.

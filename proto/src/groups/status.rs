@@ -86,7 +86,6 @@ pub(super) struct View<'a> {
     pub(super) usable: bool,
     /// The last entry dispatched to the state machine.
     pub(super) dispatched: LogIndex,
-    pub(super) reports_health: bool,
 }
 
 impl Published {
@@ -145,13 +144,12 @@ impl Published {
         // Voters change when their entry is appended, which sets no dirty flag.
         let voters = view.cluster.raft().map(RaftCore::membership_index);
         changed |= core::mem::replace(&mut self.voters, voters) != voters;
-        let is_pending =
-            view.reports_health && view.cluster.raft().is_some_and(RaftCore::is_changing_voters);
+        let is_pending = view.cluster.raft().is_some_and(RaftCore::is_changing_voters);
         if core::mem::replace(&mut self.is_changing_voters, is_pending) != is_pending {
             cx.report(group, AdminOutput::MembershipChange { is_pending });
         }
         let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
-        if view.reports_health && (view.cluster.is_blank() || self.founders.0) {
+        if view.cluster.is_blank() || self.founders.0 {
             self.report_founders(view, &cause, cx);
         }
         // A blocking condition can clear without setting a dirty flag.
@@ -165,7 +163,7 @@ impl Published {
         // The progress of other members sets no dirty flag either.
         self.due = view.replicates().then(|| now + view.config.timing.heartbeat_interval);
         let health = view.health();
-        if view.reports_health && health != self.health {
+        if health != self.health {
             self.health = health;
             let (usable_voters, lag) = health;
             cx.report(group, AdminOutput::Health { usable_voters, lag });

@@ -346,8 +346,8 @@ pub enum Output {
     Functions(functions::Report),
     /// A request from the NAT traversal core, if the host has enabled it.
     Reach(reach::Report),
-    /// Changes how the transport monitors a link, if the host has
-    /// [asked for that](super::NodeCore::with_keep_alive_control).
+    /// Changes how the transport monitors a link. One that follows this sends far fewer pings in a
+    /// network of ten or more nodes, and detects failures sooner. Any other pings every idle link.
     KeepAlive {
         /// The connection to monitor.
         link: LinkId,

@@ -58,8 +58,6 @@ pub(super) struct Router {
     /// Inputs that sum up a step, and so wait until `queue` is empty.
     pub(super) deferred: VecDeque<Routed>,
     pub(super) channels: Channels,
-    /// True if the host's transport follows [`Output::KeepAlive`].
-    pub(super) controls_keep_alive: bool,
     /// The status of the search that the other cores know.
     search: SearchStatus,
     /// The leave message, which is sent once the node has left every group.
@@ -214,7 +212,6 @@ impl Router {
             }
             L::Path { peer, rtt } => return out.push(Action::Path { peer, rtt }.into()),
             L::Count(counter) => return out.push(Action::CountLinks(counter).into()),
-            L::KeepAlive(..) if !self.controls_keep_alive => return,
             L::KeepAlive(link, mode) => return out.push(Output::KeepAlive { link, mode }),
             L::RefusalsChanged => {
                 self.deferred.push_back(Groups(SearchInput::Refusals.into()));

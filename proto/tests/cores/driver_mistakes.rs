@@ -53,7 +53,7 @@ impl Node {
     }
 
     fn feed(&mut self, event: Event) -> &mut Self {
-        let (mut out, mut tickets) = (Outbox::new(), Vec::new());
+        let (mut out, mut answers) = (Outbox::new(), Vec::new());
         self.core.handle(clock(self.now), event, &mut out);
         for output in out.drain() {
             let Output::Action(Action::Group { output, .. }) = output else { continue };
@@ -61,16 +61,17 @@ impl Node {
                 groups::Output::Notice(notice) => self.notices.push(notice),
                 groups::Output::Persist { ticket, write } => {
                     self.stored.apply(*write).unwrap();
-                    tickets.push(ticket);
+                    answers.push(Input::Persisted(ticket));
                 }
+                groups::Output::Barrier(barrier) => answers.push(Input::BarrierReached(barrier)),
                 groups::Output::TakeSnapshot { snapshot, head } => {
                     self.requested = Some((*snapshot, head))
                 }
                 _ => {}
             }
         }
-        for ticket in tickets {
-            self.input(Input::Persisted(ticket));
+        for answer in answers {
+            self.input(answer);
         }
         self
     }

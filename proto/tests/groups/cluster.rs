@@ -56,7 +56,9 @@ pub(crate) struct Host {
     pub(crate) notices: Vec<Notice>,
     pub(crate) closed: bool,
     pub(crate) replies: Vec<Reply>,
-    /// The barriers and nested outputs since the last start that no test has taken yet.
+    /// True if the host leaves barriers to the test.
+    pub(crate) is_stuck: bool,
+    /// Those barriers and the nested outputs since the last start that no test has taken yet.
     pub(crate) reports: Vec<Output>,
     /// The outputs of all groups since the last start.
     pub(crate) node_outputs: Vec<NodeOutput>,
@@ -200,6 +202,7 @@ impl Cluster {
             notices: Vec::new(),
             closed: false,
             replies: Vec::new(),
+            is_stuck: false,
             reports: Vec::new(),
             node_outputs: Vec::new(),
             sent: Vec::new(),
@@ -433,6 +436,9 @@ impl Cluster {
                 assert_eq!(of, self.hosts[at].config.id);
                 // These draw no random delays, so that a new one does not change a seed's run.
                 match output {
+                    Output::Barrier(barrier) if !self.hosts[at].is_stuck => {
+                        self.soon(at, Input::BarrierReached(barrier))
+                    }
                     Output::Barrier(_)
                     | Output::Storage(_)
                     | Output::Machine(_)

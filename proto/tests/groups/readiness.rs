@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    groups::{
-        AdminInput, Blocked, GroupConfig, Input, MemberOptions, OperatorError, Output, StoreFault,
-    },
+    groups::{AdminInput, Blocked, GroupConfig, Input, OperatorError, Output, StoreFault},
     ids::RequestId,
 };
 
@@ -128,9 +126,7 @@ fn grp_71_a_leader_that_was_paused_does_not_trust_its_successors_old_messages() 
 #[test]
 fn grp_71_a_member_whose_state_machine_is_stuck_goes_offline() {
     let (mut cluster, leader, stuck, _) = three(2, durable);
-    let mut options = MemberOptions::default();
-    options.confirms_barriers = true;
-    cluster.input(stuck, Input::Options(options));
+    cluster.hosts[stuck].is_stuck = true;
     cluster.commit(leader);
     cluster.until("offline", 7 * SECOND, |c| blocked(c, stuck) == Some(Blocked::Lagging));
     let barrier = cluster.hosts[stuck].reports.drain(..).find_map(|report| match report {

@@ -35,8 +35,9 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     for at in (0..4).filter(|at| *at != leader) {
         assert_eq!(cluster.hosts[at].log, cluster.hosts[caller].log);
         let expected = (at < 3).then(|| MachineOutput::Spans { spans: vec![(index.0, span)] });
-        let reported = cluster.hosts[at].reports.drain(..).map(|output| match output {
-            Output::Machine(output) => output,
+        let reported = cluster.hosts[at].reports.drain(..).filter_map(|output| match output {
+            Output::Machine(output) => Some(output),
+            Output::Admin(_) => None,
             other => panic!("unexpected {other:?}"),
         });
         assert_eq!(Vec::from_iter(reported), expected.as_slice(), "member {at}");

@@ -228,6 +228,7 @@ impl Apps {
                 data.extend_from_slice(&vec![0; limits::SNAPSHOT_CHUNK - data.len()]);
                 return Some(Input::Chunk { read, data: Some(data.into()) });
             }
+            Output::Barrier(barrier) => return Some(Input::BarrierReached(barrier)),
             Output::FetchBegin { .. } => self.fetch_began = Some(now),
             Output::FetchChunk(_) => return Some(Input::ChunkKept),
             Output::Install { snapshot, .. } => {

@@ -72,9 +72,7 @@ impl World {
             disk.open(self.now);
         }
         self.announce_groups(id);
-        let mut config = Box::new(spec.config);
-        config.options.confirms_barriers = true;
-        self.feed_group(process, group, Input::Join(config));
+        self.feed_group(process, group, Input::Join(Box::new(spec.config)));
         self.arm_disk(process, group);
         self.queue.push(self.now, Task::Clients(process, group));
         self.queue.push(self.now, Task::Status(process, group));

@@ -41,7 +41,6 @@ impl World {
         let now = host.clock.read(self.now);
         let node = NodeCore::new(config, host.spec.network, host.peer, seed, now)
             .with_memory_budget(mosaik_proto::limits::MEMORY_BUDGET)
-            .with_keep_alive_control()
             .with_verifier(super::signatures::verify);
         let first = Event::LocalEntry(entry.signed().clone());
         let looks = host.reports_search();

@@ -274,6 +274,7 @@ impl GroupWorld {
             Output::TakeSnapshot { snapshot, .. } => {
                 answers.push(Input::SnapshotFailed(snapshot.last.index));
             }
+            Output::Barrier(barrier) => answers.push(Input::BarrierReached(barrier)),
             Output::ReadChunk { read, .. } => answers.push(Input::Chunk { read, data: None }),
             Output::FetchBegin { .. } | Output::FetchCancel => self.chunks = 0,
             Output::FetchChunk(_) => {

@@ -51,9 +51,6 @@ pub(crate) struct HandleCounts {
 impl HandleCounts {
     /// Starts without handles, and with the options that the node gives all its members.
     pub(crate) fn new(mut options: MemberOptions, settings: &GroupConfig) -> Self {
-        options.confirms_barriers = true;
-        options.reports_health = true;
-        options.postpones_entries = true;
         options.retires_on_leave = settings.retires_on_leave;
         options.housekeeping = settings.housekeeping;
         options.entry_counter = settings.entry_counter;

@@ -56,9 +56,7 @@ pub enum AdminInput {
 /// A driver that releases no member may ignore them all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOutput {
-    /// Figures for monitoring changed. Needs
-    /// [`MemberOptions::reports_health`](super::MemberOptions::reports_health), and is rate-limited
-    /// like the status (GRP-27).
+    /// Figures for monitoring changed. This is rate-limited like the status (GRP-27).
     Health {
         /// The voters that are connected and store entries, as far as this member knows (GRP-72).
         usable_voters: usize,

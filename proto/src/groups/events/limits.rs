@@ -21,7 +21,9 @@ pub enum LimitsInput {
         at_snapshot: bool,
     },
     /// The disk space that this member's storage can still use, including what it has written of a
-    /// snapshot (GRP-111).
+    /// snapshot (GRP-111). A voter that is short of it may keep entries from storage (GRP-135), so the
+    /// driver must handle [`LimitsOutput::Postponing`], and a write that resets the log to a snapshot
+    /// that it has taken.
     Room {
         /// The space in bytes.
         bytes: u64,

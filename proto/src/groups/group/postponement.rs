@@ -173,8 +173,7 @@ impl Postponement {
     fn set_budget(member: &mut LocalMember, reclaim: &Reclaim, cx: &mut Cx<'_>) {
         let Some(replica) = member.cluster.replica() else { return };
         let (raft, garbage) = (replica.raft(), reclaim.garbage());
-        let is_limited = member.config.options.postpones_entries
-            && member.config.snapshots
+        let is_limited = member.config.snapshots
             && garbage.has_room_to_keep()
             && raft.membership().lists(&raft.id())
             && (replica.known_commit() > raft.log().last().index || is_spare(member, raft));

@@ -100,7 +100,6 @@ impl Readiness {
             stopped: member.commands.split_brain().stopped,
             usable: self.usable,
             dispatched: member.commands.dispatched(),
-            reports_health: member.config.options.reports_health,
         };
         self.published.publish(&view, changed, cx);
     }
@@ -192,7 +191,7 @@ impl Readiness {
             return;
         }
         let last = member.commands.index();
-        if member.config.options.confirms_barriers && last != freshness.applied() {
+        if last != freshness.applied() {
             let barrier = cx.next_serial();
             freshness.advance(Stage::Barrier(barrier, last));
             cx.report(member.config.id, Output::Barrier(barrier));

@@ -69,8 +69,7 @@ impl Group {
 
     pub(super) fn report_not_handed_over(&self, cx: &mut Cx<'_>) {
         let member = &self.member;
-        if member.config.options.reports_health && is_needed(member) && has_volatile_writes(member)
-        {
+        if is_needed(member) && has_volatile_writes(member) {
             cx.report(member.config.id, AdminOutput::NotHandedOver);
         }
     }
