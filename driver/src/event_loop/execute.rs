@@ -1,7 +1,4 @@
 //! Dispatches the node's actions to the event loop's handlers. No other module matches on them.
-//!
-//! The enums of outputs and reports are `non_exhaustive`, so a match on one needs a last arm. Each
-//! handler denies `wildcard_enum_match_arm`, which rejects that arm if it covers a known variant.
 
 use std::net::SocketAddr;
 
@@ -79,7 +76,6 @@ impl EventLoop {
         self.streams.run_corridors(self.clock.now.mono);
     }
 
-    #[deny(clippy::wildcard_enum_match_arm)]
     fn execute_one(&mut self, output: Output) {
         match output {
             Output::Action(action) => self.execute_action(action),
@@ -113,7 +109,6 @@ impl EventLoop {
                 }
             }
             Output::Identify(probe) => self.links.identify(probe),
-            other => debug_assert!(false, "unhandled output: {other:?}"),
         }
     }
 

@@ -163,7 +163,6 @@ impl LoopHandler {
     }
 
     /// Executes a report of the core.
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, id: GroupId, report: Report) {
         let Some(running) = self.touch(id) else { return };
         let store = running.member.store.get();
@@ -195,7 +194,6 @@ impl LoopHandler {
             Report::Closed => running.phase = Phase::Closed,
             // The collection is published after every report.
             Report::Updated => {}
-            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
         self.has_burst |= running.shown.is_some() && running.changed >= BURST_CHANGES;
     }

@@ -100,7 +100,6 @@ impl LoopHandler {
     }
 
     /// Handles a report of the functions core, such as an incoming call or a response.
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, report: Report, node: &NodeCore) {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
@@ -151,7 +150,6 @@ impl LoopHandler {
             Report::Drained => self.drained = true,
             // The event loop passes this one to the transport.
             Report::Probing(_) => {}
-            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 

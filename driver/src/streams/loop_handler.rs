@@ -442,7 +442,6 @@ impl LoopHandler {
     }
 
     /// Passes a report of the streams core to the producer or consumer that it concerns.
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn report(&mut self, report: Report) {
         match report {
             Report::Jobs(jobs) => self.with_consumer(jobs.consumer, |it| it.deliver_jobs(&jobs)),
@@ -505,7 +504,6 @@ impl LoopHandler {
                     it.subscriptions.report_unacknowledged(peer, first, last);
                 });
             }
-            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 

@@ -106,7 +106,6 @@ pub enum CommandError {
 
 /// An action that [`DiscoveryCore`](super::DiscoveryCore) asks another core or the driver to perform.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
     /// Asks the links core to keep a connection to this peer. Repeating it updates the addresses.

@@ -138,7 +138,6 @@ pub enum Input {
 
 /// An output for one collection's handles or storage. The host processes them in order.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Report {
     /// The answer to [`Input::Write`].
     Written {
@@ -310,7 +309,6 @@ impl Event {
 
 /// An action of [`Replicas`](super::Replicas).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// Keep a connection to this peer.
     Want(PeerId),

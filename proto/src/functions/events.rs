@@ -213,7 +213,6 @@ pub enum Returned {
 
 /// A report from this core to its host (the driver).
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Report {
     /// Run a function, and return its result with [`Request::Answer`].
     Invoke {
@@ -321,7 +320,6 @@ pub enum Input {
 
 /// An output of the functions core, for the links core or the host.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// Keep a link to this peer.
     Want(PeerId),

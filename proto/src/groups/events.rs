@@ -80,7 +80,6 @@ impl CoreInput {
 
 /// An action that [`GroupsCore`](super::GroupsCore) asks the links core, the driver or the node to perform.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum CoreOutput {
     /// Asks the links core to keep a connection to this peer.

@@ -98,7 +98,6 @@ pub enum Input {
 /// An action that [`LinksCore`](super::LinksCore) asks the transport, another core or the driver to
 /// perform.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
     /// Asks the transport to connect to a peer, and to report `LinkUp` or `DialFailed`. `addrs` are

@@ -330,11 +330,9 @@ pub enum Action {
 
 /// An output of a [`NodeCore`](super::NodeCore). A driver executes them in order.
 ///
-/// Cores that report more than an [`Action`] can express have a variant of their own, so there may
-/// be new ones. Some arrive unrequested, but a host has to handle only those of the features that
-/// it uses: ignore the others with `_ => {}`.
+/// Cores that report more than an [`Action`] can express have a variant of their own. Some arrive
+/// unrequested, but a host has to handle only those of the features that it uses.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// An action for the driver.
     Action(Action),

@@ -187,7 +187,6 @@ pub enum Request {
 
 /// An action that the NAT traversal core asks the driver to execute.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Report {
     /// Punch a hole: dial all these addresses at once, for [`limits::ROUND`]. Report success as
     /// `LinkUp`, and do not report failure.
@@ -250,7 +249,6 @@ pub enum Report {
 
 /// A metric counter of NAT traversal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Counter {
     /// Hole punching produced a direct link.
     RoundWon,
@@ -305,7 +303,6 @@ pub enum Input {
 
 /// An output of the NAT traversal core, for the driver or for another core.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// A report for the host.
     Report(Report),

@@ -272,7 +272,6 @@ impl Input {
 
 /// An action that the streams core asks the links core or the host to perform.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Output {
     /// To links: a link to this peer is needed.

@@ -14,7 +14,6 @@ use crate::{
 
 /// A report from this core to its host (the driver).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Report {
     /// A batch of jobs for a worker, which the host must [confirm or
     /// reject](super::Request::Settle).

@@ -21,7 +21,6 @@ macro_rules! find {
 
 mod connections;
 mod deletion;
-mod dispatch;
 mod driver_mistakes;
 mod harness;
 mod hosting;

@@ -367,7 +367,6 @@ impl World {
                 }
                 self.nodes[n].up = false;
             }
-            other => panic!("unexpected {other:?}"),
         }
     }
 

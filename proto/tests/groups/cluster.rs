@@ -454,7 +454,6 @@ impl Cluster {
             | CoreOutput::Count(_)
             | CoreOutput::Left => {}
             CoreOutput::Node(output) => self.hosts[at].node_outputs.push(output),
-            other => panic!("unexpected {other:?}"),
         }
     }
 

@@ -39,14 +39,12 @@ impl ReachMetrics {
         self.relayed.set(count(|way| !way.is_direct()));
     }
 
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(super) fn count(&self, counter: reach::Counter) {
         match counter {
             reach::Counter::RoundWon => self.won.increment(1),
             reach::Counter::RoundLost => self.lost.increment(1),
             reach::Counter::Relayed(bytes) => self.bytes.increment(bytes.into()),
             reach::Counter::Dropped => self.dropped.increment(1),
-            other => debug_assert!(false, "unhandled counter: {other:?}"),
         }
     }
 }

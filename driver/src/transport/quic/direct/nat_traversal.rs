@@ -41,7 +41,6 @@ pub(super) fn route(conn: &Connection) -> Route {
 
 impl PolledDriver {
     /// Executes an action of the NAT traversal core.
-    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn reach(&mut self, report: Report) {
         match report {
             Report::Packet { tunnel, packet } => self.tunnels().1.deliver(tunnel, packet),
@@ -74,7 +73,6 @@ impl PolledDriver {
             Report::Moved => self.probe_paths(),
             // The event loop's handler keeps these.
             Report::Advertise(_) | Report::Status(_) | Report::Count(_) => {}
-            other => debug_assert!(false, "unhandled report: {other:?}"),
         }
     }
 
