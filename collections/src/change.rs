@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     pin::Pin,
     task::{Context, Poll, ready},
     vec::Vec,
@@ -118,6 +117,8 @@ impl<K, V> Change<K, V> {
 /// # Cancel safety
 /// Dropping a pending `next()` loses no change.
 #[must_use = "streams do nothing unless polled"]
+#[derive(derive_more::Debug)]
+#[debug("Changes {{ .. }}")]
 pub struct Changes<K, V> {
     parts: Pin<Box<dyn Stream<Item = Part<K, V>> + Send>>,
     /// The unread changes of the current part.
@@ -227,12 +228,6 @@ impl<K, V> Stream for Changes<K, V> {
                 }
             }
         }
-    }
-}
-
-impl<K, V> fmt::Debug for Changes<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Changes").finish_non_exhaustive()
     }
 }
 

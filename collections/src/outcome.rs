@@ -1,30 +1,21 @@
 //! The results of successful writes.
 
-use std::{cmp::Ordering, fmt, ops::Deref};
+use std::cmp::Ordering;
 
 use mosaik_proto::{collections::Exchanged, groups::Index};
 
 /// The position of a write in a collection's log. Later writes have higher versions, and versions
 /// are the same on all replicas.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
+#[display("{_0}")]
+#[derive(derive_more::Deref)]
 pub struct Version(pub Index);
 
-impl Deref for Version {
-    type Target = Index;
-
-    fn deref(&self) -> &Index {
-        &self.0
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The outcome of a conditional write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{version}")]
 pub struct Exchange {
     pub(crate) version: Version,
     pub(crate) exchanged: Exchanged,
@@ -45,12 +36,6 @@ impl Exchange {
     }
 }
 
-impl fmt::Display for Exchange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.version.fmt(f)
-    }
-}
-
 impl From<Exchange> for Version {
     fn from(exchange: Exchange) -> Self {
         exchange.version
@@ -58,18 +43,13 @@ impl From<Exchange> for Version {
 }
 
 /// The result of popping or removing an item. No other caller receives the same item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{version}")]
 pub struct Taken<T> {
     /// The removed item, or `None` if there was none.
     pub item: Option<T>,
     /// The version of the removal.
     pub version: Version,
-}
-
-impl<T> fmt::Display for Taken<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.version.fmt(f)
-    }
 }
 
 impl<T> From<Taken<T>> for Version {

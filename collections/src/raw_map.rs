@@ -1,7 +1,5 @@
 //! [`RawMap`], with which the code that serves maps is compiled once, and not for each type.
 
-use std::fmt;
-
 use mosaik_proto::collections::{
     Blob, Table,
     table::{Command, Condition, Step},
@@ -25,6 +23,8 @@ use crate::{
 };
 
 /// A handle of a map or a set whose keys and values stay encoded.
+#[derive(derive_more::Debug)]
+#[debug("RawMap {{ .. }}")]
 pub struct RawMap(Box<dyn AnyMap>);
 
 impl RawMap {
@@ -140,11 +140,5 @@ impl RawMap {
 impl Clone for RawMap {
     fn clone(&self) -> Self {
         Self(self.0.with_scope(self.0.scope().clone()))
-    }
-}
-
-impl fmt::Debug for RawMap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RawMap").finish_non_exhaustive()
     }
 }

@@ -173,6 +173,8 @@ impl Transactional for Counter<true> {
 /// Created by [`Store::transact`](crate::Store::transact). Nothing is sent until the transaction is awaited or
 /// [committed](Self::commit).
 #[must_use = "a transaction is sent when it is awaited"]
+#[derive(derive_more::Debug)]
+#[debug("StoreTransaction {{ .. }}")]
 pub struct StoreTransaction(Box<Inner>);
 
 /// The contents of a [`StoreTransaction`], boxed to keep errors that return it small.
@@ -399,11 +401,5 @@ impl IntoFuture for StoreTransaction {
 
     fn into_future(self) -> Self::IntoFuture {
         self.commit()
-    }
-}
-
-impl fmt::Debug for StoreTransaction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoreTransaction").finish_non_exhaustive()
     }
 }

@@ -20,7 +20,9 @@ pub enum ReadError {
 }
 
 /// An entry that does not decode, usually because a newer version of the program wrote it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq)]
+// Leaves out the bytes, which may be large or confidential.
+#[debug("Undecodable({self})")]
 pub struct Undecodable(Box<Details>);
 
 #[derive(Clone, PartialEq, Eq)]
@@ -72,13 +74,6 @@ impl fmt::Display for Undecodable {
             f,
             "an entry does not decode as `{expected}` ({reason}); a newer version may have written it"
         )
-    }
-}
-
-/// Leaves out the bytes, which may be large or confidential.
-impl fmt::Debug for Undecodable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Undecodable({self})")
     }
 }
 

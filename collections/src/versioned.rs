@@ -1,7 +1,5 @@
 //! Versions of map entries, and writes that are conditional on them.
 
-use std::fmt;
-
 use mosaik_proto::collections::{
     Table,
     table::{Command, Condition, Step},
@@ -26,18 +24,26 @@ pub struct Versioned<V> {
 }
 
 /// Entry versions could not be enabled or read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum VersionError {
     /// This replica has not applied [`Map::enable_versions`].
+    #[error(
+        "entry versions are not enabled on this replica; await `enable_versions()` on a writer, \
+         and `sync()` on a reader"
+    )]
     NotEnabled,
     /// The key cannot be encoded.
+    #[error("the key cannot be encoded: {0}")]
     Key(Box<dyn std::error::Error + Send + Sync>),
     /// The entry has this version, but its value cannot be decoded.
+    #[error("the value of version {0} cannot be decoded: {1}")]
     Undecodable(Version, Box<dyn std::error::Error + Send + Sync>),
     /// No quorum responded. Nothing changed.
+    #[error("entry versions were not enabled: {0}")]
     Unavailable(SyncError),
     /// The write that enables versions failed. It is safe to retry.
+    #[error("enabling entry versions failed: {0}")]
     Write(Error<()>),
 }
 
@@ -169,22 +175,3 @@ pub(crate) async fn enable_versions(map: &dyn AnyMap) -> Result<(), VersionError
     let write = || map.with_scope(map.scope().detached()).write(Command::EnableVersions);
     unrecorded(write).await.map(drop).map_err(VersionError::Write)
 }
-
-impl fmt::Display for VersionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotEnabled => f.write_str(
-                "entry versions are not enabled on this replica; await `enable_versions()` on a \
-                 writer, and `sync()` on a reader",
-            ),
-            Self::Key(why) => write!(f, "the key cannot be encoded: {why}"),
-            Self::Undecodable(version, why) => {
-                write!(f, "the value of version {version} cannot be decoded: {why}")
-            }
-            Self::Unavailable(why) => write!(f, "entry versions were not enabled: {why}"),
-            Self::Write(why) => write!(f, "enabling entry versions failed: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for VersionError {}

@@ -255,7 +255,8 @@ pub fn best_effort<W: IntoFuture>(write: impl FnOnce() -> W) {
 }
 
 /// Writes of a [`WriteBatch`] have failed. All others that it has started have succeeded.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("BatchError({self})")]
 #[non_exhaustive]
 pub struct BatchError {
     started: u64,
@@ -283,12 +284,6 @@ impl fmt::Display for BatchError {
         let (position, error) = &self.failures[0];
         write!(f, "{} of {} writes of a batch failed", self.failures.len(), self.started)?;
         write!(f, ", the first at position {position}: {error}")
-    }
-}
-
-impl fmt::Debug for BatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BatchError({self})")
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
@@ -30,6 +29,8 @@ const FULL_HISTORIES: usize = 8;
 const SHORT_HISTORY: usize = 16 * 1024;
 
 /// A [`Journal`] that watchers can trim when they have read it.
+#[derive(derive_more::Debug)]
+#[debug("SharedJournal {{ .. }}")]
 pub struct SharedJournal<C>(Arc<Locked<C>>);
 
 struct Locked<C>(Mutex<State<C>>);
@@ -153,12 +154,6 @@ impl<C: Clone + Send + 'static> SharedJournal<C> {
     #[inline(never)]
     fn untyped(&self) -> Weak<dyn AnyJournal> {
         Arc::<Locked<C>>::downgrade(&self.0)
-    }
-}
-
-impl<C> fmt::Debug for SharedJournal<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedJournal").finish_non_exhaustive()
     }
 }
 

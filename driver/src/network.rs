@@ -327,7 +327,9 @@ impl fmt::Debug for Network {
 }
 
 /// The identity and addresses of the local node.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug, derive_more::Display)]
+#[debug("LocalNode({:?} in {})", self.shared.me, self.shared.network)]
+#[display("LocalNode({})", self.shared.me)]
 pub struct LocalNode {
     shared: Arc<Shared>,
 }
@@ -431,16 +433,4 @@ impl LocalNode {
 /// Resolves when the node has stopped.
 async fn stopped(shared: Arc<Shared>) {
     shared.lifecycle.until(|lifecycle| (*lifecycle == Lifecycle::Stopped).then_some(())).await;
-}
-
-impl fmt::Display for LocalNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LocalNode({})", self.shared.me)
-    }
-}
-
-impl fmt::Debug for LocalNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "LocalNode({:?} in {})", self.shared.me, self.shared.network)
-    }
 }

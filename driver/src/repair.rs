@@ -13,7 +13,6 @@ mod schedule;
 
 use std::{
     collections::BTreeSet,
-    fmt,
     path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, Mutex, Weak},
@@ -124,6 +123,8 @@ impl Registration {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("{path:?}")]
 struct Entry {
     path: PathBuf,
     store: Weak<dyn OpenStore>,
@@ -288,12 +289,6 @@ impl Repairs {
 
 fn reading_time(bytes: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / READ_RATE as f64)
-}
-
-impl fmt::Debug for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.path.fmt(f)
-    }
 }
 
 #[cfg(test)]

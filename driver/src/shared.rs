@@ -23,7 +23,6 @@ pub(crate) mod zones;
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt,
     pin::pin,
     sync::{
         Arc, Mutex, Once, Weak,
@@ -90,6 +89,8 @@ pub(crate) enum Lifecycle {
 }
 
 /// A query that runs in the event loop against the node's state, and delivers its own result.
+#[derive(derive_more::Debug)]
+#[debug("NodeQuery")]
 pub(crate) struct NodeQuery(Box<QueryFn>);
 
 type QueryFn = dyn FnOnce(&NodeCore, Now) + Send;
@@ -97,12 +98,6 @@ type QueryFn = dyn FnOnce(&NodeCore, Now) + Send;
 impl NodeQuery {
     pub(crate) fn answer(self, node: &NodeCore, now: Now) {
         (self.0)(node, now);
-    }
-}
-
-impl fmt::Debug for NodeQuery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("NodeQuery")
     }
 }
 

@@ -28,7 +28,8 @@ pub const AUDIT_TARGET: &str = "mosaik::audit";
 const TEXT_CHARS: usize = 256;
 
 /// Writes the audit log at a bounded rate. Clones share their limits.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Audit {{ .. }}")]
 pub struct Audit {
     clock: LocalNode,
     spawn: Spawn,
@@ -248,12 +249,6 @@ impl Outcome {
             Self::Failed(_) => "failed",
             Self::Unknown => "unknown",
         }
-    }
-}
-
-impl fmt::Debug for Audit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Audit").finish_non_exhaustive()
     }
 }
 

@@ -26,7 +26,8 @@ const LEVELS: usize = 128;
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 // The name of this type is part of the ids of stored collections.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Document({self})")]
 pub struct Document(Box<RawValue>);
 
 impl Document {
@@ -138,12 +139,6 @@ impl Eq for Document {}
 impl fmt::Display for Document {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
-    }
-}
-
-impl fmt::Debug for Document {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Document({self})")
     }
 }
 

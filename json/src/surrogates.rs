@@ -3,7 +3,7 @@
 //! JSON's grammar allows them, but they are not characters, and parsers such as jq stop at them.
 //! So the CLI and HTTP keep them from scripts, while a Rust client gets exactly what is stored.
 
-use std::{fmt, iter, mem, ops::Range};
+use std::{iter, mem, ops::Range};
 
 /// The size of `\uXXXX`.
 const ESCAPE_BYTES: usize = 6;
@@ -13,7 +13,8 @@ const LEADING: Range<u32> = 0xd800..0xdc00;
 const TRAILING: Range<u32> = 0xdc00..0xe000;
 
 /// The first lone surrogate of a JSON text.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{_0} is a lone surrogate: half of a character, as in text that was cut")]
 pub struct LoneSurrogate<'a>(&'a str);
 
 impl<'a> LoneSurrogate<'a> {
@@ -30,12 +31,6 @@ impl<'a> LoneSurrogate<'a> {
             json.replace_range(at, REPLACEMENT);
         }
         json
-    }
-}
-
-impl fmt::Display for LoneSurrogate<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is a lone surrogate: half of a character, as in text that was cut", self.0)
     }
 }
 

@@ -10,7 +10,7 @@ use super::console::Console;
 pub(super) type Fallible<T> = Result<T, Failure>;
 
 /// The reason why a command did not succeed.
-#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
+#[derive(Debug, thiserror::Error, Serialize, Deserialize, derive_more::From)]
 pub enum Failure {
     /// The command ran, and failed for some groups (exit code 1). It may have changed the others.
     /// It has already printed these lines.
@@ -27,6 +27,7 @@ pub enum Failure {
     /// The command could not run, or lost contact with the node (exit code 2). The message says so
     /// if an operation may have taken effect. It is neither printed yet nor escaped.
     #[error("{0}")]
+    #[from(String, &str)]
     Aborted(String),
 }
 
@@ -38,18 +39,6 @@ impl Failure {
         } else {
             error.to_string()
         })
-    }
-}
-
-impl From<String> for Failure {
-    fn from(message: String) -> Self {
-        Self::Aborted(message)
-    }
-}
-
-impl From<&str> for Failure {
-    fn from(message: &str) -> Self {
-        Self::Aborted(message.into())
     }
 }
 

@@ -2,8 +2,6 @@
 
 mod text;
 
-use core::fmt;
-
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +11,8 @@ use crate::ids::{Digest, PeerId};
 /// The ed25519 private key of a peer.
 ///
 /// `Debug` prints only the peer id and is safe to log. `Display` prints the private key itself.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SecretKey(of {:?})", self.public())]
 pub struct SecretKey(SigningKey);
 
 impl SecretKey {
@@ -54,14 +53,9 @@ impl From<[u8; 32]> for SecretKey {
     }
 }
 
-impl fmt::Debug for SecretKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SecretKey(of {:?})", self.public())
-    }
-}
-
 /// An ed25519 signature.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[debug("Signature({:?})", crate::ids::Hex(&self.0.0[..5]))]
 pub struct Signature(SignatureBytes);
 
 impl Signature {
@@ -88,12 +82,6 @@ impl Signature {
         VerifyingKey::from_bytes(signer.as_bytes())
             .and_then(|key| key.verify_strict(digest(domain, message).as_bytes(), &signature))
             .is_ok()
-    }
-}
-
-impl fmt::Debug for Signature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Signature({:?})", crate::ids::Hex(&self.0.0[..5]))
     }
 }
 

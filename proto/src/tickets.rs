@@ -28,7 +28,10 @@ use crate::ids::{TicketClass, UniqueId};
 /// An opaque credential. It is not secret, because it is gossiped in its owner's signed peer
 /// record.
 #[doc(alias("credential", "token"))]
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
+)]
+#[display("Ticket({},{})", self.class, self.data.len() + 32)]
 pub struct Ticket {
     /// The kind of ticket, which selects the validator.
     pub class: TicketClass,
@@ -53,12 +56,6 @@ impl Ticket {
     #[must_use]
     pub const fn data(&self) -> &Bytes {
         &self.data
-    }
-}
-
-impl core::fmt::Display for Ticket {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "Ticket({},{})", self.class, self.data.len() + 32)
     }
 }
 

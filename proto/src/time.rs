@@ -20,7 +20,8 @@ use crate::support::invariants::{Check, Invariants};
 
 /// A monotonic timestamp in nanoseconds since the node started. Unlike `std::time::Instant`, it can
 /// be constructed, stored and replayed.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("{}.{:06}s", self.0 / 1_000_000_000, self.0 / 1_000 % 1_000_000)]
 pub struct Instant(u64);
 
 impl Instant {
@@ -91,12 +92,6 @@ impl Sub<Duration> for Instant {
     /// Saturates at [`Instant::ZERO`].
     fn sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
-    }
-}
-
-impl fmt::Debug for Instant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:06}s", self.0 / 1_000_000_000, self.0 / 1_000 % 1_000_000)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Where blocking work and delayed callbacks run: on a node's runtime, or on the shared pool.
 
-use std::{fmt, future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use mosaik_host::internal::{process, watch::Watched};
 use mosaik_proto::time::Instant;
@@ -15,7 +15,8 @@ pub type Cancel = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Runs blocking work and delayed callbacks on a node's runtime.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Background")]
 pub struct Background(Arc<dyn Backend>);
 
 /// The threads and timers behind a [`Background`].
@@ -123,12 +124,6 @@ impl Background {
     /// Resolves `time` after this call. On a node's runtime, dropping the future frees its timer.
     pub fn sleep(&self, time: Duration) -> Sleep {
         self.0.sleep_until(self.now() + time)
-    }
-}
-
-impl fmt::Debug for Background {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Background")
     }
 }
 

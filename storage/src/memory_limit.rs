@@ -12,7 +12,6 @@ mod trim;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
@@ -44,6 +43,8 @@ const RECOVERED_BYTES: u64 = 16 * 1024 * 1024;
 const REFUSAL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Owns the [`admission::Memory`] of a node.
+#[derive(derive_more::Debug)]
+#[debug("Memory {{ .. }}")]
 pub struct Memory {
     /// Held from a measurement until its result is delivered, so that results arrive in order.
     probe: Mutex<Probe>,
@@ -281,11 +282,5 @@ impl Drop for StagedSnapshot<'_> {
         let now = self.memory.clock.now();
         lock(&self.memory.state).memory.end_snapshot(self.bytes, now);
         allocator::record_turnover(self.bytes);
-    }
-}
-
-impl fmt::Debug for Memory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Memory").finish_non_exhaustive()
     }
 }

@@ -42,18 +42,25 @@ pub enum Task {
 }
 
 /// An entry of a store's queue: a [`Task`], or a request that only the driver makes.
+#[derive(derive_more::Debug, derive_more::From)]
 pub enum Request {
     /// A request that any caller can make.
+    #[from]
+    #[debug("{_0:?}")]
     Task(Task),
     /// See [`LogStore::discard_snapshot`](super::LogStore::discard_snapshot). The callback follows
     /// the last report about that snapshot.
+    #[debug("DiscardSnapshot")]
     DiscardSnapshot(Box<dyn FnOnce() + Send>),
     /// See [`LogStore::open_staged_snapshot`](super::LogStore::open_staged_snapshot).
+    #[debug("OpenStaged")]
     OpenStaged(Box<dyn FnOnce(Opened) + Send>),
     /// Calls a function with the store, even one that has failed, after a sync of the earlier writes.
+    #[debug("Call")]
     Call(StoreFn),
     /// Like [`Call`](Self::Call), for a function that replaces the log. The store is then opened and
     /// reported again, as after [`Task::Wipe`].
+    #[debug("Replace")]
     Replace(StoreFn),
     /// Makes an idle store settle again, which measures its room.
     Settle,
@@ -110,9 +117,12 @@ pub struct Hints {
 }
 
 /// The task queue of a store. It also holds the worker `W` while that is idle.
+#[derive(derive_more::Debug)]
 pub(super) struct Queue<W> {
+    #[debug(skip)]
     waiting: Mutex<Waiting<W>>,
     /// Set before each successful [`Report::Loaded`].
+    #[debug(skip)]
     pub(super) hints: Mutex<Hints>,
     /// True once the store is closed, or closing it has timed out.
     over: Watched<bool>,
@@ -302,40 +312,15 @@ impl<W> Waiting<W> {
     }
 }
 
-impl<W> fmt::Debug for Queue<W> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Queue").field("over", &self.over).finish_non_exhaustive()
-    }
-}
-
 /// What a queue accepts, and returns if it is full.
 pub(super) trait Queued: Into<Request> {
     /// The size that counts against the limits of the queue.
     fn bytes(&self) -> usize;
 }
 
-impl From<Task> for Request {
-    fn from(task: Task) -> Self {
-        Self::Task(task)
-    }
-}
-
 impl Queued for Request {
     fn bytes(&self) -> usize {
         if let Self::Task(task) = self { task.bytes() } else { 0 }
-    }
-}
-
-impl fmt::Debug for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Task(task) => task.fmt(f),
-            Self::DiscardSnapshot(_) => f.write_str("DiscardSnapshot"),
-            Self::OpenStaged(_) => f.write_str("OpenStaged"),
-            Self::Call(_) => f.write_str("Call"),
-            Self::Replace(_) => f.write_str("Replace"),
-            Self::Settle => f.write_str("Settle"),
-        }
     }
 }
 

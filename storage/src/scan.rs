@@ -24,6 +24,8 @@ use super::{
 };
 
 /// A read-only, consistent view of a store, for backups.
+#[derive(derive_more::Debug)]
+#[debug("Scan {{ .. }}")]
 pub struct Scan {
     /// The position and membership at the start of the log.
     pub base: Snapshot,
@@ -199,11 +201,5 @@ impl Fold for Outline {
             self.cuts.push((self.runs, last));
         }
         Ok(())
-    }
-}
-
-impl fmt::Debug for Scan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scan").finish_non_exhaustive()
     }
 }

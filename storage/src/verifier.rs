@@ -3,7 +3,7 @@
 //! No file stays open between two steps, so a slow check does not keep deleted data on the disk. A
 //! file that changes meanwhile can look corrupt, but not twice in the same way.
 
-use std::{fmt, io};
+use std::io;
 
 use super::{
     Damage, SnapshotReader as _, StoreError, commit_file,
@@ -23,6 +23,8 @@ use super::{
 const STEP_BYTES: u64 = 1024 * 1024;
 
 /// One pass over the log and the snapshot of a store.
+#[derive(derive_more::Debug)]
+#[debug("Verifier {{ .. }}")]
 pub struct Verifier {
     /// True if the store is open. It then has a log, and no crash can have torn a sync mark.
     is_open: bool,
@@ -160,11 +162,5 @@ impl Verifier {
         }
         reader.evict(first..self.chunk);
         Ok((bytes > 0).then_some(bytes))
-    }
-}
-
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier").finish_non_exhaustive()
     }
 }

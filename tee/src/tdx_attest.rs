@@ -7,7 +7,7 @@
 //! Loading a library runs its code. The system's dynamic loader searches for `libtdx_attest.so.1`.
 #![allow(non_camel_case_types, unsafe_code)]
 
-use std::{ffi::OsStr, fmt, ptr, slice, sync::OnceLock};
+use std::{ffi::OsStr, ptr, slice, sync::OnceLock};
 
 use crate::tdx::{ProviderError, QuoteProvider};
 
@@ -81,7 +81,8 @@ type Extend = unsafe extern "C" fn(*const u8) -> tdx_attest_error_t;
 type KeyIds = unsafe extern "C" fn(*mut tdx_uuid_t, *mut u32) -> tdx_attest_error_t;
 
 /// A handle to `libtdx_attest`, which stays loaded until the process exits.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("libtdx_attest")]
 pub struct Library {
     get_quote: GetQuote,
     free_quote: FreeQuote,
@@ -197,12 +198,6 @@ impl Library {
             keys.truncate(count as usize);
             (result, (result == TDX_ATTEST_SUCCESS).then_some(keys))
         }
-    }
-}
-
-impl fmt::Debug for Library {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("libtdx_attest")
     }
 }
 

@@ -13,7 +13,7 @@ mod pkcs;
 mod rsa;
 mod set;
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use jsonwebtoken::{Algorithm, Header};
 use mosaik_proto::ids::Digest;
@@ -34,7 +34,8 @@ use crate::field_hasher::FieldHasher;
 
 /// A key of any algorithm that verifies tickets. Convert one from a specific type, such as
 /// [`EdDsa`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("VerifyingKey({}, {:?})", self.algorithm(), self.fingerprint())]
 pub struct VerifyingKey {
     verifier: Arc<Verifier>,
     id: Option<Arc<str>>,
@@ -218,15 +219,10 @@ impl PartialEq for VerifyingKey {
 
 impl Eq for VerifyingKey {}
 
-impl fmt::Debug for VerifyingKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "VerifyingKey({}, {:?})", self.algorithm(), self.fingerprint())
-    }
-}
-
 /// A key of any algorithm that signs tickets. Convert one from a specific type, such as
 /// [`EdDsaSigningKey`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SigningKey({})", self.algorithm())]
 pub struct SigningKey {
     algorithm: Algorithm,
     id: Option<String>,
@@ -317,12 +313,6 @@ impl SigningKey {
 
     pub(crate) fn sign(&self, message: &[u8]) -> Vec<u8> {
         (self.sign)(message)
-    }
-}
-
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SigningKey({})", self.algorithm())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Watches: streams of the changes to an eventual collection.
 
 use std::{
-    fmt,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -72,6 +71,8 @@ pub enum Change<K, V> {
 /// # Cancel safety
 /// Dropping a pending `next()` loses no change.
 #[must_use = "streams do nothing unless polled"]
+#[derive(derive_more::Debug)]
+#[debug("Changes {{ .. }}")]
 pub struct Changes<K, V> {
     stream: Pin<Box<dyn Stream<Item = Decoded<K, V>> + Send>>,
     backlog: Backlog,
@@ -134,12 +135,6 @@ impl<K, V> Stream for Changes<K, V> {
             }
         }
         Poll::Ready(None)
-    }
-}
-
-impl<K, V> fmt::Debug for Changes<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Changes").finish_non_exhaustive()
     }
 }
 

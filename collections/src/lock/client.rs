@@ -2,7 +2,7 @@
 //!
 //! All of a claim is in the log, so that any writer can continue what another has begun.
 
-use std::{fmt, time::Duration, vec::Vec};
+use std::{time::Duration, vec::Vec};
 
 use futures_util::future::select;
 use mosaik_driver::{groups::Index, internal::AdminDeletedLocks};
@@ -33,7 +33,8 @@ const GRANTED: &[u8] = &[1];
 pub struct ClientClaims(Lock);
 
 /// The claim of a client, which holds the lock or waits for it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ClientClaim {{ .. }}")]
 pub struct ClientClaim {
     lock: Handle<LockContent>,
     keys: ClientKeys,
@@ -189,12 +190,6 @@ impl ClientClaim {
     fn write_if(&self, condition: Condition, steps: Vec<Step>) -> WriteFuture<(), Exchange> {
         let command = Ok(Command::of(vec![condition], steps));
         self.lock.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
-    }
-}
-
-impl fmt::Debug for ClientClaim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientClaim").finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The guard of a held lock.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::{
     FutureExt,
@@ -17,10 +17,13 @@ use crate::{Error, content::lock::LockContent, handle::Handle};
 /// the lock protects: with [`when_held`](crate::StoreTransaction::when_held) in the same store, and with
 /// the [`token`](Self::token) elsewhere.
 #[must_use = "the lock is released when the guard is dropped"]
+#[derive(derive_more::Debug)]
 pub struct LockGuard {
+    #[debug(skip)]
     claim: Arc<Claim>,
     token: u64,
     /// Shared, because several tasks may wait for it.
+    #[debug(skip)]
     lost: Shared<BoxFuture<'static, ()>>,
 }
 
@@ -80,11 +83,5 @@ impl LockGuard {
         // No claim has the empty key.
         let key = if self.claim.is_current() { self.claim.key.clone() } else { Blob::new() };
         (&self.claim.lock, Condition::Present(key))
-    }
-}
-
-impl fmt::Debug for LockGuard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LockGuard").field("token", &self.token).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -72,6 +71,8 @@ pub enum LogError {
 /// # Cancel safety
 /// Dropping a pending `next()` loses no entry.
 #[must_use = "streams do nothing unless polled"]
+#[derive(derive_more::Debug)]
+#[debug("LogEntries {{ .. }}")]
 pub struct LogEntries<T> {
     entries: BoxStream<'static, Item<T>>,
     is_terminated: bool,
@@ -121,12 +122,6 @@ impl<T> Stream for LogEntries<T> {
 impl<T> FusedStream for LogEntries<T> {
     fn is_terminated(&self) -> bool {
         self.is_terminated
-    }
-}
-
-impl<T> fmt::Debug for LogEntries<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogEntries").finish_non_exhaustive()
     }
 }
 

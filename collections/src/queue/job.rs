@@ -1,6 +1,6 @@
 //! A job that a worker has received.
 
-use std::{fmt, ops::Deref, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select};
 use mosaik_driver::internal::{AdminSessions, SessionHold, WriteScope};
@@ -29,7 +29,9 @@ use crate::{
 /// Each of these writes resolves once it is committed and applied on this node. Dropping its future
 /// does not cancel it.
 #[must_use = "a job that is dropped without `confirm()` is delivered again"]
+#[derive(derive_more::Deref)]
 pub struct Job<T: Value> {
+    #[deref]
     value: T,
     deliveries: u32,
     is_last_attempt: bool,
@@ -181,14 +183,6 @@ impl<T: Value> Job<T> {
         let command =
             Command::Extend { receipt: self.claim.receipt, time_ms: logged_ms(millis(time)) };
         self.claim.send(self.claim.handle.scope(), command)
-    }
-}
-
-impl<T: Value> Deref for Job<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
     }
 }
 

@@ -1,9 +1,6 @@
 //! What the reads of a job queue return.
 
-use std::{
-    fmt,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mosaik_proto::{
     PeerId,
@@ -109,21 +106,27 @@ impl<T: Value> DeadLetter<T> {
 }
 
 /// The reason why the delivery of a job failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum JobFailure {
     /// The [`Job`](super::Job) was dropped without being confirmed.
+    #[display("the worker dropped the job")]
     Dropped,
     /// The worker called [`retry_after`](super::Job::retry_after).
+    #[display("the worker asked for a retry")]
     Retried,
     /// The worker missed its [deadline](super::Worker::with_ack_timeout).
+    #[display("the worker missed the deadline")]
     Deadline,
     /// The worker's process ended or became unreachable.
+    #[display("the worker stopped or became unreachable")]
     WorkerLost,
     /// The worker could not decode the job.
+    #[display("the worker could not decode the job")]
     Undecodable,
     /// The worker gave this reason to [`reject`](super::Job::reject), or to a transaction that
     /// [failed](crate::StoreTransaction::failing) the last attempt.
+    #[display("the worker rejected the job: {_0}")]
     Rejected(String),
 }
 
@@ -137,18 +140,5 @@ impl JobFailure {
             Failure::Rejected(why) => Self::Rejected(String::from_utf8_lossy(why).into()),
             _ => Self::Dropped,
         }
-    }
-}
-
-impl fmt::Display for JobFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Dropped => "the worker dropped the job",
-            Self::Retried => "the worker asked for a retry",
-            Self::Deadline => "the worker missed the deadline",
-            Self::WorkerLost => "the worker stopped or became unreachable",
-            Self::Undecodable => "the worker could not decode the job",
-            Self::Rejected(why) => return write!(f, "the worker rejected the job: {why}"),
-        })
     }
 }

@@ -1,7 +1,6 @@
 //! The replicas of a store, indexed so that a write visits only its own (COL-47).
 
 use std::{
-    ops::Deref,
     sync::{Arc, Weak},
     vec::Vec,
 };
@@ -24,8 +23,9 @@ use super::{AnyReplica, Command, backlog::Backlog};
 use crate::part_id::Part;
 
 /// The replicas of a store's collections, their total size, and when each needs upkeep.
-#[derive(Default)]
+#[derive(Default, derive_more::Deref)]
 pub(super) struct Parts {
+    #[deref]
     replicas: SortedMap<Part, Box<dyn AnyReplica>>,
     /// The backlogs of the raw replicas that are being converted.
     backlogs: SortedMap<Part, Weak<Backlog>>,
@@ -144,14 +144,6 @@ impl Parts {
             self.make_due(part);
         }
         Upkeep { commands: all, again }
-    }
-}
-
-impl Deref for Parts {
-    type Target = SortedMap<Part, Box<dyn AnyReplica>>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.replicas
     }
 }
 

@@ -1,7 +1,6 @@
 //! The backup file: a preamble, then frames whose checksums cover everything before them (STORE-25).
 
 use std::{
-    fmt,
     io::{self, BufWriter, Read, Write},
     mem,
     path::{Path, PathBuf},
@@ -67,6 +66,8 @@ impl Encoder {
 }
 
 /// A backup under a temporary name. Dropping it unfinished removes the file.
+#[derive(derive_more::Debug)]
+#[debug("Writer {{ .. }}")]
 pub struct Writer<'a> {
     path: &'a Path,
     temporary: PathBuf,
@@ -186,6 +187,8 @@ pub(super) fn read(
 type Sink<'a> = dyn FnMut(Item, u64) -> Result<(), Error> + 'a;
 
 /// Checks a backup that arrives in pieces of any size. It holds at most one frame and one piece.
+#[derive(derive_more::Debug)]
+#[debug("Parser {{ .. }}")]
 pub struct Parser<'a> {
     /// The name of the backup in errors.
     path: &'a Path,
@@ -344,18 +347,6 @@ impl Order {
             }
         };
         follows && self.last.max(self.commands) < INDEX_END
-    }
-}
-
-impl fmt::Debug for Writer<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Writer").finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Parser<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Parser").finish_non_exhaustive()
     }
 }
 

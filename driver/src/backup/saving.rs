@@ -1,7 +1,7 @@
 //! Saves, verifies and lists backups without changing the data directory.
 
 use std::{
-    fmt, io,
+    io,
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -65,6 +65,8 @@ pub fn save_groups(
 
 /// Produces the bytes of a backup on demand, so that no thread waits for a slow receiver. Its
 /// methods block.
+#[derive(derive_more::Debug)]
+#[debug("Saving {{ .. }}")]
 pub struct Saving {
     dir: PathBuf,
     created: UnixMillis,
@@ -158,10 +160,4 @@ pub fn describe(id: GroupId, path: &Path) -> Result<Option<GroupInfo>, Error> {
 
 pub(super) fn now() -> UnixMillis {
     UnixMillis(fs::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
-}
-
-impl fmt::Debug for Saving {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Saving").finish_non_exhaustive()
-    }
 }

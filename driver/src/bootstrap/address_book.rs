@@ -154,18 +154,14 @@ impl Publication {
 
 /// A guard for a subscription to an address book. Dropping it ends the subscription.
 #[must_use = "dropping a `Look` ends the subscription"]
+#[derive(derive_more::Debug)]
+#[debug("Look {{ .. }}")]
 pub struct Look(#[expect(dead_code, reason = "held for its drop")] Box<dyn Any + Send + Sync>);
 
 impl Look {
     /// Creates a subscription guard that owns `guard` and drops it when the subscription ends.
     pub fn new(guard: impl Any + Send + Sync) -> Self {
         Self(Box::new(guard))
-    }
-}
-
-impl fmt::Debug for Look {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Look").finish_non_exhaustive()
     }
 }
 

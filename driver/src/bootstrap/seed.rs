@@ -1,7 +1,6 @@
 //! Seeds (bootstrap peers) and their text format.
 
 use std::{
-    fmt,
     net::{IpAddr, SocketAddr},
     str::FromStr,
 };
@@ -27,7 +26,8 @@ pub enum Seed {
 }
 
 /// A host and a port, such as `seed.example:4400` or `tcp://seed.example:4400`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}{}:{}", if self.tcp { TCP } else { "" }, self.host, self.port)]
 pub struct Name {
     pub(super) host: String,
     pub(super) port: u16,
@@ -60,12 +60,6 @@ impl Name {
     pub(crate) fn unresolved(&self) -> NamedSeed {
         let text = self.pinned.map_or_else(|| self.to_string(), |peer| format!("{peer}@{self}"));
         NamedSeed::new(text, self.pinned)
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}:{}", if self.tcp { TCP } else { "" }, self.host, self.port)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     future::Future,
     net::SocketAddr,
     pin::pin,
@@ -163,21 +162,18 @@ impl LinkHook for PolledLinks {
 }
 
 /// A transport on a [`Bench`](super::Bench).
+#[derive(derive_more::Debug)]
 pub struct BenchTransport<T> {
+    #[debug(skip)]
     inner: T,
     me: PeerId,
+    #[debug(skip)]
     partitions: Partitions,
 }
 
 impl<T: Transport> BenchTransport<T> {
     pub(super) const fn new(inner: T, me: PeerId, partitions: Partitions) -> Self {
         Self { inner, me, partitions }
-    }
-}
-
-impl<T> fmt::Debug for BenchTransport<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BenchTransport").field("me", &self.me).finish_non_exhaustive()
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt,
     future::poll_fn,
     io,
     net::SocketAddr,
@@ -59,7 +58,8 @@ pub struct StandaloneLink(Arc<LinkGuard>);
 #[derive(Debug)]
 pub struct StandaloneChannel(Arc<ChannelGuard>);
 
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("State {{ .. }}")]
 struct State {
     /// The transport, until it is closed.
     polled: Option<Box<PolledDriver>>,
@@ -231,12 +231,6 @@ impl State {
 
     fn channel(&mut self, id: ChannelId) -> &mut ChannelState {
         self.channels.entry(id).or_default()
-    }
-}
-
-impl fmt::Debug for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("State").finish_non_exhaustive()
     }
 }
 

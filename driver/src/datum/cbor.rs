@@ -1,11 +1,6 @@
 //! [`Cbor`], a self-describing encoding for types that evolve.
 
-use std::{
-    cell::Cell,
-    fmt,
-    marker::PhantomData,
-    ops::{Deref, DerefMut},
-};
+use std::{cell::Cell, fmt, marker::PhantomData};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -44,7 +39,7 @@ thread_local! {
 /// use mosaik::Cbor;
 /// use serde::{Deserialize, Serialize};
 ///
-/// #[derive(Serialize, Deserialize)]
+/// #[derive(Serialize, Deserialize, derive_more::Deref, derive_more::DerefMut, derive_more::From)]
 /// struct Reading {
 ///     value: f64,
 ///     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,26 +56,6 @@ impl<T> Cbor<T> {
     /// Returns the wrapped value.
     pub fn into_inner(self) -> T {
         self.0
-    }
-}
-
-impl<T> From<T> for Cbor<T> {
-    fn from(value: T) -> Self {
-        Self(value)
-    }
-}
-
-impl<T> Deref for Cbor<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0
-    }
-}
-
-impl<T> DerefMut for Cbor<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.0
     }
 }
 

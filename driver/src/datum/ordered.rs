@@ -25,14 +25,9 @@ use serde::{
 };
 
 /// The value has no order-preserving encoding, or the bytes are not a valid one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("the value has no order-preserving encoding")]
 pub(super) struct Unordered;
-
-impl fmt::Display for Unordered {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the value has no order-preserving encoding")
-    }
-}
 
 impl std::error::Error for Unordered {}
 

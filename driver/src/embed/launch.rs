@@ -1,7 +1,6 @@
 //! Starts a node on a driver, and refuses the settings that the driver cannot provide.
 
 use std::{
-    fmt,
     net::SocketAddr,
     sync::{
         Arc,
@@ -35,7 +34,8 @@ pub type NetworkBuilder = builder::NetworkBuilder<Embedded>;
 
 /// Starts nodes on a [`Driver`](super::Driver). The default value has no driver, so `build` fails
 /// with it.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("Embedded {{ .. }}")]
 pub struct Embedded(Option<Arc<Host>>);
 
 impl Embedded {
@@ -64,12 +64,6 @@ impl Launch for Embedded {
 
     fn has_threads(&self) -> bool {
         self.0.as_ref().is_none_or(|host| host.runtime.threads == Threads::Pool)
-    }
-}
-
-impl fmt::Debug for Embedded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Embedded").finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,6 @@
 //! [`Task`], the handle of a future that a driver runs.
 
 use std::{
-    fmt,
     panic::{AssertUnwindSafe, resume_unwind},
     pin::Pin,
     task::{Context, Poll, Waker, ready},
@@ -17,6 +16,8 @@ use crate::sync::oneshot;
 /// The loop checks it with [`try_take`](Self::try_take). It is also a future, which resolves to
 /// `None` if the driver was dropped first or the result has been taken. Dropping it does not
 /// cancel the spawned future.
+#[derive(derive_more::Debug)]
+#[debug("Task {{ .. }}")]
 pub struct Task<T> {
     result: Option<oneshot::Receiver<thread::Result<T>>>,
 }
@@ -52,11 +53,5 @@ impl<T> Future for Task<T> {
         let result = ready!(receiver.poll_unpin(cx)).ok();
         self.result = None;
         Poll::Ready(result.map(|result| result.unwrap_or_else(|panic| resume_unwind(panic))))
-    }
-}
-
-impl<T> fmt::Debug for Task<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Task").finish_non_exhaustive()
     }
 }

@@ -1,15 +1,17 @@
 //! Function definitions: their types, their ids and the context of a call.
 
-use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
+use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_proto::{PeerId, discovery::PeerEntry, ids::FunctionId};
 
 use crate::datum::Datum;
 
 /// Defines a function by its request, response and error types, and optionally an explicit id.
+#[derive(derive_more::Debug)]
 pub struct FunctionDef<Req, Res, E = ()> {
     /// The explicit id, or `None` to derive it from the type names.
     pub function_id: Option<FunctionId>,
+    #[debug(skip)]
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -49,14 +51,6 @@ impl<Req, Res, E> Clone for FunctionDef<Req, Res, E> {
 }
 
 impl<Req, Res, E> Copy for FunctionDef<Req, Res, E> {}
-
-impl<Req, Res, E> fmt::Debug for FunctionDef<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FunctionDef")
-            .field("function_id", &self.function_id)
-            .finish_non_exhaustive()
-    }
-}
 
 /// A function implemented as a type, which can hold state. Closures do not need this trait: see
 /// [`Builder::serve`](super::handler::Builder::serve).

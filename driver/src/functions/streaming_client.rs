@@ -2,7 +2,6 @@
 
 use std::{
     convert::Infallible,
-    fmt,
     future::poll_fn,
     marker::PhantomData,
     pin::{Pin, pin},
@@ -171,6 +170,8 @@ struct UploadAborted(#[source] Unsendable);
 struct EarlyResponse;
 
 /// An upload whose item is sent, but not its end. Dropping it aborts the upload.
+#[derive(derive_more::Debug)]
+#[debug("Offer {{ .. }}")]
 pub struct Offer<Res, E> {
     call: StreamingCall,
     types: PhantomData<fn() -> (Res, E)>,
@@ -184,12 +185,6 @@ impl<Res: Datum, E: Datum> Offer<Res, E> {
     pub async fn complete(self) -> Result<Res, CallError<E>> {
         self.call.end.finish().await;
         decode_result(poll_fn(|cx| self.call.pending.poll(cx)).await)
-    }
-}
-
-impl<Res, E> fmt::Debug for Offer<Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Offer").finish_non_exhaustive()
     }
 }
 
@@ -211,6 +206,8 @@ impl Drop for StreamingCall {
 /// The stream of responses to one call, in order. An error is always the last item. Dropping the
 /// stream cancels the function.
 #[must_use = "dropping the response stream cancels the call"]
+#[derive(derive_more::Debug)]
+#[debug("Answers {{ .. }}")]
 pub struct Answers<Res, E = ()> {
     state: State<E>,
     budget: Arc<Budget>,
@@ -285,9 +282,3 @@ impl<Res: Datum, E: Datum> FusedStream for Answers<Res, E> {
 
 // Only the error in `State::Failed` could be `!Unpin`, and it is never pinned.
 impl<Res, E> Unpin for Answers<Res, E> {}
-
-impl<Res, E> fmt::Debug for Answers<Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Answers").finish_non_exhaustive()
-    }
-}

@@ -1,7 +1,6 @@
 //! The request stream that a handler reads during an upload (a client-streaming call).
 
 use std::{
-    fmt,
     future::poll_fn,
     marker::PhantomData,
     pin::Pin,
@@ -28,6 +27,8 @@ use crate::datum::Datum;
 /// The [`Stream`] implementation cannot yield an error, and must not report a partial upload as complete. If it is polled
 /// outside the function after an abort, it unwinds the polling task with the [`UploadError`] as the payload. With
 /// `panic = "abort"` it stays pending instead.
+#[derive(derive_more::Debug)]
+#[debug("Requests {{ .. }}")]
 pub struct Requests<Req> {
     reader: Reader,
     /// Cancels the handler's function when the upload fails.
@@ -117,11 +118,5 @@ impl<Req: Datum> Stream for Requests<Req> {
             std::panic::resume_unwind(Box::new(error));
         }
         Poll::Pending
-    }
-}
-
-impl<Req> fmt::Debug for Requests<Req> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Requests").finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! The handle of a node whose type names its async runtime.
 
-use std::{fmt, marker::PhantomData, ops::Deref};
+use std::marker::PhantomData;
 
 use super::Network;
 
@@ -9,7 +9,10 @@ use super::Network;
 /// It dereferences to the runtime-independent [`Network`], which has the node's methods. Take
 /// `&Network` in code that should work on any runtime. Clones refer to the same node, which shuts
 /// down when the last one is dropped.
+#[derive(derive_more::Debug, derive_more::Deref)]
+#[debug("{network:?}")]
 pub struct NetworkOn<L> {
+    #[deref]
     network: Network,
     launched: PhantomData<fn() -> L>,
 }
@@ -35,22 +38,8 @@ impl<L> Clone for NetworkOn<L> {
     }
 }
 
-impl<L> Deref for NetworkOn<L> {
-    type Target = Network;
-
-    fn deref(&self) -> &Network {
-        &self.network
-    }
-}
-
 impl<L> AsRef<Network> for NetworkOn<L> {
     fn as_ref(&self) -> &Network {
         &self.network
-    }
-}
-
-impl<L> fmt::Debug for NetworkOn<L> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.network, f)
     }
 }

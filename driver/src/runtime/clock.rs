@@ -1,7 +1,6 @@
 //! Type-erased access to the runtime's clocks.
 
 use std::{
-    fmt,
     task::{Context, Waker},
     time::Duration,
 };
@@ -13,7 +12,8 @@ use super::{DynRuntime, Runtime, Timer as _};
 use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Clock")]
 pub(crate) struct Clock(DynRuntime);
 
 impl Clock {
@@ -77,12 +77,6 @@ impl Scheduler for Clock {
 
     fn call_on_thread(&self, delay: Duration, call: Box<dyn FnOnce() + Send>) {
         pool::run_after(delay, call);
-    }
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Clock")
     }
 }
 

@@ -2,7 +2,6 @@
 //! can keep it from running.
 
 use std::{
-    fmt,
     panic::{RefUnwindSafe, UnwindSafe},
     pin::Pin,
     sync::{
@@ -35,6 +34,8 @@ const ADVICE: &str = "peers may consider this node dead, and its locks and jobs 
                       host was suspended";
 
 /// The time of the event loop's last round, and what follows from its age.
+#[derive(derive_more::Debug)]
+#[debug("LoopMonitor {{ .. }}")]
 pub(crate) struct LoopMonitor {
     /// In nanoseconds of monotonic time.
     last_round: AtomicU64,
@@ -239,12 +240,6 @@ impl LoopMonitor {
         } else {
             waker.wake_by_ref();
         }
-    }
-}
-
-impl fmt::Debug for LoopMonitor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LoopMonitor").finish_non_exhaustive()
     }
 }
 

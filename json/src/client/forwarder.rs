@@ -1,6 +1,6 @@
 //! [`Forwarder`], the client side of a server that passes requests on for clients of its own.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::BoxFuture};
 use mosaik_driver::Network;
@@ -20,6 +20,8 @@ use crate::{
 
 /// Sends requests like a [`Client`], and keeps them and their responses within the node's memory limit.
 /// Lone surrogates in responses are replaced (JSON-13).
+#[derive(derive_more::Debug)]
+#[debug("Forwarder {{ .. }}")]
 pub struct Forwarder {
     buffers: Arc<Buffers>,
     spawn: Spawn,
@@ -35,6 +37,8 @@ pub enum Reply {
 }
 
 /// The lines of a response in pieces of a few kilobytes. Errors are as for [`Lines`].
+#[derive(derive_more::Debug)]
+#[debug("Pieces {{ .. }}")]
 pub struct Pieces {
     outgoing: Outgoing,
     version: Option<Cursor>,
@@ -153,17 +157,5 @@ impl Pieces {
     #[must_use]
     pub fn version(&self) -> Option<u64> {
         self.version.as_ref()?.version()
-    }
-}
-
-impl fmt::Debug for Forwarder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Forwarder").finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Pieces {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pieces").finish_non_exhaustive()
     }
 }

@@ -1,7 +1,6 @@
 //! Reads a response, and continues it on another node (JSON-08).
 
 use std::{
-    fmt,
     pin::Pin,
     sync::{Arc, Mutex, atomic::Ordering},
     task::{Context, Poll},
@@ -45,6 +44,8 @@ const VERSION_STARTS: [&str; 2] = [r#"{"version":"#, r#"{"changes":"#];
 /// # Cancel safety
 /// Dropping a pending `next()` loses no line.
 #[must_use = "streams do nothing unless polled"]
+#[derive(derive_more::Debug)]
+#[debug("Lines {{ .. }}")]
 pub struct Lines {
     pub(super) texts: Fuse<BoxStream<'static, Result<Text>>>,
     /// The cursor of a watch.
@@ -130,12 +131,6 @@ impl Stream for Lines {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.texts.poll_next_unpin(cx).map_ok(Text::into_string)
-    }
-}
-
-impl fmt::Debug for Lines {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lines").finish_non_exhaustive()
     }
 }
 

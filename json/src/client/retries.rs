@@ -75,9 +75,10 @@ pub(super) enum Event {
 }
 
 /// Why an attempt has failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::From)]
 pub(super) enum Setback {
     /// The node has answered with an error that other nodes would give too.
+    #[from]
     Final(Error),
     /// The node has recorded this error under the id of the write, so it is the result of every attempt.
     Recorded(Error),
@@ -248,12 +249,6 @@ impl Retries {
             )),
             Earlier::None | Earlier::Failed(_) => error,
         })
-    }
-}
-
-impl From<Error> for Setback {
-    fn from(error: Error) -> Self {
-        Self::Final(error)
     }
 }
 

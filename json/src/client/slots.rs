@@ -7,7 +7,6 @@
 mod ledger;
 
 use std::{
-    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -55,6 +54,8 @@ pub(crate) struct Slots {
 }
 
 /// The right to end a delivery. Dropping it returns the job, unless the delivery has ended.
+#[derive(derive_more::Debug)]
+#[debug("{receipt:?}")]
 pub(crate) struct Claim {
     slots: Arc<Slots>,
     pub(crate) receipt: Receipt,
@@ -291,12 +292,6 @@ impl Drop for Claim {
             // A job that a deployment interrupts needs no backoff.
             drop(self.finish(Report::Drop(self.slots.node().is_stopping().then_some(0))));
         }
-    }
-}
-
-impl fmt::Debug for Claim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.receipt.fmt(f)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Charges a request before each step that enlarges it (MEM-31).
 
 use std::{
-    fmt,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -54,7 +53,8 @@ struct Lane {
 }
 
 /// Memory that a request may allocate until this is dropped.
-#[derive(Default)]
+#[derive(derive_more::Debug, Default)]
+#[debug("Reservation {{ .. }}")]
 pub struct Reservation {
     /// The bytes that were admitted.
     bytes: u64,
@@ -222,11 +222,5 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         self.sum.fetch_sub(self.bytes, Relaxed);
-    }
-}
-
-impl fmt::Debug for Reservation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reservation").finish_non_exhaustive()
     }
 }

@@ -3,7 +3,6 @@
 use std::{
     fmt,
     marker::PhantomData,
-    ops::Deref,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -77,7 +76,9 @@ pub struct Worker<T> {
 /// [`Conflict`](crate::ErrorKind::Conflict) if the job was delivered again or removed. After any other
 /// error, the job may run again.
 #[must_use = "a job that is dropped without `confirm()` is delivered again"]
+#[derive(derive_more::Deref)]
 pub struct Delivery<T> {
+    #[deref]
     value: T,
     deliveries: u32,
     is_last_attempt: bool,
@@ -214,14 +215,6 @@ impl<T> Delivery<T> {
     /// Makes the job a dead letter at once. The first 1,024 bytes of `reason` are kept with it.
     pub fn reject(self, reason: impl fmt::Display) -> BoxFuture<'static, Result<()>> {
         self.claim.finish(Report::Reject(shortened(&reason)))
-    }
-}
-
-impl<T> Deref for Delivery<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
     }
 }
 

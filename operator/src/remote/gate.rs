@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt, slice,
+    slice,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -26,11 +26,12 @@ const QUIET: Duration = limits::CALL_GRACE;
 const LOGGED_PEERS: usize = 16;
 
 /// The administrators of a node. There is no variant for all peers of the network (ADM-01).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub enum Administrators {
     /// The nodes with these keys.
     Peers(Arc<BTreeSet<PeerId>>),
     /// The nodes with a ticket that this validator accepts.
+    #[debug("Ticket")]
     Ticket(Arc<dyn TicketValidator>),
 }
 
@@ -66,15 +67,6 @@ impl Administrators {
             Self::Ticket(validator) => {
                 peer.validate_tickets(slice::from_ref(validator), now).is_ok()
             }
-        }
-    }
-}
-
-impl fmt::Debug for Administrators {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Peers(peers) => f.debug_tuple("Peers").field(peers).finish(),
-            Self::Ticket(_) => f.write_str("Ticket"),
         }
     }
 }

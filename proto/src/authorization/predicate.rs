@@ -1,7 +1,6 @@
 //! Predicates that select peers.
 
 use alloc::sync::Arc;
-use core::fmt;
 
 use crate::discovery::PeerInfo;
 
@@ -11,7 +10,8 @@ type Test = Arc<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 ///
 /// It is evaluated when a peer's record changes and once a second, so it may depend on the
 /// application's state. It runs in the event loop, so it must be fast and must not block.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Predicate")]
 pub struct Predicate(Option<Test>);
 
 impl Predicate {
@@ -41,11 +41,5 @@ impl Predicate {
     /// Returns `true` unless this is [`everybody`](Self::everybody).
     pub(crate) const fn can_refuse(&self) -> bool {
         self.0.is_some()
-    }
-}
-
-impl fmt::Debug for Predicate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Predicate")
     }
 }

@@ -6,7 +6,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-use core::{fmt, ops::Deref};
+use core::fmt;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -32,8 +32,20 @@ const DOMAIN: &str = "mosaik v1 peer entry";
 /// The incarnation is the process start time in milliseconds, raised if a higher one is seen. The
 /// counter increases with each change. Timestamps play no other part in the order.
 #[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
 )]
+#[display("{incarnation}.{counter}")]
 pub struct PeerEntryVersion {
     /// Increases each time the peer's process starts.
     pub incarnation: u64,
@@ -49,12 +61,6 @@ impl PeerEntryVersion {
             Some(counter) => Self { incarnation: self.incarnation, counter },
             None => Self { incarnation: self.incarnation.saturating_add(1), counter: 0 },
         }
-    }
-}
-
-impl fmt::Display for PeerEntryVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.incarnation, self.counter)
     }
 }
 
@@ -461,8 +467,9 @@ impl From<&PeerEntry> for PeerId {
 
 /// A peer record together with its signed bytes and signature. Every value is authentic, because it
 /// can only be created by signing or by verifying.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Deref)]
 pub struct SignedPeerEntry {
+    #[deref]
     entry: PeerEntry,
     payload: Bytes,
     signature: Signature,
@@ -509,14 +516,6 @@ impl SignedPeerEntry {
     /// Replaces the zone-only part of the record, which the signature does not cover.
     pub(super) fn hide(&mut self, hidden: Option<Arc<Hidden>>) -> bool {
         self.entry.hide(hidden)
-    }
-}
-
-impl Deref for SignedPeerEntry {
-    type Target = PeerEntry;
-
-    fn deref(&self) -> &PeerEntry {
-        &self.entry
     }
 }
 

@@ -1,12 +1,13 @@
 //! A peer record together with the locally measured round-trip time.
 
-use core::{ops::Deref, time::Duration};
+use core::time::Duration;
 
 use super::PeerEntry;
 
 /// The input to peer predicates: a peer record, and the round-trip time if the peer is connected.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Deref)]
 pub struct PeerInfo {
+    #[deref]
     entry: PeerEntry,
     rtt: Option<Duration>,
 }
@@ -34,14 +35,6 @@ impl PeerInfo {
     #[must_use]
     pub fn into_entry(self) -> PeerEntry {
         self.entry
-    }
-}
-
-impl Deref for PeerInfo {
-    type Target = PeerEntry;
-
-    fn deref(&self) -> &PeerEntry {
-        &self.entry
     }
 }
 

@@ -30,17 +30,12 @@ pub(super) struct Transfer {
 }
 
 /// The reason why a part was not merged. Its delta has to be dropped.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(super) enum MergeError {
+    #[from]
     Invalid(DeltaError),
     /// The delta does not fit in memory (MEM-14).
     NoMemory,
-}
-
-impl From<DeltaError> for MergeError {
-    fn from(error: DeltaError) -> Self {
-        Self::Invalid(error)
-    }
 }
 
 impl Transfer {

@@ -1,7 +1,7 @@
 //! Requests, reports and actions of functions.
 
 use alloc::{sync::Arc, vec::Vec};
-use core::{fmt, time::Duration};
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,8 @@ use crate::{
 pub use crate::streams::Env;
 
 /// The requirements that a caller or handler has for its peers.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Demands({} validators)", self.validators.len())]
 pub struct Demands {
     /// The predicate that a peer must satisfy.
     pub require: Predicate,
@@ -43,12 +44,6 @@ impl Demands {
 impl Default for Demands {
     fn default() -> Self {
         Self { require: Predicate::everybody(), validators: Vec::new() }
-    }
-}
-
-impl fmt::Debug for Demands {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Demands({} validators)", self.validators.len())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The 32-byte id type used for networks, streams, tags, groups and collections.
 
 use alloc::string::{String, ToString as _};
-use core::{convert::Infallible, fmt, str::FromStr};
+use core::{convert::Infallible, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
@@ -14,7 +14,9 @@ use super::hex::{Hex, bare, decode32};
 /// mistyped id, such as 63 digits, is an error in [`parse`](Self::parse) and logs a warning in the
 /// infallible conversions. Numbers (`from_u64` and the like) are not hashed but stored
 /// little-endian in the last bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[debug("{self}")]
+#[display("{}", Hex(&self.0))]
 pub struct Digest([u8; 32]);
 
 impl Digest {
@@ -222,18 +224,6 @@ impl PartialEq<&Self> for Digest {
 impl PartialEq<Digest> for &Digest {
     fn eq(&self, other: &Digest) -> bool {
         *self == other
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

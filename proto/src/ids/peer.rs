@@ -1,6 +1,6 @@
 //! The identity of a peer: its public key.
 
-use core::{fmt, str::FromStr};
+use core::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
@@ -10,7 +10,9 @@ use super::hex::{Hex, bare, decode32};
 ///
 /// It is displayed as 64 lower-case hexadecimal digits. Any 32 bytes are accepted; whether they are
 /// a valid curve point is checked only when a signature is verified or the peer is dialled.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash, derive_more::Display)]
+#[debug("{}", Hex(&self.0[..5]))]
+#[display("{}", Hex(&self.0))]
 pub struct PeerId([u8; 32]);
 
 impl PeerId {
@@ -84,18 +86,6 @@ impl PartialEq<&Self> for PeerId {
 impl PartialEq<PeerId> for &PeerId {
     fn eq(&self, other: &PeerId) -> bool {
         *self == other
-    }
-}
-
-impl fmt::Display for PeerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0), f)
-    }
-}
-
-impl fmt::Debug for PeerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&Hex(&self.0[..5]), f)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Type fingerprints, which let two programs detect that they use the same item type.
 
 use alloc::{string::String, vec::Vec};
-use core::{fmt, mem, ops::RangeInclusive};
+use core::{mem, ops::RangeInclusive};
 
 use super::Digest;
 
@@ -12,7 +12,8 @@ use super::Digest;
 /// same struct has different ids in different programs. Fingerprints show that the types match
 /// (STR-22).
 #[doc(alias = "type fingerprint")]
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("TypeMark({})", super::Hex(&self.to_bytes()))]
 pub struct TypeMark {
     name: [u8; 7],
     crates: [u8; 2],
@@ -135,12 +136,6 @@ fn split_path(path: &str) -> (String, Vec<&str>) {
 /// in functions.
 fn is_part(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '{' | '}' | '#')
-}
-
-impl fmt::Debug for TypeMark {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TypeMark({})", super::Hex(&self.to_bytes()))
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! The application's order of peers.
 
 use alloc::sync::Arc;
-use core::fmt;
 
 use crate::discovery::{Location, PeerEntry, PeerInfo};
 
@@ -9,7 +8,8 @@ type Rank = Arc<dyn Fn(&PeerInfo) -> u32 + Send + Sync>;
 
 /// Ranks handlers or producers. Those with the lowest rank are used first, and by default all have
 /// the same.
-#[derive(Clone, Default)]
+#[derive(Clone, derive_more::Debug, Default)]
+#[debug("Ranking")]
 pub struct Ranking(Kind);
 
 #[derive(Clone, Default)]
@@ -106,9 +106,3 @@ impl PartialEq for Ranking {
 }
 
 impl Eq for Ranking {}
-
-impl fmt::Debug for Ranking {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Ranking")
-    }
-}

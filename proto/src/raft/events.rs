@@ -10,7 +10,20 @@ use super::{Lineage, Membership, ReplicaId, Voters};
 use crate::{ids::PeerId, streams::item};
 
 /// A Raft term. Each term has at most one leader.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("t{_0}")]
 pub struct Term(pub u64);
 
 impl Term {
@@ -21,14 +34,21 @@ impl Term {
     }
 }
 
-impl fmt::Debug for Term {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "t{}", self.0)
-    }
-}
-
 /// The index of a log entry. The first entry has index 1, and 0 precedes it.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("#{_0}")]
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
@@ -46,25 +66,26 @@ impl LogIndex {
     }
 }
 
-impl fmt::Debug for LogIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
-
 /// The term and index of an entry. Logs are compared by term first, then by index (§5.4.1).
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("{term:?}{index:?}")]
 pub struct Position {
     /// The entry's term.
     pub term: Term,
     /// The entry's index.
     pub index: LogIndex,
-}
-
-impl fmt::Debug for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}{:?}", self.term, self.index)
-    }
 }
 
 /// The kind of content that an entry has.

@@ -1,7 +1,6 @@
 //! The layouts of a stream's or a function's types, in the form in which peers exchange them (STR-63, FUN-25).
 
 use alloc::{string::String, sync::Arc, vec::Vec};
-use core::fmt;
 
 use bytes::Bytes;
 
@@ -9,12 +8,14 @@ use super::layout::Layout;
 use crate::{ids::Digest, limits, wire};
 
 /// The layout of a stream's item, or those of a function's request, response and error.
-#[derive(PartialEq, Eq)]
+#[derive(derive_more::Debug, PartialEq, Eq)]
 pub struct Layouts {
     /// The program's name for the stream or function. It is logged, and never sent.
     pub(crate) name: String,
     /// Empty if nothing is known about any of the types.
+    #[debug(skip)]
     pub(crate) encoded: Bytes,
+    #[debug(skip)]
     pub(crate) digest: Digest,
 }
 
@@ -41,12 +42,6 @@ impl Layouts {
             text.replace_range(end.., "…");
         }
         Some(text.into())
-    }
-}
-
-impl fmt::Debug for Layouts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Layouts").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

@@ -125,20 +125,10 @@ where
 }
 
 /// Formats any value as `<redacted>`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug, derive_more::Display)]
+#[debug("{self}")]
+#[display("<redacted>")]
 pub struct Redacted<T>(pub T);
-
-impl<T> fmt::Display for Redacted<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("<redacted>")
-    }
-}
-
-impl<T> fmt::Debug for Redacted<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// Adds the `short()` method, which formats a value with [`Short`].
 pub trait ShortFmtExt: Sized {

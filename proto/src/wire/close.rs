@@ -8,7 +8,11 @@ use crate::tickets::Refusal;
 
 /// A close code: sent as the QUIC application error of a connection, or as the reset/stop code of
 /// a channel. Compared by number.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[debug("{self}")]
+#[derive(derive_more::From)]
 pub struct CloseCode(u32);
 
 macro_rules! codes {
@@ -140,12 +144,6 @@ impl CloseCode {
     }
 }
 
-impl From<u32> for CloseCode {
-    fn from(code: u32) -> Self {
-        Self(code)
-    }
-}
-
 impl From<CloseCode> for u32 {
     fn from(code: CloseCode) -> Self {
         code.0
@@ -161,11 +159,5 @@ impl fmt::Display for CloseCode {
                 None => write!(f, "{}", self.0),
             },
         }
-    }
-}
-
-impl fmt::Debug for CloseCode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }

@@ -1,7 +1,5 @@
 //! Length-prefixed frames: their header, and reassembling them from a byte stream.
 
-use core::fmt;
-
 use bytes::{Buf as _, Bytes, BytesMut};
 
 use crate::limits;
@@ -129,7 +127,8 @@ impl FrameReader {
 
 /// The frame header and fixed prefix that precede a shared body. They are stored inline, so writing
 /// one body to many channels needs no allocation per channel.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, derive_more::Debug, Default, PartialEq, Eq)]
+#[debug("{:?}", crate::ids::Hex(self.as_slice()))]
 pub struct Head {
     len: u8,
     bytes: [u8; Self::CAPACITY],
@@ -173,12 +172,6 @@ impl Head {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
-    }
-}
-
-impl fmt::Debug for Head {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&crate::ids::Hex(self.as_slice()), f)
     }
 }
 

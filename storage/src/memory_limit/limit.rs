@@ -1,7 +1,5 @@
 //! A memory limit, and where it was set.
 
-use std::fmt;
-
 use mosaik_proto::internal::admission::Usage;
 
 #[derive(Debug)]
@@ -10,23 +8,16 @@ pub(super) struct Limit {
     pub(super) source: Source,
 }
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(super) enum Source {
+    #[display("the node's setting")]
     Setting,
     /// The directory of a cgroup, which may have inherited the limit.
+    #[display("the cgroup {_0} or an ancestor")]
     CgroupV1(String),
     /// The file that has the limit.
+    #[display("the cgroup's {_0}")]
     CgroupV2(String),
+    #[display("the machine's total memory")]
     Machine,
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Setting => f.write_str("the node's setting"),
-            Self::CgroupV1(dir) => write!(f, "the cgroup {dir} or an ancestor"),
-            Self::CgroupV2(file) => write!(f, "the cgroup's {file}"),
-            Self::Machine => f.write_str("the machine's total memory"),
-        }
-    }
 }

@@ -1,11 +1,16 @@
 //! The value of one TDX measurement register.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use mosaik_proto::ids::Hex;
 
 /// The content of a measurement register: a SHA-384 hash.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
+#[debug("Measurement({self})")]
+#[display("{}", Hex(&self.0))]
+#[derive(derive_more::From)]
 pub struct Measurement([u8; 48]);
 
 impl Measurement {
@@ -58,24 +63,6 @@ impl FromStr for Measurement {
 
     fn from_str(text: &str) -> Result<Self, ParseMeasurementError> {
         Self::parse(text.trim().as_bytes()).ok_or(ParseMeasurementError)
-    }
-}
-
-impl From<[u8; 48]> for Measurement {
-    fn from(bytes: [u8; 48]) -> Self {
-        Self(bytes)
-    }
-}
-
-impl fmt::Display for Measurement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Hex(&self.0).fmt(f)
-    }
-}
-
-impl fmt::Debug for Measurement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Measurement({self})")
     }
 }
 

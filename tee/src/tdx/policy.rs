@@ -1,6 +1,6 @@
 //! The policy that decides which TCB statuses and platform features are accepted.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use dcap_qvl::{PckCertFlag, QuoteClaims, TcbStatus as QvlStatus};
 
@@ -215,25 +215,29 @@ fn superseded<'a>(
 }
 
 /// The status of a platform's trusted computing base (TCB), according to Intel's collateral.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, derive_more::Display)]
 #[non_exhaustive]
 pub enum TcbStatus {
     /// All updates are installed.
     UpToDate,
     /// Software must mitigate a known vulnerability.
+    #[display("SWHardeningNeeded")]
     SwHardeningNeeded,
     /// The host's configuration must be changed.
     ConfigurationNeeded,
     /// Both software mitigations and configuration changes are needed.
+    #[display("ConfigurationAndSWHardeningNeeded")]
     ConfigurationAndSwHardeningNeeded,
     /// Security updates are missing.
     OutOfDate,
     /// Security updates are missing, and the host's configuration must be changed.
     OutOfDateConfigurationNeeded,
     /// The updates are installed, but the trust domain was started before them.
+    #[display("TDRelaunchAdvised")]
     RelaunchAdvised,
     /// The trust domain was started before the updates, and the host's configuration must be
     /// changed.
+    #[display("TDRelaunchAdvisedConfigurationNeeded")]
     RelaunchAdvisedConfigurationNeeded,
     /// The keys of the platform are not trusted any more.
     Revoked,
@@ -254,22 +258,5 @@ impl From<QvlStatus> for TcbStatus {
             }
             QvlStatus::Revoked => Self::Revoked,
         }
-    }
-}
-
-/// Formats the status with Intel's spelling, such as `SWHardeningNeeded`.
-impl fmt::Display for TcbStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::UpToDate => "UpToDate",
-            Self::SwHardeningNeeded => "SWHardeningNeeded",
-            Self::ConfigurationNeeded => "ConfigurationNeeded",
-            Self::ConfigurationAndSwHardeningNeeded => "ConfigurationAndSWHardeningNeeded",
-            Self::OutOfDate => "OutOfDate",
-            Self::OutOfDateConfigurationNeeded => "OutOfDateConfigurationNeeded",
-            Self::RelaunchAdvised => "TDRelaunchAdvised",
-            Self::RelaunchAdvisedConfigurationNeeded => "TDRelaunchAdvisedConfigurationNeeded",
-            Self::Revoked => "Revoked",
-        })
     }
 }

@@ -1,6 +1,6 @@
 //! The trait for generating quotes, and the selection of this machine's provider.
 
-use std::{fmt, io};
+use std::io;
 
 use super::{ConfigFs, Measurements, Quote, QuoteError};
 
@@ -99,58 +99,41 @@ impl<A: QuoteProvider, B: QuoteProvider> QuoteProvider for Fallback<A, B> {
 }
 
 /// The error returned when a quote cannot be generated.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProviderError {
     /// There is no TDX hardware, or no working interface to it.
+    #[error("cannot generate TDX quotes: {0}")]
     Unavailable(String),
     /// The hardware is busy. Trying again later may help.
+    #[error("the quote provider is busy; try again later")]
     Busy,
     /// The quote is for other report data. Another process requested a quote in the same report
     /// directory at the same time, or a custom provider changes the data, as it must on Azure.
+    #[error(
+        "the quote has other report data than was requested: the provider changes the data (Azure \
+         is not supported for that reason), or another process shares its report directory"
+    )]
     Interference,
     /// The quote exceeds the kernel's size limit.
+    #[error("the quote exceeds the kernel's size limit")]
     TooLarge,
     /// An I/O operation on the kernel interface failed.
+    #[error("failed to generate a quote ({step}): {error}")]
     Io {
         /// The operation that failed.
         step: &'static str,
         /// The error from the operating system.
+        #[source]
         error: io::Error,
     },
     /// The provider returned bytes that are not a valid TDX quote.
     #[doc(alias = "Malformed")]
-    Odd(QuoteError),
+    #[error("the provider returned an invalid quote: {0}")]
+    Odd(#[source] QuoteError),
     /// Intel's `libtdx_attest` returned this error code.
+    #[error("libtdx_attest returned error {0:#06x}")]
     Library(u32),
-}
-
-impl fmt::Display for ProviderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unavailable(why) => write!(f, "cannot generate TDX quotes: {why}"),
-            Self::Busy => f.write_str("the quote provider is busy; try again later"),
-            Self::Interference => f.write_str(
-                "the quote has other report data than was requested: the provider changes the \
-                 data (Azure is not supported for that reason), or another process shares its \
-                 report directory",
-            ),
-            Self::TooLarge => f.write_str("the quote exceeds the kernel's size limit"),
-            Self::Io { step, error } => write!(f, "failed to generate a quote ({step}): {error}"),
-            Self::Odd(error) => write!(f, "the provider returned an invalid quote: {error}"),
-            Self::Library(code) => write!(f, "libtdx_attest returned error {code:#06x}"),
-        }
-    }
-}
-
-impl std::error::Error for ProviderError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io { error, .. } => Some(error),
-            Self::Odd(error) => Some(error),
-            _ => None,
-        }
-    }
 }
 
 #[cfg(all(test, feature = "libtdx-attest"))]

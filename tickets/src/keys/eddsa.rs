@@ -13,7 +13,9 @@ use super::{
 };
 
 /// An Ed25519 public key, which verifies EdDSA tickets.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, derive_more::Display)]
+#[debug("EdDsa({self})")]
+#[display("{}", Hex(&self.0))]
 pub struct EdDsa([u8; 32]);
 
 impl EdDsa {
@@ -82,22 +84,11 @@ impl From<EdDsa> for VerifyingKey {
     }
 }
 
-impl fmt::Display for EdDsa {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Hex(&self.0).fmt(f)
-    }
-}
-
-impl fmt::Debug for EdDsa {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "EdDsa({self})")
-    }
-}
-
 /// An Ed25519 private key, which signs EdDSA tickets.
 ///
 /// `Debug` shows only the public key. `Display` writes the private key as PEM.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("EdDsaSigningKey(of {})", self.verifying_key())]
 pub struct EdDsaSigningKey(ed25519_dalek::SigningKey);
 
 impl EdDsaSigningKey {
@@ -161,12 +152,6 @@ impl From<EdDsaSigningKey> for SigningKey {
 impl fmt::Display for EdDsaSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&pkcs::private_pem(KeyType::Ed25519, self.0.as_bytes()))
-    }
-}
-
-impl fmt::Debug for EdDsaSigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "EdDsaSigningKey(of {})", self.verifying_key())
     }
 }
 

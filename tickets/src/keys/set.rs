@@ -1,9 +1,6 @@
 //! A set of verifying keys that can be rotated at run time.
 
-use std::{
-    fmt,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use super::{KeyError, VerifyingKey, file};
 
@@ -26,7 +23,8 @@ use super::{KeyError, VerifyingKey, file};
 /// keys.remove(old.verifying_key());
 /// # assert_eq!(keys.keys().len(), 1);
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("KeySet({}, {:?})", self.name, self.keys())]
 pub struct KeySet {
     name: Arc<str>,
     keys: Arc<RwLock<Arc<[VerifyingKey]>>>,
@@ -120,11 +118,5 @@ impl KeySet {
         let answer = change(&mut changed);
         *keys = changed.into();
         answer
-    }
-}
-
-impl fmt::Debug for KeySet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeySet({}, {:?})", self.name, self.keys())
     }
 }

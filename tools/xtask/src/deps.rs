@@ -76,11 +76,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// All dependencies of proto. Those that are not optional work without an operating system.
-const PROTO_USES: [&str; 13] = [
+const PROTO_USES: [&str; 14] = [
     "blake3",
     "bytes",
     "chrono",
     "const-hex",
+    "derive_more",
     "ed25519-dalek",
     "getrandom",
     "mosaik-host",

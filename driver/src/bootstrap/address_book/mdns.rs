@@ -47,7 +47,8 @@ const ENV_VAR: &str = "MOSAIK_MDNS";
 const INTERFACE_CHECK_SECONDS: u32 = 2;
 
 /// An address book for the local network, based on multicast DNS. Clones share the same book.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("LanBook {{ .. }}")]
 pub struct LanBook(Arc<Lan>);
 
 struct Lan {
@@ -504,11 +505,5 @@ impl Lan {
         let mut state = lock(&self.state);
         state.searches.get(&browser.network).filter(|search| search.number == browser.number)?;
         state.daemon()?.browse(&service::subtype(&browser.network)).ok()
-    }
-}
-
-impl fmt::Debug for LanBook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LanBook").finish_non_exhaustive()
     }
 }

@@ -89,6 +89,8 @@ trait TryWrite: Send + Sync + std::fmt::Debug {
 }
 
 /// Holds the transport's send half while the write task is not using it.
+#[derive(derive_more::Debug)]
+#[debug("ParkedWriter")]
 struct ParkedWriter<W>(Mutex<Option<W>>);
 
 impl<W: ChunkWrite> TryWrite for ParkedWriter<W> {
@@ -97,12 +99,6 @@ impl<W: ChunkWrite> TryWrite for ParkedWriter<W> {
             Some(write) => write.try_write(head, body),
             None => (head, body),
         }
-    }
-}
-
-impl<W> std::fmt::Debug for ParkedWriter<W> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ParkedWriter")
     }
 }
 

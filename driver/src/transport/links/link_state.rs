@@ -50,6 +50,8 @@ pub(crate) struct SharedLink {
 }
 
 /// Type-erased access to the connection methods that the event loop calls.
+#[derive(derive_more::Debug)]
+#[debug("LinkMethods")]
 struct LinkMethods {
     rtt: Box<dyn Fn() -> Duration + Send + Sync>,
     admitted: Box<dyn Fn() + Send + Sync>,
@@ -59,12 +61,6 @@ impl LinkMethods {
     fn of(link: &impl Link) -> Self {
         let (one, other) = (link.clone(), link.clone());
         Self { rtt: Box::new(move || one.rtt()), admitted: Box::new(move || other.admitted()) }
-    }
-}
-
-impl std::fmt::Debug for LinkMethods {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("LinkMethods")
     }
 }
 

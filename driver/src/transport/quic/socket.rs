@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     io::{self, IoSliceMut},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     pin::Pin,
@@ -75,6 +74,8 @@ const RECV_ERRORS_MAX: u32 = 1_000;
 ///
 /// Network outages are often temporary, and QUIC retransmits. Most runtimes hide send errors, but
 /// we do not rely on that.
+#[derive(derive_more::Debug)]
+#[debug("{inner:?}")]
 pub(super) struct ResilientSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     recv_errors: AtomicU32,
@@ -162,11 +163,5 @@ impl AsyncUdpSocket for ResilientSocket {
 
     fn may_fragment(&self) -> bool {
         self.inner.may_fragment()
-    }
-}
-
-impl fmt::Debug for ResilientSocket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
     }
 }

@@ -42,7 +42,8 @@ const NEW: &str = ".new";
 const TRIES: usize = 5;
 
 /// The name of a record's file.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}-{:016x}{}", self.peer, self.suffix, if self.new { NEW } else { "" })]
 pub(super) struct Name {
     peer: PeerId,
     suffix: u64,
@@ -73,12 +74,6 @@ impl Name {
 
     fn temporary(&self) -> Self {
         Self { new: true, ..*self }
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{:016x}{}", self.peer, self.suffix, if self.new { NEW } else { "" })
     }
 }
 
