@@ -11,6 +11,7 @@ use std::{
     cell::RefCell,
     fmt,
     future::poll_fn,
+    mem::DropGuard,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
     vec::Vec,
@@ -126,9 +127,6 @@ struct Record {
     source: Option<(Part, Index)>,
     progress: Progress,
 }
-
-/// Restores the attempt that was current before.
-struct Entered(Option<Attempt>);
 
 impl Attempt {
     /// Returns `None` unless these are the conditions of a collection in a store.
@@ -251,7 +249,7 @@ impl Attempt {
     /// Runs `work`, and records its writes to the store.
     pub async fn run<T>(&self, mut work: BoxFuture<'_, T>) -> T {
         poll_fn(|cx| {
-            let _entered = Entered(CURRENT.replace(Some(self.clone())));
+            let _restore = DropGuard::new(CURRENT.replace(Some(self.clone())), restore);
             work.as_mut().poll(cx)
         })
         .await
@@ -395,8 +393,12 @@ impl Attempt {
 
 /// Submits a write that only prepares for the current request, and can be repeated.
 pub(crate) fn unrecorded<T>(submit: impl FnOnce() -> T) -> T {
-    let _entered = Entered(CURRENT.take());
+    let _restore = DropGuard::new(CURRENT.take(), restore);
     submit()
+}
+
+fn restore(before: Option<Attempt>) {
+    drop(CURRENT.replace(before));
 }
 
 async fn execute(store: &Group<StoreMachine>, command: Command) -> Result<(), Error<()>> {
@@ -414,11 +416,5 @@ fn read<R>(store: &Group<StoreMachine>, f: impl FnOnce(&Table) -> R) -> R {
 impl fmt::Debug for Attempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Attempt").field(&self.0.request).finish()
-    }
-}
-
-impl Drop for Entered {
-    fn drop(&mut self) {
-        drop(CURRENT.replace(self.0.take()));
     }
 }

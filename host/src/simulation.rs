@@ -100,12 +100,6 @@ pub fn install(system: Option<Arc<dyn System>>) -> Option<Arc<dyn System>> {
 /// Runs `work` on `system`, or on the real one if that is `None`.
 #[cfg(feature = "simulation")]
 pub fn enter<R>(system: Option<Arc<dyn System>>, work: impl FnOnce() -> R) -> R {
-    struct Leave(Option<Arc<dyn System>>);
-    impl Drop for Leave {
-        fn drop(&mut self) {
-            install(self.0.take());
-        }
-    }
-    let _leave = Leave(install(system));
+    let _leave = std::mem::DropGuard::new(install(system), |outer| drop(install(outer)));
     work()
 }

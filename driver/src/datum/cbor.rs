@@ -1,6 +1,6 @@
 //! [`Cbor`], a self-describing encoding for types that evolve.
 
-use std::{cell::Cell, fmt, marker::PhantomData};
+use std::{cell::Cell, fmt, marker::PhantomData, mem::DropGuard};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -100,16 +100,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
 /// serde buffers the input of tagged, untagged and flattened types, and then reads it as
 /// human-readable whatever the format is. The binary form of an `IpAddr` does not decode there.
 pub(super) fn with_text_forms<R>(encode: impl FnOnce() -> R) -> R {
-    /// Restores the setting, also if `encode` panics.
-    struct Restore(bool);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            USES_TEXT_FORMS.set(self.0);
-        }
-    }
-
-    let _restore = Restore(USES_TEXT_FORMS.replace(true));
+    let _restore = DropGuard::new(USES_TEXT_FORMS.replace(true), |was| USES_TEXT_FORMS.set(was));
     encode()
 }
 

@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
+    mem::DropGuard,
 };
 
 use bytes::Bytes;
@@ -143,17 +144,10 @@ pub(super) fn trace(
     replaced: Option<Mark>,
     write: &dyn Fn() -> Result<Bytes, CodecError>,
 ) -> (Result<Bytes, CodecError>, Trace) {
-    /// Ends the trace, also if `write` panics.
-    struct Restore(Option<Trace>);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            _ = TRACE.try_with(|trace| trace.replace(self.0.take()));
-        }
-    }
-
     let outer = TRACE.try_with(|trace| trace.replace(Some(Trace { replaced, ..Trace::default() })));
-    let _restore = Restore(outer.ok().flatten());
+    // Ends the trace, also if `write` panics.
+    let _restore =
+        DropGuard::new(outer.ok().flatten(), |outer| _ = TRACE.try_with(|it| it.replace(outer)));
     let nulls = INNER_NULLS.get();
     let bytes = write();
     let trace = TRACE.try_with(RefCell::take).ok().flatten().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    mem::DropGuard,
     sync::{Arc, Weak},
 };
 
@@ -29,21 +30,11 @@ pub(super) fn owns_driver() -> bool {
     OWNER.try_with(|owner| owner.borrow().strong_count() > 0).unwrap_or(false)
 }
 
-/// Marks this thread as being inside `Driver::run`, until it is dropped.
-pub(super) struct Running {
-    was_in_run: bool,
-}
-
-pub(super) fn enter_run() -> Running {
-    Running { was_in_run: IS_IN_RUN.replace(true) }
+/// Marks this thread as being inside `Driver::run`, until the result is dropped.
+pub(super) fn enter_run() -> impl Sized {
+    DropGuard::new(IS_IN_RUN.replace(true), |was_in_run| IS_IN_RUN.set(was_in_run))
 }
 
 pub(super) fn is_in_run() -> bool {
     IS_IN_RUN.get()
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        IS_IN_RUN.set(self.was_in_run);
-    }
 }

@@ -4,6 +4,7 @@ use std::{
     fmt,
     future::{Future, poll_fn},
     marker::PhantomData,
+    mem::DropGuard,
     sync::Arc,
     task::ready,
     time::Duration,
@@ -326,10 +327,11 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
                 registry.set_origin(call, origin);
             }
             let pending = registry.call(call, &state, argument, terms, key);
-            let guard = CancelGuard { call, pending: &pending, registry };
-            let result = poll_fn(|cx| guard.pending.poll(cx)).await;
+            // Dropping the future before the response arrives cancels the call.
+            let guard = DropGuard::new(call, |call| registry.cancel(call));
+            let result = poll_fn(|cx| pending.poll(cx)).await;
             // The call is complete, so there is nothing to cancel.
-            std::mem::forget(guard);
+            DropGuard::dismiss(guard);
             decode_result(result)
         }
     }
@@ -354,19 +356,6 @@ pub(super) fn decode_result<Res: Datum, E: Datum>(
 #[error("its size of {bytes} bytes exceeds the limit of {} bytes", limits::CALL_BYTES)]
 struct TooLarge {
     bytes: usize,
-}
-
-/// A guard for a call in flight. Dropping it before the response arrives cancels the call.
-struct CancelGuard<'a> {
-    call: CallId,
-    pending: &'a Pending,
-    registry: &'a Registry,
-}
-
-impl Drop for CancelGuard<'_> {
-    fn drop(&mut self) {
-        self.registry.cancel(self.call);
-    }
 }
 
 impl<Req, Res, E> Clone for Caller<Req, Res, E> {

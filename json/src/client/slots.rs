@@ -7,6 +7,7 @@
 mod ledger;
 
 use std::{
+    mem::DropGuard,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -65,9 +66,6 @@ pub(crate) struct Claim {
 /// The worker's share. Dropping it closes the worker.
 struct WorkerGuard(Arc<Slots>);
 
-/// The task's share. Dropping it, as a runtime that ends does, fails the writes that were not sent.
-struct TaskGuard(Arc<Slots>);
-
 impl Slots {
     /// Starts the task, and returns the jobs. The task ends with the stream and the last claim.
     pub(crate) fn start(
@@ -82,11 +80,10 @@ impl Slots {
             queue: queue.into(),
             ledger: Watched::new(Ledger::new(slots, timeout)),
         });
-        let task = TaskGuard(Arc::clone(&this));
-        this.node().spawn_worker(Box::pin(async move {
-            let task = task;
-            task.0.run().await;
-        }));
+        // Dropping the task, as a runtime that ends does, fails the writes that were not sent. The
+        // replies wake other tasks, so they are dropped after the lock is released.
+        let task = DropGuard::new(Arc::clone(&this), |it| drop(it.ledger.change(Ledger::abandon)));
+        this.node().spawn_worker(Box::pin(async move { task.run().await }));
         let jobs = stream::unfold(WorkerGuard(this), |worker| async move {
             let job = worker.0.next_job().await?;
             let slots = Arc::clone(&worker.0);
@@ -298,13 +295,6 @@ impl Drop for Claim {
 impl Drop for WorkerGuard {
     fn drop(&mut self) {
         self.0.ledger.change(Ledger::close);
-    }
-}
-
-impl Drop for TaskGuard {
-    fn drop(&mut self) {
-        // The replies wake other tasks, so they are dropped after the lock is released.
-        drop(self.0.ledger.change(Ledger::abandon));
     }
 }
 

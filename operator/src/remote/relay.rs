@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     future::{poll_fn, ready},
+    mem::DropGuard,
     sync::{Arc, Mutex, Weak},
     task::{Poll, Waker},
     time::Duration,
@@ -43,9 +44,6 @@ struct Running {
     /// The task that polls the response.
     task: Waker,
 }
-
-/// Ends the announcement of a wait when it is dropped.
-struct Waiting<'a>(&'a Relay);
 
 impl Relay {
     pub(super) fn new(node: Arc<Responder>, approved: Option<Vec<String>>) -> Arc<Self> {
@@ -138,7 +136,7 @@ impl Console for Relay {
 
     fn waiting(&self, what: &str) -> Box<dyn Send + '_> {
         self.send(Frame::Waiting(what.into()));
-        Box::new(Waiting(self))
+        Box::new(DropGuard::new(self, |relay| relay.send(Frame::Resumed)))
     }
 
     fn progress(&self) -> Box<dyn FnMut(Progress) + Send + '_> {
@@ -158,11 +156,5 @@ impl Console for Relay {
 
     fn node(&self) -> Option<&Responder> {
         Some(&self.node)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.send(Frame::Resumed);
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the commands of administrators in a node.
 
 use std::{
-    mem,
+    mem::{self, DropGuard},
     path::Path,
     pin::pin,
     sync::{
@@ -63,9 +63,6 @@ struct Run {
     failure: Option<String>,
     ending: Option<Ending>,
 }
-
-/// Counts as a running backup until it is dropped.
-struct BackupSlot<'a>(&'a AtomicUsize);
 
 /// Serves remote administration until the handler is dropped. It does not keep the node running.
 ///
@@ -184,7 +181,14 @@ impl Run {
         if self.relay.node.data_dir().is_none() {
             return Err(backup::Error::NoDataDir.into());
         }
-        let _slot = BackupSlot::take(&self.backups)?;
+        let _slot = DropGuard::new(&self.backups, |it| _ = it.fetch_sub(1, Ordering::Relaxed));
+        if self.backups.fetch_add(1, Ordering::Relaxed) >= BACKUPS {
+            return Err(format!(
+                "the node is sending {BACKUPS} backups, which is its limit. No backup was written. \
+                 Retry later, or choose another member with --node"
+            )
+            .into());
+        }
         let mut is_first = true;
         let save = || {
             if !mem::take(&mut is_first) {
@@ -225,26 +229,6 @@ impl Drop for Run {
         } else {
             tracing::info!(%peer, "the remote command has succeeded");
         }
-    }
-}
-
-impl<'a> BackupSlot<'a> {
-    fn take(count: &'a AtomicUsize) -> Fallible<Self> {
-        let slot = Self(count);
-        if count.fetch_add(1, Ordering::Relaxed) < BACKUPS {
-            return Ok(slot);
-        }
-        Err(format!(
-            "the node is sending {BACKUPS} backups, which is its limit. No backup was written. Retry \
-             later, or choose another member with --node"
-        )
-        .into())
-    }
-}
-
-impl Drop for BackupSlot<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

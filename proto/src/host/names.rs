@@ -6,7 +6,7 @@
 extern crate std;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
-use core::cell::RefCell;
+use core::{cell::RefCell, mem::DropGuard};
 
 use crate::ids::Digest;
 
@@ -42,7 +42,8 @@ impl Digest {
     /// Runs `convert`, and also returns all names that it has converted to ids.
     #[doc(hidden)]
     pub fn with_names<T>(convert: impl FnOnce() -> T) -> (T, Vec<String>) {
-        let _scope = Scope(replace(Some(Vec::new())));
+        // Restores the previous state, even if a conversion panics.
+        let _scope = DropGuard::new(replace(Some(Vec::new())), |outer| drop(replace(outer)));
         let converted = convert();
         let mut names = replace(None).unwrap_or_default();
         names.retain(|text| Self::parse(text).is_ok());
@@ -65,13 +66,4 @@ pub(crate) fn record(text: &str) {
 
 fn replace(texts: Option<Vec<String>>) -> Option<Vec<String>> {
     RECORDED.try_with(|recorded| recorded.replace(texts)).ok().flatten()
-}
-
-/// Restores the previous state, even if a conversion panics.
-struct Scope(Option<Vec<String>>);
-
-impl Drop for Scope {
-    fn drop(&mut self) {
-        replace(self.0.take());
-    }
 }

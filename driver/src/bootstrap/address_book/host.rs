@@ -46,6 +46,7 @@
 use std::{
     collections::BTreeSet,
     fmt, fs, io,
+    mem::DropGuard,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock, Mutex},
@@ -281,7 +282,11 @@ impl HostBook {
         requests.fresh = true;
         drop(requests);
         self.wake();
-        Look::new(SubscriptionGuard { book: self.clone(), token })
+        Look::new(DropGuard::new(self.clone(), move |book| {
+            // Drop the callback outside the lock, because its destructor may use the book.
+            let subscription = lock(&book.inner.requests).subscriptions.remove(&token);
+            drop(subscription);
+        }))
     }
 }
 
@@ -583,19 +588,6 @@ impl Published for Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         self.book.set(self.token, None);
-    }
-}
-
-struct SubscriptionGuard {
-    book: HostBook,
-    token: u64,
-}
-
-impl Drop for SubscriptionGuard {
-    fn drop(&mut self) {
-        // Drop the callback outside the lock, because its destructor may use the book.
-        let subscription = lock(&self.book.inner.requests).subscriptions.remove(&self.token);
-        drop(subscription);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt,
+    mem::DropGuard,
     net::SocketAddr,
     sync::{Arc, LazyLock, Mutex},
 };
@@ -74,7 +75,11 @@ impl ProcessBook {
         let peers: BTreeSet<_> = listed.map(|record| record.peer).collect();
         drop(table);
         self.notify(&subscription, peers);
-        Look::new(SubscriptionGuard { book: self.clone(), key: (network, token) })
+        Look::new(DropGuard::new(self.clone(), move |book| {
+            // Drop the callback outside the lock, because its destructor may use the book.
+            let subscription = lock(&book.0).subscriptions.remove(&(network, token));
+            drop(subscription);
+        }))
     }
 
     fn enter(&self, token: u64, record: Record) -> Publication {
@@ -222,18 +227,5 @@ impl Published for Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         self.book.set(self.peer, self.token, None);
-    }
-}
-
-struct SubscriptionGuard {
-    book: ProcessBook,
-    key: (NetworkId, u64),
-}
-
-impl Drop for SubscriptionGuard {
-    fn drop(&mut self) {
-        // Drop the callback outside the lock, because its destructor may use the book.
-        let subscription = lock(&self.book.0).subscriptions.remove(&self.key);
-        drop(subscription);
     }
 }
