@@ -57,9 +57,7 @@ impl<T: Value> Cell<T, true> {
         let command = new.map(|new| Command::Exchange { expected: Some(bytes), new });
         self.0.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
     }
-}
 
-impl<T: Value> Cell<T, true> {
     /// Replaces the value, and returns the version of the write.
     ///
     /// Resolves once the write is committed and applied on this node. Dropping the future

@@ -114,9 +114,7 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     pub fn max_age(&self) -> Option<Duration> {
         self.0.read(|content| content.log.max_age_ms()).map(Duration::from_millis)
     }
-}
 
-impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     /// Like [`read_after`](Log::read_after), but is not woken by the writes to other collections.
     #[doc(hidden)]
     pub fn follow_after(&self, offset: Option<u64>, ticks: Ticks) -> LogEntries<T> {

@@ -120,9 +120,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         let find = |entries: &Entries<K, V>| entries.by_key.get(key).cloned();
         self.0.try_read(find, |value| Entry::of(value).value())
     }
-}
 
-impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.
     #[doc(hidden)]
     pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {

@@ -307,9 +307,7 @@ impl<T: Value> Queue<T, true> {
         }
         Ok(job)
     }
-}
 
-impl<T: Value> Queue<T, true> {
     /// Like [`Job::is_last_attempt`], for a client that has no worker. Returns `None` if the receipt
     /// is not valid in the local replica, which may be behind.
     #[doc(hidden)]

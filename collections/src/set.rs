@@ -71,9 +71,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         let others = other.0.read(|entries| entries.table.clone());
         mine.all(|key| others.get(&key).is_some())
     }
-}
 
-impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     /// Returns a handle that treats the elements as keys.
     #[doc(hidden)]
     #[must_use]

@@ -337,9 +337,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         let when = When::new(group.when());
         Self { origin, group, when, bindings: Arc::default() }
     }
-}
 
-impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// Returns the predicates that the other members must satisfy.
     #[doc(hidden)]
     #[must_use]

@@ -384,9 +384,7 @@ impl StoreTransaction {
             }
         })
     }
-}
 
-impl StoreTransaction {
     /// Adds the condition that a client's claim still exists.
     #[doc(hidden)]
     pub fn when_claimed(self, claim: &ClientClaim) -> Self {

@@ -180,9 +180,7 @@ impl When {
             }
         }))
     }
-}
 
-impl When {
     /// Returns true if the collection was deleted, or its types are incompatible with the store's.
     #[doc(hidden)]
     #[must_use]

@@ -291,9 +291,7 @@ impl Network {
             closed.await;
         }
     }
-}
 
-impl Network {
     /// Returns the registry of eventual collections.
     #[doc(hidden)]
     #[must_use]
@@ -409,9 +407,7 @@ impl LocalNode {
             matches!(select(pin!(stopped(shared)), expired).await, Either::Right(_))
         }
     }
-}
 
-impl LocalNode {
     /// Like [`blocking`](LocalNode::blocking), for the node's own work, which starts no thread where the
     /// program forbids that.
     #[doc(hidden)]

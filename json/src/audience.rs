@@ -117,9 +117,7 @@ impl Audience {
             Rule::Ticket(validator) => caller.require_ticket(validator),
         }
     }
-}
 
-impl Audience {
     /// Checks a peer's record once, as for a listing. Access to a function is checked
     /// by the handlers and callers.
     #[doc(hidden)]

@@ -255,9 +255,7 @@ impl Client {
     fn uptime(&self) -> Duration {
         self.router.scope.network.local().uptime()
     }
-}
 
-impl Client {
     /// Returns true if a node that serves an `Api` is connected, or connects within a second.
     #[doc(hidden)]
     pub async fn is_connected(&self) -> bool {

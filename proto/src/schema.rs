@@ -130,9 +130,7 @@ impl Mismatch<'_> {
              data is unchanged; deploy a compatible type, or migrate to a new collection"
         )
     }
-}
 
-impl Mismatch<'_> {
     /// COL-53: formats the error of a collection whose name has data of the type `stored`.
     #[doc(hidden)]
     #[must_use]

@@ -154,9 +154,7 @@ impl LogReader {
     pub(super) fn released(&self) -> LogIndex {
         lock(&self.shared).released.unwrap_or_default()
     }
-}
 
-impl LogReader {
     /// Returns true if the store was opened with entries on disk that its snapshot has replaced.
     #[doc(hidden)]
     pub fn had_covered_entries(&self) -> bool {

@@ -59,9 +59,7 @@ impl StoreThread {
     pub fn keep_what_is_wiped(&self) {
         self.dispatcher.queue.keep_what_is_wiped();
     }
-}
 
-impl StoreThread {
     /// Like [`StoreThread::start`], using a node's runtime for threads and timers.
     #[doc(hidden)]
     pub fn on(

@@ -334,9 +334,7 @@ impl Wal {
             tracing::debug!(%error, "cannot sync the commit index to disk");
         }
     }
-}
 
-impl Wal {
     /// Sets the owner of the store's directory. Has no effect on a custom [`Disk`] or an open
     /// store.
     #[doc(hidden)]

@@ -48,9 +48,7 @@ impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     pub fn client_claims(&self) -> Option<ClientClaims> {
         IS_WRITER.then(|| ClientClaims(Lock(self.0.clone(), self.1)))
     }
-}
 
-impl<const IS_WRITER: bool> Lock<IS_WRITER> {
     /// Returns the holder's token, if it is a client.
     #[doc(hidden)]
     #[must_use]

@@ -210,9 +210,7 @@ impl Error {
             _ => false,
         }
     }
-}
 
-impl Error {
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
         move |error| Self::Io { path: path.to_owned(), error }
     }

@@ -109,9 +109,7 @@ impl RestoreOptions {
         self.peer = Some(peer);
         self
     }
-}
 
-impl RestoreOptions {
     /// See [`RestoreOptions::with_replace`].
     #[doc(hidden)]
     pub fn replaces(&self) -> bool {

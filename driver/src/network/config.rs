@@ -288,9 +288,7 @@ impl Config {
         self.tap.get_or_insert(tap);
         self
     }
-}
 
-impl Config {
     /// Turns off everything that would reach the real host of a simulated node: environment
     /// variables, the runtime directory, mDNS, port mapping, the DHT and the metrics endpoint.
     #[doc(hidden)]

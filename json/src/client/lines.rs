@@ -114,9 +114,7 @@ impl Lines {
         });
         Ok(Self { texts: lines.boxed().fuse(), version })
     }
-}
 
-impl Lines {
     /// Returns the `since` with which a new watch continues after the lines that were read. It is `None`
     /// during a reset, for an eventual collection, and for other operations.
     #[doc(hidden)]

@@ -399,9 +399,7 @@ impl PeerEntry {
     pub fn is_newer_than(&self, other: &Self) -> bool {
         self.id() == other.id() && self.update_version() > other.update_version()
     }
-}
 
-impl PeerEntry {
     /// Returns the addresses at which the peer may be dialled, those for UDP first.
     #[doc(hidden)]
     pub fn addresses(&self) -> impl Iterator<Item = Address> {

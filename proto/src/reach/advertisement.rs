@@ -75,9 +75,7 @@ impl Config {
             },
         }
     }
-}
 
-impl Config {
     /// Returns true if the node advertises no UDP address, but is to be found over UDP on its own
     /// host (TCP-26).
     #[doc(hidden)]

@@ -36,9 +36,7 @@ impl State {
         self.spare.unshare(&mut self.live, &dot);
         &mut self.live
     }
-}
 
-impl State {
     /// Estimates the memory that is kept for the next copies.
     #[doc(hidden)]
     #[must_use]
