@@ -30,9 +30,7 @@ impl Held {
             let encode =
                 |it: &T| outlined::encode(it).map_err(|error| Refusal::Encoding(error.into()));
             let bytes = encode(&command)?;
-            if bytes.len() > limits::COMMAND_BYTES {
-                return Err(Refusal::TooLarge(bytes.len()));
-            }
+            (bytes.len() <= limits::COMMAND_BYTES).ok_or_else(|| Refusal::TooLarge(bytes.len()))?;
             Ok(if bytes == encode(&queued)? { Revised::Unchanged } else { Revised::Changed(bytes) })
         };
         let refusal = Arc::new(Mutex::new(None));

@@ -148,9 +148,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         key: &K,
         expected: Option<Version>,
     ) -> Result<Condition, EncodeError> {
-        if !self.has_versions() {
-            return Err(VersionError::NotEnabled.into());
-        }
+        self.has_versions().ok_or(VersionError::NotEnabled)?;
         let key = encode_key(key)?;
         Ok(match expected {
             Some(version) => Condition::Version(key, version.0),

@@ -318,9 +318,7 @@ impl Api {
 
     fn check_names(&self) -> Result<(), ServeError> {
         for (at, (name, resource)) in self.resources.iter().enumerate() {
-            if !wire::is_valid_name(name) {
-                return Err(ServeError::InvalidName(name.clone()));
-            }
+            wire::is_valid_name(name).ok_or_else(|| ServeError::InvalidName(name.clone()))?;
             let mut same_name = self.resources[..at].iter().filter(|(other, _)| other == name);
             if same_name.any(|(_, other)| other.kind != resource.kind) {
                 return Err(ServeError::DuplicateName(name.clone()));

@@ -87,9 +87,7 @@ impl LogReader {
             while next <= end.min(to) && size < bytes {
                 let (record, _) = segment.next()?.ok_or_else(|| segment.damaged(Damage::Record))?;
                 let Record::Run(run) = record else { continue };
-                if run.first > next {
-                    return Err(segment.damaged(Damage::Sequence));
-                }
+                (run.first <= next).ok_or_else(|| segment.damaged(Damage::Sequence))?;
                 if let Some(run) = clip(run, next, end.min(to)) {
                     next = run.end().index.next();
                     size += (run.data.len() + limits::RUN_COST) as u64;

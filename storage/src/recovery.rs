@@ -239,9 +239,7 @@ impl<F: Fold> Replay<F> {
                 marked |= self.is_at(&mark);
             }
         }
-        if !marked {
-            return Err(segment.damaged(Damage::Record));
-        }
+        marked.ok_or_else(|| segment.damaged(Damage::Record))?;
         let sealed = segment.at == segment.length && group.is_empty() && self.is_at(&mark);
         if last || sealed { Ok(()) } else { Err(segment.damaged(Damage::Length)) }
     }

@@ -290,9 +290,8 @@ fn read_header(name: &str, pages: &[u8]) -> Result<Header, StoreError> {
         u64::from_le_bytes(word)
     };
     let version = word(0) as u32;
-    if version > VERSION {
-        return Err(StoreError::NewerFormat { file: name.to_owned(), version });
-    }
+    (version <= VERSION)
+        .ok_or_else(|| StoreError::NewerFormat { file: name.to_owned(), version })?;
     let founding = match (version, word(0) >> 32) {
         (VERSION, 0) => false,
         (VERSION, 1) => true,

@@ -272,9 +272,7 @@ impl Reader {
         let chunks_at = meta_at + found.len() as u64;
         let whole = at.bytes.div_ceil(limits::SNAPSHOT_CHUNK as u64) * CHECK as u64 + at.bytes;
         let length = file.length().map_err(StoreError::io(READING))?;
-        if length != chunks_at + whole {
-            return Err(damaged(length));
-        }
+        (length == chunks_at + whole).ok_or_else(|| damaged(length))?;
         let root = key.next([check, &[]]).next([&meta_check, &[]]);
         let snapshot = expected.clone();
         Ok((Self { snapshot, file, name, key, bytes: at.bytes, chunks_at }, root))

@@ -77,9 +77,7 @@ impl State {
         file: Option<&SnapshotFile>,
     ) -> Result<(), Misfit> {
         let index = base.last.index;
-        if index < self.base.last.index {
-            return Err("the snapshot is older than the current one");
-        }
+        (index >= self.base.last.index).ok_or("the snapshot is older than the current one")?;
         let agrees = self.term_at(index) == Some(base.last.term);
         self.rebase(base, file);
         if !agrees {
@@ -99,9 +97,8 @@ impl State {
     }
 
     pub(super) fn truncate(&mut self, from: LogIndex) -> Result<(), Misfit> {
-        if from <= self.base.last.index {
-            return Err("entries covered by the snapshot cannot be truncated");
-        }
+        (from > self.base.last.index)
+            .ok_or("entries covered by the snapshot cannot be truncated")?;
         if from <= self.last {
             self.last = from.prev();
             let kept = self.terms.partition_point(|(first, _)| *first < from);
@@ -115,9 +112,7 @@ impl State {
         if first != last.index.next() || count == 0 {
             return Err("appended entries must directly follow the last one");
         }
-        if term < last.term {
-            return Err("the term is lower than that of the last entry");
-        }
+        (term >= last.term).ok_or("the term is lower than that of the last entry")?;
         self.last =
             LogIndex(first.0.checked_add(u64::from(count) - 1).ok_or("the log index overflows")?);
         if self.terms.last().is_none_or(|(_, newest)| *newest != term) {

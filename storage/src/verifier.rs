@@ -114,9 +114,7 @@ impl Verifier {
             }
         }
         if self.at.is_none() {
-            if segment.at < mark.at {
-                return Err(segment.damaged(Damage::Record));
-            }
+            (segment.at >= mark.at).ok_or_else(|| segment.damaged(Damage::Record))?;
             if !is_last && segment.at != segment.length {
                 return Err(segment.damaged(Damage::Length));
             }

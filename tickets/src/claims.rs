@@ -217,9 +217,7 @@ impl<'de> Visitor<'de> for UniqueKeys {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
         let mut names = BTreeSet::new();
         while let Some((name, Self)) = members.next_entry::<String, Self>()? {
-            if !names.insert(name) {
-                return Err(A::Error::custom("duplicate key in a JSON object"));
-            }
+            names.insert(name).ok_or_else(|| A::Error::custom("duplicate key in a JSON object"))?;
         }
         Ok(self)
     }

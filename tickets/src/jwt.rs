@@ -517,9 +517,7 @@ impl TicketValidator for Jwt {
         peer: &PeerEntry,
         now: UnixMillis,
     ) -> Result<Expiration, Refusal> {
-        if ticket.len() > TOKEN_BYTES {
-            return Err(Refusal::TooLarge);
-        }
+        (ticket.len() <= TOKEN_BYTES).ok_or(Refusal::TooLarge)?;
         let (peer, hash) = (&peer.id(), Digest::hash(ticket));
         let verdict = self.verify_cached(ticket, hash, peer, now);
         Ok(verdict.inspect_err(|rejection| self.log(rejection, hash, peer, now))?)

@@ -161,9 +161,7 @@ pub(super) fn read(
     sink: &mut dyn FnMut(Item) -> Result<(), Error>,
 ) -> Result<Manifest, Error> {
     let metadata = fs::metadata(path).map_err(Error::io(path))?;
-    if !metadata.is_file() {
-        return Err(Error::NotABackup { file: path.to_owned() });
-    }
+    metadata.is_file().ok_or_else(|| Error::NotABackup { file: path.to_owned() })?;
     let total = metadata.len();
     let mut file = File::open(path).map_err(Error::io(path))?;
     let mut parser = Parser::new(path);
@@ -302,15 +300,11 @@ impl<'a> Parser<'a> {
     fn frame<T: DeserializeOwned>(&mut self, bytes: &[u8]) -> Result<Option<(T, usize)>, Error> {
         let Some((prefix, rest)) = bytes.split_first_chunk() else { return Ok(None) };
         let length = u32::from_le_bytes(*prefix) as usize;
-        if length > limits::BACKUP_FRAME {
-            return Err(self.corrupt());
-        }
+        (length <= limits::BACKUP_FRAME).ok_or_else(|| self.corrupt())?;
         let Some(frame) = rest.get(..length + CHECK) else { return Ok(None) };
         let (payload, check) = frame.split_at(length);
         self.chain = blake3::keyed_hash(&self.chain, payload).into();
-        if *check != self.chain[..CHECK] {
-            return Err(self.corrupt());
-        }
+        (*check == self.chain[..CHECK]).ok_or_else(|| self.corrupt())?;
         let value = wire::decode(payload).map_err(|_| self.corrupt())?;
         Ok(Some((value, prefix.len() + frame.len())))
     }

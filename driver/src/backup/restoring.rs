@@ -274,9 +274,7 @@ pub fn force_new_cluster(
     };
     finish_interrupted(dir)?;
     let chosen = |source: &Source| group.is_none_or(|group| group == source.id);
-    if !Source::all(dir)?.iter().any(chosen) {
-        return Err(no_data());
-    }
+    Source::all(dir)?.iter().any(chosen).ok_or_else(no_data)?;
     let reason = "it has no valid `key.pub`; write the node's id to that file".into();
     let peer =
         data_dir::peer(dir).ok_or_else(|| Error::Identity { dir: dir.to_owned(), reason })?;

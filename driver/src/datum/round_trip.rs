@@ -69,9 +69,8 @@ impl Subject<'_> {
         let bytes = bytes.map_err(|error| Self::unwritten(error, &written))?;
         let (again, read) =
             (self.rewrite)(&bytes).map_err(|error| self.misread(error, &written))?;
-        if read.variants() != written.variants() {
-            return Err(self.misread(Unencodable, &written));
-        }
+        (read.variants() == written.variants())
+            .ok_or_else(|| self.misread(Unencodable, &written))?;
         if read.inner_nulls != written.inner_nulls {
             let why = "a `Cbor` reads `Some(None)` and `Some(Value::Null)` as `None`; use an enum";
             return Err(Refusal(Unencodable, why.into()));

@@ -142,9 +142,7 @@ impl ConfigBuilder {
         if let Some((name, _)) = periods.iter().find(|(_, p)| *p == Some(Duration::ZERO)) {
             return Err(ConfigError::Zero(name));
         }
-        if !(0.0..=1.0).contains(&self.jitter) {
-            return Err(ConfigError::Jitter(self.jitter));
-        }
+        (0.0..=1.0).contains(&self.jitter).ok_or(ConfigError::Jitter(self.jitter))?;
         self.core.announce_jitter_millionths = (self.jitter * 1_000_000.0) as u32;
         Ok(())
     }

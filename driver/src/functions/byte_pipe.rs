@@ -345,9 +345,7 @@ impl Reader {
 /// Removes the first item from the buffer, if it is complete.
 fn split_item(buffer: &mut BytesMut) -> Result<Option<Bytes>, ReadError> {
     let Some(length) = item_length(buffer) else { return Ok(None) };
-    if length > limits::CALL_BYTES {
-        return Err(ReadError::Malformed);
-    }
+    (length <= limits::CALL_BYTES).ok_or(ReadError::Malformed)?;
     let Ok((at, length)) = item::locate(buffer, 0) else { return Ok(None) };
     buffer.advance(at);
     Ok(Some(buffer.split_to(length).freeze()))

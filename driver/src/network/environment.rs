@@ -80,9 +80,7 @@ impl Environment {
     pub(super) fn finish(mut self, config: &mut Config) -> Result<(), Error> {
         self.apply_secrets(config);
         self.refuse_restrictions();
-        if !self.problems.is_empty() {
-            return Err(Error::Environment(self.problems.join("; ")));
-        }
+        self.problems.is_empty().ok_or_else(|| Error::Environment(self.problems.join("; ")))?;
         tracing::info!(variables = self.applied.join(","), "read settings from the environment");
         for name in self.ignored(config) {
             tracing::warn!(

@@ -41,9 +41,7 @@ impl Replies {
         if state.closed {
             return Err(CommandError::ShuttingDown);
         }
-        if state.slots.len() >= limits::REQUESTS {
-            return Err(CommandError::Busy);
-        }
+        (state.slots.len() < limits::REQUESTS).ok_or(CommandError::Busy)?;
         state.last += 1;
         let id = RequestId(state.last);
         state.slots.insert(id, Slot::Waiting(None));

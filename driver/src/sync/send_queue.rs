@@ -288,12 +288,8 @@ impl SendQueue {
             return Err(Refused::Ended);
         }
         if !reserved {
-            if !is_online() {
-                return Err(Refused::Offline);
-            }
-            if !self.has_capacity(&state) {
-                return Err(Refused::Full);
-            }
+            is_online().ok_or(Refused::Offline)?;
+            self.has_capacity(&state).ok_or(Refused::Full)?;
         }
         let first = state.load.items == 0;
         let long = state.last_payload >= item::LONG_FROM;

@@ -105,12 +105,8 @@ impl Resource {
 fn create_or_drop(names: Arc<Names>, verb: NamesWrite, request: &Request<'_>) -> Result<Write> {
     let arguments = &request.arguments;
     let name: String = arguments.required("name")?;
-    if !wire::is_valid_name(&name) {
-        return Err(arguments.invalid("name", wire::NAME_RULE));
-    }
-    if name == NAMES {
-        return Err(arguments.invalid("name", "this name is reserved"));
-    }
+    wire::is_valid_name(&name).ok_or_else(|| arguments.invalid("name", wire::NAME_RULE))?;
+    (name != NAMES).ok_or_else(|| arguments.invalid("name", "this name is reserved"))?;
     match verb {
         NamesWrite::Create => create(names, name, arguments),
         NamesWrite::Drop => Ok(async move { names.drop_name(&name).await }.boxed()),
@@ -126,9 +122,8 @@ fn create(names: Arc<Names>, name: String, arguments: &Arguments<'_>) -> Result<
     }
     let limits =
         Limits { bytes: arguments.optional("max_bytes")?, age: arguments.lifetime("max_age_ms")? };
-    if limits.bytes == Some(0) {
-        return Err(arguments.invalid("max_bytes", "expected at least 1"));
-    }
+    (limits.bytes != Some(0))
+        .ok_or_else(|| arguments.invalid("max_bytes", "expected at least 1"))?;
     Ok(async move { names.create(&name, kind, limits).await }.boxed())
 }
 

@@ -240,9 +240,7 @@ fn repeated<T: serde::de::DeserializeOwned>(mut rest: &[u8]) -> Result<Vec<T>, D
     let mut values = Vec::new();
     while !rest.is_empty() {
         let (value, behind) = wire::decode_first(rest)?;
-        if behind.len() == rest.len() {
-            return Err(DecodeError);
-        }
+        (behind.len() != rest.len()).ok_or(DecodeError)?;
         values.push(value);
         rest = behind;
     }

@@ -332,9 +332,7 @@ impl LocalEntry {
 pub(super) fn check(fields: &Fields) -> Result<usize, EntryError> {
     check_lists(fields)?;
     let bytes = wire::encode(fields).len();
-    if bytes > limits::ENTRY_BYTES {
-        return Err(EntryError::TooLarge { bytes });
-    }
+    (bytes <= limits::ENTRY_BYTES).ok_or(EntryError::TooLarge { bytes })?;
     Ok(bytes)
 }
 

@@ -91,9 +91,7 @@ impl Validator<'_> {
 
     /// Validates a tombstone with the same kinds of checks as a peer record.
     pub(super) fn tombstone(self, tombstone: &Tombstone) -> Result<(), Refused> {
-        if tombstone.network_id() != self.catalog.network_id() {
-            return Err(Refused::Network);
-        }
+        (tombstone.network_id() == self.catalog.network_id()).ok_or(Refused::Network)?;
         let peer = tombstone.peer();
         let own = peer == self.catalog.local_id();
         match self.catalog.rank(&peer) {
@@ -116,9 +114,7 @@ impl Validator<'_> {
         if !own && !self.catalog.has_room_for_end_of(&peer) {
             return Err(Refused::Full);
         }
-        if !tombstone.verify() {
-            return Err(Refused::Signature);
-        }
+        tombstone.verify().ok_or(Refused::Signature)?;
         if own { Err(Refused::Own { above: Some(tombstone.version()) }) } else { Ok(()) }
     }
 
@@ -160,16 +156,10 @@ impl EntryRules<'_> {
         bytes: usize,
         is_news: impl FnOnce() -> Result<(), Refused>,
     ) -> Result<(), Refused> {
-        if entry.network_id() != self.network {
-            return Err(Refused::Network);
-        }
-        if entry.protocol_version() != wire::PROTOCOL_VERSION {
-            return Err(Refused::Protocol);
-        }
+        (entry.network_id() == self.network).ok_or(Refused::Network)?;
+        (entry.protocol_version() == wire::PROTOCOL_VERSION).ok_or(Refused::Protocol)?;
         is_news()?;
-        if bytes > limits::ENTRY_BYTES {
-            return Err(Refused::Limits(EntryError::TooLarge { bytes }));
-        }
+        (bytes <= limits::ENTRY_BYTES).ok_or(Refused::Limits(EntryError::TooLarge { bytes }))?;
         entry.check_limits().map_err(Refused::Limits)?;
         check_date(entry.wall(), self.now, self.drift)
     }

@@ -48,9 +48,7 @@ impl Hidden {
                 HiddenItem::Group(group) => hidden.groups.insert(group),
                 HiddenItem::Function(function) => hidden.functions.insert(function),
             };
-            if !new {
-                return Err(DecodeError);
-            }
+            new.ok_or(DecodeError)?;
         }
         Ok(hidden)
     }

@@ -265,9 +265,7 @@ impl<'a> Part<'a> {
             _ => Some(Checkpoint::of(flag).ok_or(DeltaError::Malformed)?),
         };
         let (size, limit) = (take(&mut rest)?, limits::EVENTUAL_PART_MAX as u64);
-        if size > limit {
-            return Err(DeltaError::TooLarge { size, limit });
-        }
+        (size <= limit).ok_or(DeltaError::TooLarge { size, limit })?;
         let (ops, rest) = rest.split_at_checked(size as usize).ok_or(DeltaError::Truncated)?;
         *bytes = rest;
         Ok(Self { ops, last: flag == LAST, checkpoint })
@@ -295,9 +293,7 @@ impl<'a> Part<'a> {
             let at = cursor.as_mut().ok_or(BAD)?;
             let (first, last) = (at.replica.dot(at.counter + 1), at.counter + n);
             at.counter = last + u64::from(kind == LIVE);
-            if at.counter > COUNTER_MAX {
-                return Err(BAD);
-            }
+            (at.counter <= COUNTER_MAX).ok_or(BAD)?;
             if kind != SKIP && n > 0 {
                 each(Fact::Dead { first, last })?;
             }

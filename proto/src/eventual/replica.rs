@@ -82,9 +82,7 @@ impl Replica {
         let unsynced = self.store.as_ref().map(Store::unsynced);
         let write = |write| {
             let backlog = unsynced.map_or(0, |bytes| bytes + self.effects.encoder.len());
-            if backlog > limits::STORE_BACKLOG_BYTES {
-                return Err(WriteError::Backlog);
-            }
+            (backlog <= limits::STORE_BACKLOG_BYTES).ok_or(WriteError::Backlog)?;
             let touched = self.feed.as_mut().map(|feed| &mut feed.touched);
             let recorder = &mut Recorder { effects: Some(&mut self.effects), touched };
             let written = self.state.write_as(author, write, recorder);

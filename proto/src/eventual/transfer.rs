@@ -95,9 +95,7 @@ impl Transfer {
     ) -> Result<(), DeltaError> {
         let cost = part.ops.len() as u64 + count * limits::EVENTUAL_ENTRY_COST;
         self.cost += cost;
-        if self.cost > room {
-            return Err(DeltaError::TooLarge { size: self.cost, limit: room });
-        }
+        (self.cost <= room).ok_or(DeltaError::TooLarge { size: self.cost, limit: room })?;
         let before = self.state.content().seen().fingerprint();
         let known_keys = self.touched.len();
         let recorder =
@@ -114,9 +112,7 @@ impl Transfer {
         let gaps = (content.len() + content.seen().len()) as u64 * limits::EVENTUAL_ENTRY_COST;
         let limit = limits::EVENTUAL_UNFINISHED_MIN + gaps + shown.content().bytes();
         self.redundant += cost;
-        if self.redundant > limit {
-            return Err(DeltaError::TooLarge { size: self.redundant, limit });
-        }
+        (self.redundant <= limit).ok_or(DeltaError::TooLarge { size: self.redundant, limit })?;
         Ok(())
     }
 

@@ -154,9 +154,7 @@ impl Message {
             }
             OPTIONS => {
                 let ((options, kind), rest): ((Options, u8), _) = wire::decode_first(&payload)?;
-                if !matches!(kind, CALL | STREAM) {
-                    return Err(DecodeError);
-                }
+                matches!(kind, CALL | STREAM).ok_or(DecodeError)?;
                 let mut message = Self::read(kind, behind(&payload, rest.len()))?;
                 if let Self::Call(call, _) | Self::Stream(Streamed { call, .. }, _) = &mut message {
                     call.options = options;

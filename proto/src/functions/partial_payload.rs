@@ -34,9 +34,7 @@ impl PartialPayload {
     /// Appends a part, unless it exceeds the announced size.
     pub(super) fn push(&mut self, part: &[u8]) -> Result<(), Violation> {
         let received = self.bytes.len() + part.len();
-        if received > self.size {
-            return Err(Violation);
-        }
+        (received <= self.size).ok_or(Violation)?;
         if received > self.bytes.capacity() {
             let capacity = self.size.min(received * CAPACITY_PER_BYTE);
             self.bytes.reserve_exact(capacity - self.bytes.len());

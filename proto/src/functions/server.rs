@@ -244,9 +244,7 @@ impl Server {
         if self.draining && !(self.serves_own && *peer == cx.env.catalog.local_id()) {
             return Err(CloseCode::FUNCTION_DRAINING);
         }
-        if served.running >= served.max_concurrent {
-            return Err(CloseCode::FUNCTION_NO_CAPACITY);
-        }
+        (served.running < served.max_concurrent).ok_or(CloseCode::FUNCTION_NO_CAPACITY)?;
         let no_room =
             || cx.shared.channels.get(channel).is_some_and(|rpc| !rpc.has_room_for_flow());
         if self.counts.get(channel).is_some_and(|count| *count >= limits::CALLS_PER_PEER)

@@ -70,9 +70,7 @@ pub(super) fn read_pmp_map(
 ) -> Result<Mapping, Failure> {
     let mut rest = body(packet, [PMP, MAP], 16)?;
     let _epoch = rest.get_u32();
-    if rest.get_u16() != inner.port() {
-        return Err(Failure::Unreadable);
-    }
+    (rest.get_u16() == inner.port()).ok_or(Failure::Unreadable)?;
     Ok(Mapping { inner, outer: SocketAddrV4::new(outer, rest.get_u16()), seconds: rest.get_u32() })
 }
 

@@ -73,9 +73,10 @@ impl Admission {
             return Err(Close::Refusal(new.id, CloseCode::DUPLICATE));
         }
         // Before the limit, so that a denied peer learns the lasting reason instead of `BUSY`.
-        if !cx.shared.policy.may_try(&new.peer) {
-            return Err(Close::Refusal(new.id, CloseCode::NOT_ADMITTED));
-        }
+        cx.shared
+            .policy
+            .may_try(&new.peer)
+            .ok_or(Close::Refusal(new.id, CloseCode::NOT_ADMITTED))?;
         if new.side == Side::Listener {
             if self.incoming_handshakes >= cx.shared.limits.handshakes {
                 return Err(Close::Refusal(new.id, CloseCode::BUSY));

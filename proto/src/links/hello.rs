@@ -71,13 +71,9 @@ impl Hello {
     ) -> Result<Self, Refusal> {
         let violation = |_| Refusal(CloseCode::PROTOCOL_VIOLATION);
         let (version, rest) = wire::decode_first::<u16>(payload).map_err(violation)?;
-        if version != PROTOCOL_VERSION {
-            return Err(Refusal(CloseCode::VERSION_MISMATCH));
-        }
+        (version == PROTOCOL_VERSION).ok_or(Refusal(CloseCode::VERSION_MISMATCH))?;
         let (theirs, rest) = wire::decode_first::<NetworkId>(rest).map_err(violation)?;
-        if theirs != *network {
-            return Err(Refusal(CloseCode::DIFFERENT_NETWORK));
-        }
+        (theirs == *network).ok_or(Refusal(CloseCode::DIFFERENT_NETWORK))?;
         let (serial, entry) = wire::decode::<(u64, UnverifiedEntry)>(rest).map_err(violation)?;
         let claimed = entry.claimed();
         let fits = claimed.id() == *peer
@@ -85,9 +81,7 @@ impl Hello {
             && claimed.check_limits().is_ok();
         let entry = fits.then_some(entry).and_then(UnverifiedEntry::verify);
         let entry = entry.ok_or(Refusal(CloseCode::PROTOCOL_VIOLATION))?;
-        if !entry.abilities().has(Abilities::BASELINE) {
-            return Err(Refusal(CloseCode::VERSION_MISMATCH));
-        }
+        entry.abilities().has(Abilities::BASELINE).ok_or(Refusal(CloseCode::VERSION_MISMATCH))?;
         let version = HelloVersion { incarnation: entry.update_version().incarnation, serial };
         Ok(Self { version, entry })
     }

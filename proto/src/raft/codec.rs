@@ -101,18 +101,14 @@ pub(crate) fn read_append<E: DeserializeOwned>(frame: &Bytes) -> Result<(E, Appe
     let mut runs = Vec::with_capacity(usize::from(!heads.is_empty()));
     while !heads.is_empty() {
         let (head, rest) = wire::decode_first::<RunHead>(heads)?;
-        if runs.len() >= limits::APPEND_RUNS {
-            return Err(DecodeError);
-        }
+        (runs.len() < limits::APPEND_RUNS).ok_or(DecodeError)?;
         valid_number(head.origin.session.max(head.origin.number))?;
         let first = is_in_range(LogIndex(next))?;
         next += u64::from(head.count);
         runs.push(head.into_run(first, &mut payload)?);
         heads = rest;
     }
-    if !payload.is_empty() {
-        return Err(DecodeError);
-    }
+    payload.is_empty().ok_or(DecodeError)?;
     Ok((envelope, Append { term, prev, runs, commit: is_in_range(commit)?, round }))
 }
 

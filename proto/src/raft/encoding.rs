@@ -108,9 +108,7 @@ impl Write {
         for (first, run) in head.runs {
             runs.push(run.into_run(first, &mut data)?);
         }
-        if !data.is_empty() {
-            return Err(DecodeError);
-        }
+        data.is_empty().ok_or(DecodeError)?;
         Ok(Self { reset: head.reset, truncate: head.truncate, runs, hard: head.hard })
     }
 }

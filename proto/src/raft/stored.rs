@@ -67,9 +67,7 @@ impl Stored {
         };
         let mut last = runs.last().map_or(base, Run::end);
         if let Some(from) = write.truncate.filter(|from| *from <= last.index) {
-            if from <= base.index {
-                return Err(InvalidWrite::TruncatesSnapshot { from, base });
-            }
+            (from > base.index).ok_or(InvalidWrite::TruncatesSnapshot { from, base })?;
             let kept = &runs[..runs.partition_point(|run| run.first < from)];
             let term = kept.last().map_or(base.term, |run| run.term);
             last = Position { term, index: from.prev() };
@@ -79,9 +77,7 @@ impl Stored {
             if first.index != last.index.next() || first.term < last.term {
                 return Err(InvalidWrite::OutOfOrder { first, last });
             }
-            if !run.is_valid() {
-                return Err(InvalidWrite::Malformed { first });
-            }
+            run.is_valid().ok_or(InvalidWrite::Malformed { first })?;
             last = run.end();
         }
         Ok(())

@@ -111,9 +111,7 @@ impl ReachCore {
         if self.mode == RelayMode::Off || other.peer == me || !cx.env.policy.may_try(&other.peer) {
             return Err(CloseCode::NOT_ADMITTED);
         }
-        if !self.may_meet(channel, &other, cx) {
-            return Err(CloseCode::NOT_ADMITTED);
-        }
+        self.may_meet(channel, &other, cx).ok_or(CloseCode::NOT_ADMITTED)?;
         self.legs.send(channel, frames::ANSWER, &self.party(me), cx);
         self.calls.add(channel, Call { other, ours: false, stage: Stage::Answered });
         Ok(())
@@ -133,9 +131,7 @@ impl ReachCore {
             (frames::ANSWER, Stage::Calling(since)) => {
                 let other = Party { peer: call.other.peer, ..frames::read(&frame)? };
                 (call.other, call.stage) = (other, Stage::Round);
-                if !self.may_meet(channel, &other, cx) {
-                    return Err(CloseCode::NOT_ADMITTED);
-                }
+                self.may_meet(channel, &other, cx).ok_or(CloseCode::NOT_ADMITTED)?;
                 self.begin_round(channel, other, cx.now.since(since), cx);
             }
             (frames::GO, Stage::Answered) => {

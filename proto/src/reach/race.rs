@@ -109,9 +109,7 @@ impl<A: Clone> Race<A> {
     /// Fails with the most informative error once all attempts have failed or the dial has timed
     /// out.
     pub fn poll(&mut self, now: Instant) -> Result<Option<A>, DialError> {
-        if now >= self.expires {
-            return Err(more_informative(DialError::Timeout, self.failure));
-        }
+        (now < self.expires).ok_or_else(|| more_informative(DialError::Timeout, self.failure))?;
         if let Some((at, addrs)) = self.restart.as_mut().filter(|(at, _)| *at <= now) {
             *at = now + RESTART_INTERVAL;
             self.waiting.extend(addrs.iter().cloned());

@@ -34,9 +34,7 @@ impl PacketReader {
             return Ok(None);
         };
         let length = u16::from_be_bytes(*length);
-        if !(1..=limits::TCP_PACKET).contains(&length) {
-            return Err(InvalidLength);
-        }
+        (1..=limits::TCP_PACKET).contains(&length).ok_or(InvalidLength)?;
         if rest.len() < length.into() {
             return Ok(None);
         }

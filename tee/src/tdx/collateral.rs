@@ -66,9 +66,7 @@ impl Collateral {
     /// # Errors
     /// Returns [`CollateralError`] if the text is not valid TDX collateral.
     pub fn parse(text: &str) -> Result<Self, CollateralError> {
-        if text.len() > COLLATERAL_BYTES {
-            return Err(CollateralError::TooLarge(text.len()));
-        }
+        (text.len() <= COLLATERAL_BYTES).ok_or(CollateralError::TooLarge(text.len()))?;
         let text = text.trim_start_matches('\u{feff}').trim();
         if text.is_empty() {
             return Err(CollateralError::Malformed("the input is empty".into()));

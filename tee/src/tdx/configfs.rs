@@ -105,9 +105,7 @@ impl ConfigFs {
         File::open(report.join("outblob"))
             .and_then(|output| output.take(BLOB_BYTES).read_to_end(&mut quote))
             .map_err(|error| provider_error(READ_QUOTE, error))?;
-        if generation(report)? != before.wrapping_add(1) {
-            return Err(ProviderError::Interference);
-        }
+        (generation(report)? == before.wrapping_add(1)).ok_or(ProviderError::Interference)?;
         if quote.is_empty() {
             let why =
                 "the kernel returned an empty quote; check the host's quote generation service";

@@ -25,9 +25,7 @@ pub trait QuoteProvider: Send + Sync {
     /// Fails like [`quote`](Self::quote), or with [`ProviderError::Odd`] if the quote is malformed.
     fn tdx_quote(&self, report_data: &[u8; 64]) -> Result<Quote, ProviderError> {
         let quote = Quote::parse(&self.quote(report_data)?).map_err(ProviderError::Odd)?;
-        if quote.report_data() != *report_data {
-            return Err(ProviderError::Interference);
-        }
+        (quote.report_data() == *report_data).ok_or(ProviderError::Interference)?;
         Ok(quote)
     }
 

@@ -39,9 +39,7 @@ impl Quote {
     }
 
     fn parse_frame(bytes: &[u8]) -> Result<Self, QuoteError> {
-        if bytes.len() > QUOTE_BYTES {
-            return Err(QuoteError::TooLarge { bytes: bytes.len() });
-        }
+        (bytes.len() <= QUOTE_BYTES).ok_or(QuoteError::TooLarge { bytes: bytes.len() })?;
         let version = u16::from_le_bytes(array(bytes, 0).ok_or(QuoteError::TRUNCATED)?);
         let tee = u32::from_le_bytes(array(bytes, 4).ok_or(QuoteError::TRUNCATED)?);
         if version == 3 || matches!(version, 4 | 5) && tee != TDX {
@@ -127,9 +125,7 @@ impl Quote {
     pub(super) fn platform(&self) -> Result<Platform, QuoteError> {
         let parsed = Parsed::parse(&self.bytes)
             .map_err(|_| QuoteError::Malformed("cannot parse the signature data"))?;
-        if parsed.inner_cert_type() != 5 {
-            return Err(QuoteError::NoCertificate);
-        }
+        (parsed.inner_cert_type() == 5).ok_or(QuoteError::NoCertificate)?;
         let chain = intel::extract_cert_chain(&parsed).map_err(|_| QuoteError::NoCertificate)?;
         let leaf = chain.first().ok_or(QuoteError::NoCertificate)?;
         let named = intel::parse_pck_extension(leaf).map_err(|_| QuoteError::NoCertificate)?;

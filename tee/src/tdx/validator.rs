@@ -289,17 +289,11 @@ impl Tdx {
             return Ok(known);
         }
         let parsed = Quote::parse(quote).map_err(|error| error.refusal())?;
-        if parsed.as_bytes().len() != quote.len() {
-            return Err(Refusal::Malformed);
-        }
+        (parsed.as_bytes().len() == quote.len()).ok_or(Refusal::Malformed)?;
         // Run the cheap checks on the unverified quote first, to avoid needless signature checks.
-        if parsed.report_data() != data {
-            return Err(Refusal::OtherPeer);
-        }
+        (parsed.report_data() == data).ok_or(Refusal::OtherPeer)?;
         self.check_image(&parsed.measurements(), now)?;
-        if !cache().may_check(peer, now) {
-            return Err(Refusal::TooMany);
-        }
+        cache().may_check(peer, now).ok_or(Refusal::TooMany)?;
         let attestation = self.verifier.verify_parsed(&parsed, now).map_err(|error| {
             tracing::debug!(%peer, %error, "rejected a TDX ticket");
             if error.refusal() == Refusal::Collateral {

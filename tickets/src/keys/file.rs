@@ -90,9 +90,7 @@ fn pem_blocks(text: &str) -> Result<Vec<Result<Key, KeyError>>, KeyError> {
     // The parser takes everything before an empty line for headers.
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
     let blocks = pem::parse_many(lines.join("\n")).map_err(|_| KeyError::Pem)?;
-    if blocks.len() != text.matches("-----BEGIN").count() {
-        return Err(KeyError::Pem);
-    }
+    (blocks.len() == text.matches("-----BEGIN").count()).ok_or(KeyError::Pem)?;
     let keys =
         blocks.iter().filter(|block| block.tag() != "EC PARAMETERS").map(|block| {
             match block.tag() {

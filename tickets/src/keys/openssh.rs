@@ -23,9 +23,7 @@ pub(super) fn public(line: &str) -> Result<Material, KeyError> {
 pub(super) fn private(block: &[u8]) -> Result<Material, KeyError> {
     let mut rest = block.strip_prefix(b"openssh-key-v1\0").ok_or(DAMAGED)?;
     let (cipher, _kdf, _options) = (string(&mut rest)?, string(&mut rest)?, string(&mut rest)?);
-    if cipher != b"none" {
-        return Err(KeyError::Encrypted);
-    }
+    (cipher == b"none").ok_or(KeyError::Encrypted)?;
     let mut rest = rest.strip_prefix(&1_u32.to_be_bytes()).ok_or(DAMAGED)?;
     let (_public, private) = (string(&mut rest)?, string(&mut rest)?);
     // Two check numbers precede the key, whose secret part is the seed and then the point.

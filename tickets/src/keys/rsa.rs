@@ -52,9 +52,7 @@ pub(super) fn signing_key(key: &Key, only: Option<Algorithm>) -> Result<SigningK
 
 fn from_pkcs1(der: &[u8], only: Option<Algorithm>) -> Result<VerifyingKey, KeyError> {
     let bits = pkcs::rsa_bits(der).ok_or(KeyError::Invalid("RSA"))?;
-    if !BITS.contains(&bits) {
-        return Err(KeyError::RsaSize(bits));
-    }
+    BITS.contains(&bits).ok_or(KeyError::RsaSize(bits))?;
     let algorithms = only.as_ref().map_or(&ALGORITHMS[..], std::slice::from_ref);
     let key = der.to_vec();
     Ok(VerifyingKey::for_algorithms(algorithms, der, move |algorithm, message, signature| {

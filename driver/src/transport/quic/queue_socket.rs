@@ -74,9 +74,7 @@ impl AsyncUdpSocket for QueueSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let mut outgoing = lock(&self.outgoing);
-        if outgoing.packets.len() >= self.send_limit {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
+        (outgoing.packets.len() < self.send_limit).ok_or(io::ErrorKind::WouldBlock)?;
         let data = Bytes::copy_from_slice(transmit.contents);
         outgoing.packets.push_back((transmit.destination, data));
         Ok(())

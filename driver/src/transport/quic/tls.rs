@@ -137,9 +137,7 @@ impl Verifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<PeerId, Error> {
-        if !intermediates.is_empty() {
-            return Err(Error::InvalidCertificate(CertificateError::BadEncoding));
-        }
+        intermediates.is_empty().ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))?;
         peer_of(end_entity)
     }
 

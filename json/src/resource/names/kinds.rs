@@ -105,9 +105,7 @@ impl Names {
     /// Sets those limits of a log that the `steps` so far have not set.
     pub(super) async fn limit_log(&self, name: &str, limits: Limits, steps: u64) -> Result<()> {
         // Opening the log of a name that was dropped meanwhile would create it again.
-        if !self.is_listed(name)? {
-            return Err(Error::unavailable("it was dropped"));
-        }
+        self.is_listed(name)?.ok_or_else(|| Error::unavailable("it was dropped"))?;
         let log = self.store.log::<Document>(name).await.map_err(Error::unavailable)?;
         if let Some(age) = limits.age.filter(|_| steps & AGED == 0) {
             note(steps | AGED);

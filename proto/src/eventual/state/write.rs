@@ -274,9 +274,7 @@ impl State {
             self.content.conflicts(key).iter().map(|entry| cost(key, &entry.value)).sum()
         };
         let size = self.content.bytes() + added - keys.into_iter().map(held).sum::<u64>();
-        if size > limit.max(self.content.bytes()) {
-            return Err(WriteError::Full { size, limit });
-        }
+        (size <= limit.max(self.content.bytes())).ok_or(WriteError::Full { size, limit })?;
         Ok(())
     }
 
