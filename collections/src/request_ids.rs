@@ -132,26 +132,19 @@ impl Attempt {
     /// Returns `None` unless these are the conditions of a collection in a store.
     #[must_use]
     pub fn new(when: &When, request: RequestId) -> Option<Self> {
-        let binding = when.binding()?;
-        Some(Self(Arc::new(Shared {
-            binding,
-            request,
-            is_recorded: true,
-            state: Mutex::default(),
-        })))
+        Self::of_collection(when, request, true)
     }
 
     /// Like [`new`](Self::new), for a request that records nothing, and can only be [run](Self::run). Its
     /// commands are void once the id has a record, and their responses then mean nothing.
     #[must_use]
     pub fn revocable(when: &When, request: RequestId) -> Option<Self> {
+        Self::of_collection(when, request, false)
+    }
+
+    fn of_collection(when: &When, request: RequestId, is_recorded: bool) -> Option<Self> {
         let binding = when.binding()?;
-        Some(Self(Arc::new(Shared {
-            binding,
-            request,
-            is_recorded: false,
-            state: Mutex::default(),
-        })))
+        Some(Self(Arc::new(Shared { binding, request, is_recorded, state: Mutex::default() })))
     }
 
     /// Returns the attempt that the caller [runs](Self::run) in.

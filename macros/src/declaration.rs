@@ -1,4 +1,4 @@
-//! The grammar of `stream!`.
+//! The grammar of `stream!`, whose options `function!` shares.
 //!
 //! ```text
 //! stream!( attr* vis? mode? Name generics? where? = DatumType [ , id ] [ , entry ]* [,] )
@@ -21,27 +21,32 @@ pub(crate) enum Side {
     Consumer,
 }
 
-impl Side {
-    /// Returns the keyword for this side, as used in the grammar and in errors.
-    pub(crate) const fn word(self) -> &'static str {
+impl Sides for Side {
+    const BOTH: [Self; 2] = [Self::Producer, Self::Consumer];
+
+    fn word(self) -> &'static str {
         match self {
             Self::Producer => "producer",
             Self::Consumer => "consumer",
         }
     }
+}
 
-    /// Consumes the keyword `producer` or `consumer`, but only if another identifier follows it.
+/// The two sides of a stream or a function.
+pub(crate) trait Sides: Copy {
+    const BOTH: [Self; 2];
+
+    /// Returns the keyword for this side, as used in the grammar and in errors.
+    fn word(self) -> &'static str;
+
+    /// Consumes the keyword of a side, but only if another identifier follows it.
     fn parse_before_word(input: ParseStream<'_>) -> syn::Result<Option<Self>> {
-        if !input.peek2(Ident::peek_any) {
-            return Ok(None);
+        let word = input.fork().parse::<Ident>().ok().filter(|_| input.peek2(Ident::peek_any));
+        let side = word.and_then(|word| Self::BOTH.into_iter().find(|side| word == side.word()));
+        if side.is_some() {
+            input.parse::<Ident>()?;
         }
-        let side = match input.fork().parse::<Ident>() {
-            Ok(word) if word == Self::Producer.word() => Self::Producer,
-            Ok(word) if word == Self::Consumer.word() => Self::Consumer,
-            _ => return Ok(None),
-        };
-        input.parse::<Ident>()?;
-        Ok(Some(side))
+        Ok(side)
     }
 }
 
@@ -66,9 +71,9 @@ pub(crate) enum Id {
     Expr(Expr),
 }
 
-/// One option of a `stream!`, such as `producer require: expression`.
-pub(crate) struct Entry {
-    pub(crate) prefix: Option<Side>,
+/// One option of a `stream!` or `function!`, such as `producer require: expression`.
+pub(crate) struct Entry<S = Side> {
+    pub(crate) prefix: Option<S>,
     pub(crate) key: Ident,
     pub(crate) value: Expr,
     /// The span of the option's first token, for error messages.
@@ -84,35 +89,32 @@ impl Parse for Declaration {
         let mut generics: Generics = input.parse()?;
         generics.where_clause = input.parse()?;
         input.parse::<Token![=]>()?;
-        let mut declaration = Self {
-            attributes,
-            visibility,
-            mode,
-            name,
-            generics,
-            datum: input.parse()?,
-            id: None,
-            entries: Vec::new(),
-        };
-        let mut first = true;
-        while !input.is_empty() {
-            input.parse::<Token![,]>()?;
-            if input.is_empty() {
-                break;
-            }
-            if Entry::begins(input)? {
-                declaration.entries.push(input.parse()?);
-            } else if first {
-                declaration.id = Some(input.parse()?);
-            } else {
-                return Err(
-                    input.error("expected `key: expression`; the id must come before all options")
-                );
-            }
-            first = false;
-        }
-        Ok(declaration)
+        let datum = input.parse()?;
+        let (id, entries) = id_and_entries(input)?;
+        Ok(Self { attributes, visibility, mode, name, generics, datum, id, entries })
     }
+}
+
+/// Parses the end of a declaration: `[ , id ] [ , entry ]* [,]`.
+pub(crate) fn id_and_entries<S: Sides>(
+    input: ParseStream<'_>,
+) -> syn::Result<(Option<Id>, Vec<Entry<S>>)> {
+    let (mut id, mut entries) = (None, Vec::new());
+    while !input.is_empty() {
+        input.parse::<Token![,]>()?;
+        if input.is_empty() {
+            break;
+        }
+        if Entry::<S>::begins(input)? {
+            entries.push(input.parse()?);
+        } else if id.is_none() && entries.is_empty() {
+            id = Some(input.parse()?);
+        } else {
+            let why = "expected `key: expression`; the id must come before all options";
+            return Err(input.error(why));
+        }
+    }
+    Ok((id, entries))
 }
 
 impl Parse for Id {
@@ -125,30 +127,27 @@ impl Parse for Id {
 /// The text of a string literal, seen through parentheses and the invisible groups that
 /// `macro_rules!` puts around its fragments.
 fn text_of(expr: &Expr) -> Option<String> {
-    if let Expr::Group(group) = expr {
-        text_of(&group.expr)
-    } else if let Expr::Paren(paren) = expr {
-        text_of(&paren.expr)
-    } else if let Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) = expr {
-        Some(text.value())
-    } else {
-        None
+    match expr {
+        Expr::Group(group) => text_of(&group.expr),
+        Expr::Paren(paren) => text_of(&paren.expr),
+        Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) => Some(text.value()),
+        _ => None,
     }
 }
 
-impl Entry {
+impl<S: Sides> Entry<S> {
     /// Whether the next tokens are `key :` or `side key :`.
     fn begins(input: ParseStream<'_>) -> syn::Result<bool> {
         let ahead = input.fork();
-        Side::parse_before_word(&ahead)?;
+        S::parse_before_word(&ahead)?;
         Ok(ahead.peek(Ident::peek_any) && ahead.peek2(Token![:]) && !ahead.peek2(Token![::]))
     }
 }
 
-impl Parse for Entry {
+impl<S: Sides> Parse for Entry<S> {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let start = input.span();
-        let prefix = Side::parse_before_word(input)?;
+        let prefix = S::parse_before_word(input)?;
         let key = input.call(Ident::parse_any)?;
         input.parse::<Token![:]>()?;
         Ok(Self { prefix, key, value: input.parse()?, start })

@@ -6,7 +6,7 @@ use syn::{Attribute, GenericParam, Generics, Ident, Visibility};
 
 use crate::{
     crate_path::CratePath,
-    declaration::{Declaration, Id, Side},
+    declaration::{Declaration, Id, Side, Sides},
     ignored,
     options::{Calls, ignored_requirements},
 };
@@ -18,7 +18,7 @@ pub(crate) fn stream(facade: &CratePath, declaration: &Declaration) -> TokenStre
     let errors = calls.errors();
     let Declaration { attributes, visibility, name, generics, .. } = declaration;
     let name = structure(attributes, visibility, name, generics);
-    let sides = [Side::Producer, Side::Consumer]
+    let sides = Side::BOTH
         .into_iter()
         .filter(|side| declaration.mode.is_none_or(|only| only == *side))
         .map(|side| implementation(facade, declaration, side, calls.on(side)));

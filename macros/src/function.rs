@@ -23,15 +23,14 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 use syn::{
-    Attribute, Expr, GenericArgument, Generics, Ident, PathArguments, Token, Type, Visibility,
-    ext::IdentExt,
+    Attribute, GenericArgument, Generics, Ident, PathArguments, Token, Type, Visibility,
     parse::{Parse, ParseStream},
     parse_quote,
 };
 
 use crate::{
     crate_path::CratePath,
-    declaration::Id,
+    declaration::{Entry, Id, Sides, id_and_entries},
     expand::{online_constructor, structure},
     ignored,
 };
@@ -43,27 +42,14 @@ enum Side {
     Caller,
 }
 
-impl Side {
+impl Sides for Side {
     const BOTH: [Self; 2] = [Self::Handler, Self::Caller];
 
-    const fn word(self) -> &'static str {
+    fn word(self) -> &'static str {
         match self {
             Self::Handler => "handler",
             Self::Caller => "caller",
         }
-    }
-
-    /// Consumes the keyword `handler` or `caller`, but only if another identifier follows it.
-    fn parse_before_word(input: ParseStream<'_>) -> syn::Result<Option<Self>> {
-        if !input.peek2(Ident::peek_any) {
-            return Ok(None);
-        }
-        let word = input.fork().call(Ident::parse_any)?;
-        let side = Self::BOTH.into_iter().find(|side| word == side.word());
-        if side.is_some() {
-            input.parse::<Ident>()?;
-        }
-        Ok(side)
     }
 }
 
@@ -134,23 +120,9 @@ impl Parse for Function {
             None => returned(written),
         };
         let mistake = unsendable.map(|(_, mistake)| mistake);
-        let (mut id, mut calls, mut first) = (None, Vec::new(), true);
-        while !input.is_empty() {
-            input.parse::<Token![,]>()?;
-            if input.is_empty() {
-                break;
-            }
-            if begins_entry(input)? {
-                calls.extend(entry(input)?);
-            } else if first {
-                id = Some(input.parse()?);
-            } else {
-                return Err(
-                    input.error("expected `key: expression`; the id must come before all options")
-                );
-            }
-            first = false;
-        }
+        let (id, entries) = id_and_entries(input)?;
+        let calls = entries.into_iter().map(calls_of).collect::<syn::Result<Vec<_>>>()?;
+        let calls = calls.into_iter().flatten().collect();
         Ok(Self {
             attributes,
             visibility,
@@ -205,20 +177,8 @@ fn unsendable(written: &Type) -> Option<(Type, syn::Error)> {
     })
 }
 
-/// Whether the next tokens are `key :` or `side key :`.
-fn begins_entry(input: ParseStream<'_>) -> syn::Result<bool> {
-    let ahead = input.fork();
-    Side::parse_before_word(&ahead)?;
-    Ok(ahead.peek(Ident::peek_any) && ahead.peek2(Token![:]) && !ahead.peek2(Token![::]))
-}
-
-/// Parses one `key: expression` option, and returns its builder call for each side that it affects.
-fn entry(input: ParseStream<'_>) -> syn::Result<Vec<Call>> {
-    let start = input.span();
-    let prefix = Side::parse_before_word(input)?;
-    let key = input.call(Ident::parse_any)?;
-    input.parse::<Token![:]>()?;
-    let value: Expr = input.parse()?;
+/// Returns the builder call of an option for each side that it affects.
+fn calls_of(Entry { prefix, key, value, start }: Entry<Side>) -> syn::Result<Vec<Call>> {
     let Some((name, method, owner)) = KEYS.into_iter().find(|(name, ..)| key == name) else {
         let known = KEYS.map(|(name, ..)| name).join("`, `");
         let why = format!("unknown function config key `{key}`; known: `{known}`");

@@ -20,7 +20,7 @@
 use proc_macro2::TokenStream;
 use quote::quote_spanned;
 
-use crate::declaration::{Declaration, Entry, Side};
+use crate::declaration::{Declaration, Entry, Side, Sides};
 
 /// The sides of a stream that an option applies to.
 #[derive(Clone, Copy)]
@@ -124,7 +124,7 @@ impl Calls {
     }
 
     fn route(&mut self, key: &Key, entry: &Entry, mode: Option<Side>) {
-        for side in [Side::Producer, Side::Consumer] {
+        for side in Side::BOTH {
             if mode.is_some_and(|only| only != side) || !key.applies_to(side, entry.prefix) {
                 continue;
             }
