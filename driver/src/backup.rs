@@ -61,8 +61,6 @@ mod saved;
 pub(crate) mod saving;
 mod single_group;
 
-#[cfg(feature = "conformance")]
-pub use self::rebuild::restore_disk;
 pub(crate) use self::saving::describe;
 pub use self::{
     error::Error,

@@ -148,26 +148,3 @@ impl Rebuild {
         Ok(())
     }
 }
-
-/// Restores the store on `from` into the empty store `to`, without a backup file. For simulators.
-///
-/// # Errors
-/// [`NoGroups`](super::Error::NoGroups) if `from` has no data, or the error of either store.
-#[cfg(feature = "conformance")]
-pub fn restore_disk(
-    from: &dyn crate::storage::disk::Disk,
-    to: &mut dyn LogStore,
-    peer: PeerId,
-    now: UnixMillis,
-) -> Result<(), super::Error> {
-    let path = std::path::Path::new("simulated disk");
-    let failed = super::Error::store(path);
-    let scan = mosaik_storage::internal::Scan::open(from).map_err(failed)?;
-    let scan = scan.filter(|scan| scan.base.lineage != Lineage::default());
-    let scan = scan.ok_or_else(|| super::Error::NoGroups { dir: path.to_owned() })?;
-    let mut rebuild = Rebuild::begin(to, &scan.base, scan.term, peer, now).map_err(failed)?;
-    super::dir_reader::contents(scan)
-        .try_for_each(|item| rebuild.add(to, item?))
-        .map_err(failed)?;
-    rebuild.finish(to).map_err(failed)
-}
