@@ -1,6 +1,6 @@
 //! [`Administration`], which lets the `mosaik` CLI operate a node over the network.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use mosaik_driver::{Network, functions::handler::BuilderError, internal::control::responder};
 use mosaik_operator::internal::remote::{self, Ending, Observer, Service};
@@ -29,10 +29,8 @@ use crate::{
 /// # }
 /// ```
 #[must_use = "dropping it ends remote administration"]
-#[derive(derive_more::Debug)]
 pub struct Administration {
     administrators: Audience,
-    #[debug(skip)]
     _service: Option<Service>,
 }
 
@@ -123,5 +121,13 @@ impl Observer for Auditor {
         Box::new(move |has_succeeded: bool| {
             entry.finish(&if has_succeeded { Ok(()) } else { Err(Error::new(kind, "")) });
         })
+    }
+}
+
+impl fmt::Debug for Administration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Administration")
+            .field("administrators", &self.administrators)
+            .finish_non_exhaustive()
     }
 }

@@ -30,7 +30,7 @@ use super::{
     definition::Origin,
     metrics::CallerMetrics,
     payload,
-    registry::{Pending, Registry},
+    registry::Registry,
     wait_conditions::{HandlerConditions, When},
 };
 use crate::{
