@@ -332,6 +332,7 @@ fn bytes_of(replica: &dyn AnyReplica) -> Vec<u8> {
 }
 
 /// The state machine of a store on one member.
+#[derive(Default)]
 pub(crate) struct StoreMachine {
     /// The collections. They need a lock because opening one changes the map through `&self`.
     parts: RwLock<Parts>,
@@ -356,21 +357,7 @@ pub(crate) struct StoreMachine {
 
 impl StoreMachine {
     pub(crate) fn new(writes: bool, session: SessionNumber) -> Self {
-        Self {
-            parts: RwLock::default(),
-            writes,
-            session,
-            generation: 0,
-            handles: Arc::default(),
-            restores: 0,
-            restores_finished: 0,
-            last_deletion: Index::ZERO,
-            id_floor: IdFloor::default(),
-            unchanged_since: Some(Index::ZERO),
-            histories: HistoryBudget::default(),
-            claimed_kinds: Mutex::default(),
-            responses: Responses::default(),
-        }
+        Self { writes, session, unchanged_since: Some(Index::ZERO), ..Self::default() }
     }
 
     fn with_parts(&self, parts: Parts) -> Self {

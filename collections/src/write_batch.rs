@@ -48,6 +48,7 @@ const COLLECT_INTERVAL: usize = 64;
 /// ```
 #[must_use = "await `finish()` to learn whether the writes succeeded"]
 #[doc(alias = "bulk", alias = "pipeline")]
+#[derive(Default)]
 pub struct WriteBatch {
     /// Oldest first.
     pending: VecDeque<Pending>,
@@ -73,14 +74,7 @@ struct Pending {
 impl WriteBatch {
     /// Creates an empty batch.
     pub fn new() -> Self {
-        Self {
-            pending: VecDeque::new(),
-            pending_bytes: 0,
-            window: 0,
-            started: 0,
-            failures: Vec::new(),
-            error: None,
-        }
+        Self::default()
     }
 
     /// Waits for room in the batch, and then calls `write`, which makes one write and returns its
@@ -214,12 +208,6 @@ impl Pending {
             result
         });
         self.result.poll_unpin(cx)
-    }
-}
-
-impl Default for WriteBatch {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -110,7 +110,7 @@ impl FunctionsCore {
     pub fn new() -> Self {
         Self {
             client: Client::new(),
-            server: Server::new(),
+            server: Server::default(),
             shared: Shared::new(),
             incoming: ChannelTable::new(limits::SUBSCRIBE_TIMEOUT),
             draining: false,

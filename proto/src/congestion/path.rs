@@ -57,7 +57,7 @@ pub(super) struct Path {
 }
 
 /// The totals of one round trip, which ends when a packet sent during it is acknowledged.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Round {
     start: Instant,
     acked: u64,
@@ -196,15 +196,8 @@ impl Path {
 }
 
 impl Round {
-    const fn new(start: Instant) -> Self {
-        Self {
-            start,
-            acked: 0,
-            lost: 0,
-            max_in_flight: 0,
-            min_rtt: Duration::MAX,
-            pause: Duration::ZERO,
-        }
+    fn new(start: Instant) -> Self {
+        Self { start, min_rtt: Duration::MAX, ..Self::default() }
     }
 }
 

@@ -31,7 +31,7 @@ const CHECK_ROUNDS: u8 = 4;
 const ALARM_ROUNDS: u8 = 16;
 
 /// The peers that this node suspects, and the signs that the fault is its own.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Liveness {
     /// Suspected peers, which are marked down unless they connect in time.
     silent: SortedMap<PeerId, Suspect>,
@@ -92,14 +92,8 @@ pub(super) enum Verdict {
 }
 
 impl Liveness {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self {
-            silent: SortedMap::new(),
-            losses: VecDeque::new(),
-            storm_until: Instant::ZERO,
-            late: Duration::ZERO,
-            seen: now,
-        }
+    pub(super) fn new(now: Instant) -> Self {
+        Self { seen: now, ..Self::default() }
     }
 
     /// Records how much later than its timer `deadline` this step runs (DISC-34).

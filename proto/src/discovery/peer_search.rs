@@ -63,7 +63,7 @@ pub enum SearchEvent {
 }
 
 /// The state of the search.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Search {
     seeds: Seeds,
     /// True once the driver was asked to search its address sources, or if it must not be.
@@ -102,8 +102,9 @@ pub(super) struct Search {
 }
 
 /// The driver's progress through its address sources.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 enum Sources {
+    #[default]
     Unreported,
     Reading,
     Read(Instant),
@@ -140,25 +141,9 @@ impl Search {
         Self {
             seeds: Seeds::new(config.bootstrap.clone()),
             sought: config.no_automatic_bootstrap,
-            sources: Sources::Unreported,
-            pending: BTreeSet::new(),
-            synced: BTreeSet::new(),
-            strays: BTreeSet::new(),
-            awaits_candidates: false,
-            records_until: None,
-            probes: Vec::new(),
-            obstacles: Obstacles::default(),
-            processes: SortedMap::new(),
-            last_failure: 0,
             started: now,
-            lost_time: Duration::ZERO,
-            is_repeated: false,
-            confirmations: 0,
-            solo: false,
-            fixed_port: false,
             stale: true,
-            review_requested: false,
-            status: SearchStatus::default(),
+            ..Self::default()
         }
     }
 

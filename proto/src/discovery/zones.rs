@@ -47,7 +47,7 @@ impl Catalog {
 }
 
 /// The zone-only advertisement last sent on each connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Zones {
     told: SortedMap<LinkId, Hidden>,
     /// Peers that received a zone-only advertisement on any connection, and must be told when it is
@@ -60,12 +60,7 @@ pub(super) struct Zones {
 
 impl Zones {
     pub(super) fn new() -> Self {
-        Self {
-            told: SortedMap::new(),
-            knowing: BTreeSet::new(),
-            members: BTreeSet::new(),
-            resources: Resources::unshared(0),
-        }
+        Self { resources: Resources::unshared(0), ..Self::default() }
     }
 
     /// Validates tickets with the resources of the node from now on.

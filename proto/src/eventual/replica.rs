@@ -20,7 +20,7 @@ use crate::{ids::PeerId, limits, support::title::Title, time::Instant};
 
 /// Applies local writes and remote deltas, and hands their effects to the tail, the storage and
 /// the watchers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Replica {
     pub(super) state: State,
     pub(super) tail: Tail,
@@ -43,19 +43,7 @@ pub(super) struct Replica {
 
 impl Replica {
     pub(super) fn new(config: &Config) -> Self {
-        Self {
-            state: State::default(),
-            tail: Tail::default(),
-            store: config.durable.then(|| Store::new(config.snapshot_after)),
-            feed: None,
-            staged: None,
-            epoch: 0,
-            ceiling: None,
-            cancellation: None,
-            writer: None,
-            effects: Effects::default(),
-            warned: false,
-        }
+        Self { store: config.durable.then(|| Store::new(config.snapshot_after)), ..Self::default() }
     }
 
     pub(super) fn load(&mut self, mut state: State, log_bytes: u64) {

@@ -8,7 +8,7 @@ use super::{events::Report, state::State};
 use crate::{compaction::Garbage, limits, time::Instant};
 
 /// Tracks a replica's log records and snapshots until they are synced (EVT-20, EVT-21).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Store {
     mode: Mode,
     /// The ticket of the latest batch or snapshot.
@@ -34,9 +34,10 @@ pub(super) struct Store {
     pub(super) requested: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Mode {
     /// Each batch becomes a record.
+    #[default]
     Logging,
     /// The log lacks batches, so it can continue only after a snapshot.
     Behind,
@@ -53,21 +54,7 @@ struct Pending {
 
 impl Store {
     pub(super) fn new(snapshot_after: u64) -> Self {
-        Self {
-            mode: Mode::Logging,
-            ticket: 0,
-            synced: 0,
-            generation: 0,
-            pending: VecDeque::new(),
-            queued: 0,
-            unsynced: 0,
-            skipped: 0,
-            logged: 0,
-            snapshot: None,
-            snapshot_after,
-            garbage: Garbage::default(),
-            requested: false,
-        }
+        Self { snapshot_after, ..Self::default() }
     }
 
     pub(super) const fn ticket(&self) -> u64 {

@@ -10,7 +10,7 @@ use crate::limits;
 
 /// Each part is merged into a clone of the state when it arrives, so no step does more work than its
 /// input takes. The clone also gets all that the original gets meanwhile, and replaces it at the end.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Transfer {
     pub(super) state: State,
     /// `None` if they are too large to keep beside the state, or were made by an earlier process.
@@ -40,16 +40,7 @@ pub(super) enum MergeError {
 
 impl Transfer {
     pub(super) fn new(state: State, effects: Option<Effects>, epoch: u64) -> Self {
-        Self {
-            state,
-            effects,
-            touched: Touched::default(),
-            epoch,
-            cost: 0,
-            redundant: 0,
-            added: 0,
-            new_bytes: 0,
-        }
+        Self { state, effects, epoch, ..Self::default() }
     }
 
     /// Returns what the clone holds beyond `shown`, and beyond the reserved copy of its tree (MEM-02).

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The functions that this node serves, and the calls that run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Server {
     served: SortedMap<FunctionId, Served>,
     /// The types of the functions that are about to be served.
@@ -107,22 +107,6 @@ struct Running {
 }
 
 impl Server {
-    pub(super) fn new() -> Self {
-        Self {
-            served: SortedMap::new(),
-            layouts: SortedMap::new(),
-            running: SortedMap::new(),
-            waiting: SortedMap::new(),
-            counts: SortedMap::new(),
-            callers: Callers::default(),
-            responses: ResponseCache::default(),
-            queue: Queue::default(),
-            draining: false,
-            serves_own: false,
-            last: 0,
-        }
-    }
-
     pub(super) fn serve(
         &mut self,
         function: FunctionId,

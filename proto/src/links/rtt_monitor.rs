@@ -22,7 +22,7 @@ const ACK_DELAY: Duration = Duration::from_millis(25);
 ///
 /// A *probe* is two pings in separate packets, which the peer acknowledges at once. It delays the
 /// acknowledgement of a single one, and on a path that has become shorter, QUIC counts that delay.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct RttMonitor {
     /// QUIC's estimate, whose changes reveal the samples.
     smoothed: Duration,
@@ -62,16 +62,11 @@ impl RttMonitor {
             reported: Some(estimate),
             changed: now,
             floor: estimate,
-            deviation: Deviation::default(),
-            jitter: Duration::ZERO,
-            rise: None,
             sampled: now,
             interval: limits::RTT_STALE,
             probed: now,
-            request: None,
-            delayed_acks: 0,
             settled: now + limits::RTT_CONFIRM,
-            is_unverified: false,
+            ..Self::default()
         }
     }
 

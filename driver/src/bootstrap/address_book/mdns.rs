@@ -82,6 +82,7 @@ struct Listing {
     announced: Option<String>,
 }
 
+#[derive(Default)]
 struct Search {
     /// Distinguishes this search from earlier searches for the same network.
     number: u64,
@@ -202,13 +203,7 @@ impl State {
             search.waiting.push(looked);
             return None;
         }
-        let search = Search {
-            number: 0,
-            subscriptions: 1,
-            complete: true,
-            waiting: Vec::new(),
-            seen: SortedMap::new(),
-        };
+        let search = Search { subscriptions: 1, complete: true, ..Search::default() };
         self.searches.insert(network, search);
         self.browse(lan, network, looked)
     }

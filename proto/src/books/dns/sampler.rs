@@ -31,7 +31,7 @@ const RECORD_POLL: Duration = Duration::from_millis(10);
 const ALONE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// The schedule of further probes of one address.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Sampler {
     phase: Phase,
     /// When the address first answered, or when its first sample began.
@@ -50,9 +50,10 @@ pub(super) struct Sampler {
     bursts: usize,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 enum Phase {
     /// The record of the peer that answered has not arrived.
+    #[default]
     Undecided,
     /// The first sample, for which groups wait before they bootstrap.
     First(Round),
@@ -65,7 +66,7 @@ enum Phase {
 
 /// One round of the first sample. Rounds are repeated while they reach only this node, but not with
 /// every probe.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Round {
     began: Instant,
     next_burst: Instant,
@@ -83,10 +84,8 @@ impl Round {
             began: now,
             next_burst: now + BURST_INTERVAL,
             probes: BURST,
-            responses: 0,
-            has_failure: false,
             is_repeated,
-            follows_usual_answer: false,
+            ..Self::default()
         }
     }
 }
@@ -112,18 +111,8 @@ pub(super) enum Doubt {
 }
 
 impl Sampler {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self {
-            phase: Phase::Undecided,
-            began: now,
-            is_shared: false,
-            has_led_here: false,
-            has_other_peer: false,
-            has_contact: false,
-            own_answers: 0,
-            silent_probes: 0,
-            bursts: 0,
-        }
+    pub(super) fn new(now: Instant) -> Self {
+        Self { began: now, ..Self::default() }
     }
 
     /// Records that the address has led to this node. Returns true if it seems to be alone there.
