@@ -78,16 +78,16 @@ mod stream_traits;
 pub mod tee;
 mod watched_file;
 
-/// The runtime-neutral driver: the event loop, the transport, the handles.
+/// The runtime-neutral driver: the handle of a node, and its runtime, transport and storage.
 pub mod driver {
     #[doc(no_inline)]
-    pub use mosaik_driver::*;
+    pub use mosaik_driver::{
+        Config, Error, Launch, Network, NetworkBuilder, NetworkOn, Runtime, Transport, book, quic,
+        runtime, start, storage, transport,
+    };
     // The operator's commands are built on the driver, so only this crate can give them this path.
     #[doc(hidden)]
     pub use mosaik_operator::internal as operator;
-
-    #[allow(hidden_glob_reexports, reason = "keeps the driver's module out of glob imports")]
-    mod internal {}
 }
 /// The protocol cores without I/O.
 pub use mosaik_proto as proto;

@@ -7,15 +7,13 @@ use std::{
 
 use mosaik::{
     collections::{Map, eventual},
-    driver::{
-        conformance::Tap,
-        transport::{ChunkRead as _, Link as _, Transport as _},
-    },
+    driver::transport::{ChunkRead as _, Link as _, Transport as _},
     network::RelayMode,
     proto::{node, time::Now, wire},
     tickets::{Hs256, Jwt, JwtTicketBuilder},
     *,
 };
+use mosaik_driver::conformance::Tap;
 use mosaik_fixtures::bare_transport::bare_transport;
 use mosaik_sim::{Cluster, level2::NetworkBuilder};
 use mosaik_testkit::soon;

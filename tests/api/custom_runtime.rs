@@ -13,9 +13,10 @@ use std::{
 
 use mosaik::{
     NetworkId,
-    driver::{self, Config, Error, Launch, NetworkOn, conformance::StandaloneTransport, runtime},
+    driver::{self, Config, Error, Launch, NetworkOn, runtime},
     proto::time::{Instant, Now, UnixMillis},
 };
+use mosaik_driver::conformance::StandaloneTransport;
 use mosaik_driver_tokio::TokioRuntime;
 use mosaik_testkit::soon;
 use tokio::time::Sleep;

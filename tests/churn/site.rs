@@ -7,10 +7,10 @@ use mosaik::{
     discovery::ConfigBuilder,
     driver::{
         Network,
-        conformance::Stores,
         storage::{LogStore, Wal},
     },
 };
+use mosaik_driver::conformance::Stores;
 use mosaik_sim::{
     Cluster, HostId, Role,
     level2::{NetworkBuilder, World},

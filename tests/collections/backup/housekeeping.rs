@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::future::RemoteHandle;
 use mosaik::{
+    backup::{Error, RestoreOptions},
     collections::{CollectionConfig, Queue, Store},
-    driver::backup::{Error, RestoreOptions},
     groups::{Admin, Blocked},
 };
 use mosaik_sim::{Cluster, HostId};

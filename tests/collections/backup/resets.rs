@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
+    backup::RestoreOptions,
     collections::{Change, Log, LogError, Map},
-    driver::backup::RestoreOptions,
 };
 
 use super::simulated::Backups;

@@ -1,6 +1,6 @@
 //! Backups and restores on simulated hosts.
 
-use mosaik::driver::backup::{self, Error, RestoreOptions, Restored};
+use mosaik::backup::{self, Error, RestoreOptions, Restored};
 use mosaik_sim::{Cluster, HostId, Role};
 
 const FILE: &str = "/backup/saved";

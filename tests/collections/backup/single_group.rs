@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use mosaik::{
+    backup::{Error, RestoreOptions},
     collections::{Change, CollectionConfig, Map, eventual},
-    driver::backup::{Error, RestoreOptions},
 };
 use mosaik_sim::{Cluster, HostId};
 

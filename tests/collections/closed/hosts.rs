@@ -7,9 +7,9 @@ use mosaik::{
     collections::Map,
     driver::{
         Network,
-        groups::control::GroupState,
         operator::{self, Console, Failure, Goal, Target},
     },
+    groups::control::GroupState,
 };
 use mosaik_sim::{Cluster, HostId, Role};
 

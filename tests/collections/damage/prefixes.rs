@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mosaik::{
+    backup,
     collections::{Store, eventual},
-    driver::backup,
 };
 
 use super::server::{DATA, Harm, RECORDS, Server};

@@ -10,9 +10,8 @@ use std::{
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use mosaik::{
-    GroupKey,
+    GroupKey, backup,
     collections::{CollectionConfig, Map, eventual},
-    driver::backup,
 };
 use mosaik_sim::Role;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use mosaik::{collections::Store, driver::backup};
+use mosaik::{backup, collections::Store};
 use mosaik_sim::{Cluster, HostId, Role};
 
 use crate::common::simulated_nodes::{Nodes, modelled};

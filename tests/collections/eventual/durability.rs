@@ -10,12 +10,10 @@ use futures::StreamExt;
 use mosaik::{
     backup::{self, RestoreOptions},
     collections::eventual::{Change, Error, Map},
-    driver::{
-        conformance::Stores,
-        storage::{LogStore, StoreError, Wal},
-    },
+    driver::storage::{LogStore, StoreError, Wal},
     *,
 };
+use mosaik_driver::conformance::Stores;
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_testkit::{TempDir, eventually, eventually_async, soon, timeout};
 

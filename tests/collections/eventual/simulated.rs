@@ -13,10 +13,10 @@ use mosaik::{
     collections::eventual::Map,
     driver::{
         Error,
-        conformance::Stores,
         storage::{LogStore, StoreError, Wal},
     },
 };
+use mosaik_driver::conformance::Stores;
 use mosaik_fixtures::hooked_store::{Call, HookedStore};
 use mosaik_sim::{
     DiskFault, Failure, Fault, Role, Slowdown,

@@ -3,8 +3,8 @@
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use mosaik::{
+    backup::{self, RestoreOptions},
     collections::{Log, Queue, Store},
-    driver::backup::{self, RestoreOptions},
 };
 use mosaik_sim::{Cluster, HostId, Role};
 

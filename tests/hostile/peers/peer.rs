@@ -4,15 +4,13 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use mosaik::{
     Bytes, CloseCode, Criteria, Network, NetworkId, PeerId, SecretKey, StreamId,
-    driver::{
-        conformance::StandaloneTransport,
-        transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
-    },
+    driver::transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
     proto::{
         links::{DialError, DownReason},
         wire::{self, Frame, FrameReader, Head, PROTOCOL_VERSION, header},
     },
 };
+use mosaik_driver::conformance::StandaloneTransport;
 use mosaik_driver::internal::{StandaloneChannel, StandaloneLink};
 use mosaik_fixtures::bare_transport::bare_transport;
 use mosaik_testkit::soon;
