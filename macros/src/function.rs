@@ -346,7 +346,7 @@ mod tests {
         ] {
             for (prefix, lands) in [("", plain), ("handler", handler), ("caller", caller)] {
                 let input = format!("{prefix} {key}: value");
-                let calls = entry.parse_str(&input);
+                let calls = syn::parse_str(&input).and_then(calls_of);
                 let got: String = match calls {
                     Ok(calls) => {
                         assert!(calls.iter().all(|call| call.tokens.to_string().contains(method)));

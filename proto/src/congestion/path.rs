@@ -76,7 +76,7 @@ struct Minimum {
 }
 
 impl Path {
-    pub(super) const fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
             min_rtt: Minimum::new(now),
             recent_rtt: Minimum::new(now),
