@@ -16,7 +16,6 @@ pub use crate::{
     selection::KeySelection,
     store_transaction::Encoded,
     subscriptions::Ticks,
-    versioned::MapVersions,
 };
 
 /// Converts `store` to an id, and keeps its text as the default name.

@@ -68,19 +68,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 }
 
-/// Whether the entries of a [`Map`] have versions.
-pub trait MapVersions {
-    /// Returns true if the local replica tracks the versions of entries.
-    #[must_use]
-    fn has_versions(&self) -> bool;
-}
-
-impl<K: Key, V: Value, const IS_WRITER: bool> MapVersions for Map<K, V, IS_WRITER> {
-    fn has_versions(&self) -> bool {
-        self.0.has_versions()
-    }
-}
-
 impl<K: Key, V: Value> Map<K, V, true> {
     /// Makes the map track the version of each entry. Existing entries get the version of this write.
     /// Later calls return at once, so a program can call this at every start.

@@ -35,7 +35,7 @@ use std::future::Future;
 #[doc(hidden)]
 pub use self::transport_without_node::StandaloneTransport;
 pub use self::{
-    clock::{BenchRuntime, BenchTimer},
+    clock::BenchRuntime,
     fixture::{Bench, NodeOptions},
     partitions::{BenchLink, BenchRead, BenchTransport, BenchWrite},
     polled_transport::PolledTransport,

@@ -359,6 +359,4 @@ mod tests {
         }
         assert!(run("X = u8 -> u8, nope: 1").contains("unknown function config key `nope`"));
     }
-
-    use syn::parse::Parser as _;
 }

@@ -2,16 +2,16 @@
 
 use std::{
     future::Future,
-    pin::{Pin, pin},
+    mem::DropGuard,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
-    task::{Context, Poll},
     time::Duration,
 };
 
-use mosaik_proto::time::{Instant, Now, UnixMillis};
+use mosaik_proto::time::{Now, UnixMillis};
 
 use crate::runtime::{Machines, Runtime, Timer};
 
@@ -47,7 +47,7 @@ impl<R: Runtime> BenchRuntime<R> {
 }
 
 impl<R: Runtime> Runtime for BenchRuntime<R> {
-    type Timer = BenchTimer<R::Timer>;
+    type Timer = R::Timer;
 
     fn now(&self) -> Now {
         let now = self.inner.now();
@@ -56,7 +56,7 @@ impl<R: Runtime> Runtime for BenchRuntime<R> {
     }
 
     fn timer(&self) -> Self::Timer {
-        BenchTimer(self.inner.timer())
+        self.inner.timer()
     }
 
     fn current_task(&self) -> Option<u64> {
@@ -64,7 +64,13 @@ impl<R: Runtime> Runtime for BenchRuntime<R> {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.inner.spawn(Counted::new(task, Arc::clone(&self.handles)));
+        self.handles.tasks.fetch_add(1, Ordering::SeqCst);
+        let uncount = |handles: Arc<Handles>| _ = handles.tasks.fetch_sub(1, Ordering::SeqCst);
+        let counted = DropGuard::new(Arc::clone(&self.handles), uncount);
+        self.inner.spawn(async move {
+            let _counted = counted;
+            task.await;
+        });
     }
 
     fn spawn_blocking(&self, work: impl FnOnce() + Send + 'static) {
@@ -77,47 +83,6 @@ impl<R: Runtime> Runtime for BenchRuntime<R> {
 
     fn entropy(&self) -> [u8; 32] {
         self.entropy
-    }
-}
-
-/// Wraps a timer of the runtime under test.
-#[derive(Debug)]
-pub struct BenchTimer<T>(T);
-
-impl<T: Timer> Timer for BenchTimer<T> {
-    fn arm(&mut self, at: Option<Instant>) {
-        self.0.arm(at);
-    }
-
-    fn poll_fired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.0.poll_fired(cx)
-    }
-}
-
-/// A task that is counted until it is dropped.
-struct Counted<F> {
-    task: Pin<Box<F>>,
-    handles: Arc<Handles>,
-}
-
-impl<F> Counted<F> {
-    fn new(task: F, handles: Arc<Handles>) -> Self {
-        handles.tasks.fetch_add(1, Ordering::SeqCst);
-        Self { task: Box::pin(task), handles }
-    }
-}
-
-impl<F: Future> Future for Counted<F> {
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        self.task.as_mut().poll(cx)
-    }
-}
-
-impl<F> Drop for Counted<F> {
-    fn drop(&mut self) {
-        self.handles.tasks.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
