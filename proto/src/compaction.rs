@@ -27,8 +27,7 @@ pub fn room_needed(live: u64) -> u64 {
 
 /// STORE-51: returns true if most of a store is garbage and a snapshot fits. A compaction is then
 /// due, and writes wait for it instead of being refused.
-#[must_use]
-pub const fn will_compact(live: u64, stored: u64, room: u64) -> bool {
+pub(crate) const fn will_compact(live: u64, stored: u64, room: u64) -> bool {
     live <= room
         && stored.saturating_sub(live) > live.saturating_add(2 * limits::GARBAGE_LEAST_BYTES)
 }

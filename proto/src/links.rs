@@ -196,8 +196,7 @@ impl LinksCore {
     }
 
     /// Returns true if dials and connection events pass through the NAT traversal core.
-    #[must_use]
-    pub const fn is_steered(&self) -> bool {
+    pub(crate) const fn is_steered(&self) -> bool {
         self.shared.own.has_reach()
     }
 

@@ -76,8 +76,7 @@ pub fn info_hash(network: &NetworkId) -> [u8; 20] {
 /// Returns true if an address from the DHT may be dialled (REACH-22). Private addresses are allowed
 /// only if all `bootstrap` nodes are private, so that the internet cannot direct a node at its own
 /// LAN.
-#[must_use]
-pub fn may_try(addr: &SocketAddr, bootstrap: &[SocketAddr]) -> bool {
+pub(crate) fn may_try(addr: &SocketAddr, bootstrap: &[SocketAddr]) -> bool {
     let (ip, private_dht) =
         (addr.ip().to_canonical(), bootstrap.iter().all(|node| is_private(node.ip())));
     addr.port() != 0

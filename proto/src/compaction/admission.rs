@@ -41,8 +41,7 @@ impl Budget {
 
     /// STORE-51: returns true if the content may grow. `pending` are the bytes of earlier writes that
     /// are not on disk yet.
-    #[must_use]
-    pub fn admits_growth(&self, pending: u64) -> bool {
+    pub(crate) fn admits_growth(&self, pending: u64) -> bool {
         let needed = room_needed(self.live);
         let quorum_needs = needed.max(pending.saturating_add(reserve_bytes(self.live)));
         let fits_log = pending <= self.room.saturating_sub(self.reserve);
@@ -93,8 +92,7 @@ impl Budget {
 
     /// Charges a write to the overdraft. A write that frees a share of the content may use that share
     /// of the room: at this rate, the content runs out before the room does.
-    #[must_use]
-    pub fn overdraft_after(&self, effect: Effect, overdraft: u64) -> u64 {
+    pub(crate) fn overdraft_after(&self, effect: Effect, overdraft: u64) -> u64 {
         let freed = effect.growth.min(0).unsigned_abs();
         let room = self.room.min(self.quorum_room).min(self.live);
         let earned = u128::from(freed) * u128::from(room) / u128::from(self.live.max(1));

@@ -166,8 +166,7 @@ impl PeerEntry {
 
     /// Returns true if the peer is a member of `group` in a zone, and so advertises it only to the
     /// zone's members.
-    #[must_use]
-    pub fn hides_group(&self, group: &GroupId) -> bool {
+    pub(crate) fn hides_group(&self, group: &GroupId) -> bool {
         self.1.as_ref().is_some_and(|hidden| hidden.groups.contains(group))
     }
 
@@ -180,13 +179,12 @@ impl PeerEntry {
 
     /// Returns true if the peer serves `function` in a zone, and so advertises it only to the
     /// zone's members.
-    #[must_use]
-    pub fn hides_function(&self, function: &FunctionId) -> bool {
+    pub(crate) fn hides_function(&self, function: &FunctionId) -> bool {
         self.1.as_ref().is_some_and(|hidden| hidden.functions.contains(function))
     }
 
     /// Returns the functions that the peer serves in zones shared with this node.
-    pub fn hidden_functions(&self) -> impl Iterator<Item = &FunctionId> {
+    pub(crate) fn hidden_functions(&self) -> impl Iterator<Item = &FunctionId> {
         self.1.iter().flat_map(|hidden| &hidden.functions)
     }
 
@@ -209,8 +207,7 @@ impl PeerEntry {
     }
 
     /// Returns true if the peer is in more groups than [`groups`](Self::groups) can list.
-    #[must_use]
-    pub fn has_further_groups(&self) -> bool {
+    pub(crate) fn has_further_groups(&self) -> bool {
         !self.0.functions.further_groups.is_empty()
     }
 
@@ -225,8 +222,7 @@ impl PeerEntry {
     }
 
     /// Returns true if the peer produces more streams than [`streams`](Self::streams) can list.
-    #[must_use]
-    pub fn has_further_streams(&self) -> bool {
+    pub(crate) fn has_further_streams(&self) -> bool {
         !self.0.functions.further_streams.is_empty()
     }
 
@@ -423,9 +419,7 @@ impl PeerEntry {
     }
 
     /// Returns true if the peer's list of stores has this item.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn lists_store(&self, item: super::StoredGroup) -> bool {
+    pub(crate) fn lists_store(&self, item: super::StoredGroup) -> bool {
         self.stores(&item.id())
     }
 

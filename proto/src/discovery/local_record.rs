@@ -356,7 +356,7 @@ impl PeerEntry {
     ///
     /// # Errors
     /// Returns an [`EntryError`] that names the exceeded limit.
-    pub fn check_limits(&self) -> Result<(), EntryError> {
+    pub(crate) fn check_limits(&self) -> Result<(), EntryError> {
         check(&self.0).map(drop)
     }
 

@@ -42,8 +42,7 @@ pub enum Refused {
 
 impl Refused {
     /// Returns true if sending such an item is a protocol violation.
-    #[must_use]
-    pub const fn is_violation(self) -> bool {
+    pub(crate) const fn is_violation(self) -> bool {
         matches!(self, Self::Signature)
     }
 }

@@ -64,8 +64,7 @@ impl TypeMark {
     }
 
     /// Returns true if both types have the same name, ignoring their modules.
-    #[must_use]
-    pub fn is_namesake(&self, other: &Self) -> bool {
+    pub(crate) fn is_namesake(&self, other: &Self) -> bool {
         self.name == other.name
     }
 
@@ -78,15 +77,13 @@ impl TypeMark {
 
     /// Returns true if both types have the same fields, so that each can decode the other's
     /// encoding.
-    #[must_use]
-    pub fn has_fields_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_fields_of(&self, other: &Self) -> bool {
         self.fields == other.fields
     }
 
     /// Returns true if both types come from the same crates, in which case different paths mean
     /// different types.
-    #[must_use]
-    pub fn has_crates_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_crates_of(&self, other: &Self) -> bool {
         self.crates == other.crates
     }
 

@@ -27,18 +27,18 @@ pub(crate) const DEADLINE_GRACE: Duration = MEMBER_PROBE.saturating_mul(3);
 pub const MEMBER_PROBE_GAP: Duration = Duration::from_millis(1_500);
 /// The maximum keys that one expiry step examines or removes, in addition to the number of keys
 /// just written.
-pub const EXPIRY_KEYS: usize = 1_024;
+pub(crate) const EXPIRY_KEYS: usize = 1_024;
 /// Bytes of the keys in one expiry command. A larger key is removed by a command of its own.
 pub const EXPIRY_BYTES: usize = 256 * 1024;
 /// The maximum expiry commands in flight per collection. A large one counts once per
 /// [`EXPIRY_BYTES`].
 pub const EXPIRY_WINDOW: usize = 16;
 /// The shortest time between two periodic TTL checkpoints.
-pub const TTL_CHECKPOINT_MIN: Duration = Duration::from_millis(500);
+pub(crate) const TTL_CHECKPOINT_MIN: Duration = Duration::from_millis(500);
 /// The longest time between two TTL checkpoints.
-pub const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const TTL_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
 /// The maximum samples of entry ages that a member keeps, and that a TTL checkpoint holds.
-pub const TTL_SAMPLES: usize = 1_024;
+pub(crate) const TTL_SAMPLES: usize = 1_024;
 /// How long a restarted voter waits for the first or the next part of the exact ages of its leases.
 pub(crate) const TTL_ANSWER_WAIT: Duration = Duration::from_secs(30);
 /// The time between two parts of an answer with exact ages.

@@ -44,9 +44,9 @@ pub const REVIVE_MAX: Duration = Duration::from_secs(600);
 /// suspect.
 pub const CHECKS_PER_SECOND: u32 = 64;
 /// How long a checked peer is not checked again because of other peers' failure reports.
-pub const CHECK_MEMORY: Duration = Duration::from_secs(10);
+pub(crate) const CHECK_MEMORY: Duration = Duration::from_secs(10);
 /// The redial interval after most connections were lost at once, which suggests a local outage.
-pub const REVIVE_STORM: Duration = Duration::from_secs(10);
+pub(crate) const REVIVE_STORM: Duration = Duration::from_secs(10);
 /// The maximum unreachable peers that are redialled concurrently.
 pub const REVIVALS: usize = 32;
 /// The timeout for redialling a peer that is marked down, or for dialling one found in an address
@@ -58,7 +58,7 @@ pub const LAN_LISTED: usize = 8;
 /// The maximum nodes of one network that a process remembers from mDNS announcements.
 pub const LAN_KNOWN: usize = 64;
 /// Nodes of one network that announce themselves in the DHT in one interval, on average.
-pub const DHT_LISTED: usize = 16;
+pub(crate) const DHT_LISTED: usize = 16;
 /// The maximum concurrent DHT lookups of peers.
 pub const DHT_SOUGHT: usize = 32;
 /// The closest DHT nodes that a lookup reads and a write goes to (K in BEP 5).
@@ -78,7 +78,7 @@ pub(crate) const DHT_PACKET_SPACING: Duration = Duration::from_millis(500);
 /// The maximum burst of packets from a process to one DHT node.
 pub(crate) const DHT_PACKETS_AT_ONCE: u32 = 16;
 /// The requested lifetime of a port mapping, and the longest that is accepted.
-pub const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
+pub(crate) const MAPPING_LEASE: Duration = Duration::from_secs(2 * 3_600);
 /// The maximum peers from address sources that are dialled at once.
 pub const HINTS: usize = 256;
 /// The maximum candidates that a node keeps of one address source. It draws them from a larger set.
@@ -98,7 +98,7 @@ pub(crate) const FOREIGN_RETRY: Duration = Duration::from_secs(3600);
 /// How long a refusal of this node's ticket counts unless it is repeated, which a retry does sooner.
 pub(crate) const TICKET_REFUSAL_LIFE: Duration = Duration::from_secs(1200);
 /// The maximum peers that the application may ask the node to stay connected to.
-pub const DIALED_PEERS: usize = 4_096;
+pub(crate) const DIALED_PEERS: usize = 4_096;
 /// The maximum catalog records per second that one connection may make the node scan by starting
 /// syncs.
 pub const SYNC_WALK: u64 = 1024 * 1024;
@@ -109,25 +109,25 @@ pub const NEWS_AT_ONCE: u64 = 2 * CATALOG_PEERS as u64;
 pub const NEWS_PER_SECOND: u64 = 4_096;
 /// The maximum sync responses queued for one connection. More mean that the peer requests faster
 /// than it reads.
-pub const SYNC_MARKS: usize = 256;
+pub(crate) const SYNC_MARKS: usize = 256;
 /// Payload bytes at which a frame of catalog items or of versions is full enough to send.
-pub const SYNC_BATCH: usize = 16 * 1024;
+pub(crate) const SYNC_BATCH: usize = 16 * 1024;
 /// The catalog size from which a background sync starts by comparing fingerprints.
-pub const SYNC_PROBE: usize = 64;
+pub(crate) const SYNC_PROBE: usize = 64;
 /// The maximum discovery timers that fire in one step. The others wait for the next step.
-pub const TIMERS_PER_STEP: usize = 1_024;
+pub(crate) const TIMERS_PER_STEP: usize = 1_024;
 /// How long a node without peers waits before it searches for its network on its own.
 pub const LONELY_AFTER: Duration = Duration::from_secs(8);
 /// Longest time that a search waits for peers that were found, or that sent stray packets. Longer
 /// than a link takes to time out.
-pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum connected peers with which a repeated search compares catalogs.
 pub(crate) const SEARCH_ROUNDS: usize = 16;
 /// Time that a new node on a fixed port waits for peers that are already dialling that port.
 pub const LISTEN: Duration = Duration::from_millis(600);
 /// How long a lone node that is its own only seed waits for peers to dial it before it bootstraps.
 /// It covers the transport's keep-alive interval.
-pub const LISTEN_AS_SEED: Duration = Duration::from_millis(1_500);
+pub(crate) const LISTEN_AS_SEED: Duration = Duration::from_millis(1_500);
 /// The maximum senders of stray packets, meant for an earlier process on this port, that the peer
 /// search waits for.
 pub const STRAYS: usize = 16;
@@ -140,4 +140,4 @@ pub(crate) const SAVED_WAIT: Duration = Duration::from_millis(250);
 /// The timeout of `sync_with`, from the call to its reply.
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for leave messages to be delivered before closing connections.
-pub const FAREWELL: Duration = Duration::from_secs(1);
+pub(crate) const FAREWELL: Duration = Duration::from_secs(1);

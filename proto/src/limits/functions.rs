@@ -16,7 +16,7 @@ pub(crate) const LAYOUTS_HELD: usize = 1024 * 1024;
 /// steps.
 pub const FLOW_WINDOW: u64 = 512 * 1024;
 /// The maximum calls from one peer that may be running or waiting on this node.
-pub const CALLS_PER_PEER: usize = 16 * 1_024;
+pub(crate) const CALLS_PER_PEER: usize = 16 * 1_024;
 /// The maximum pending outgoing calls of one node.
 pub const CALLS: usize = 64 * 1_024;
 /// The maximum handlers that a caller tracks for its function.
@@ -26,33 +26,33 @@ pub(crate) const IDLE_FUNCTIONS: usize = 256;
 /// Time for which a permanent refusal is retried, because the handler may have a stale entry of ours.
 pub const CALL_GRACE: Duration = Duration::from_secs(1);
 /// The initial backoff before a call that every handler refused is retried.
-pub const CALL_AGAIN_MIN: Duration = Duration::from_millis(10);
+pub(crate) const CALL_AGAIN_MIN: Duration = Duration::from_millis(10);
 /// The maximum backoff before a call that every handler refused is retried.
 pub const CALL_AGAIN_MAX: Duration = Duration::from_secs(1);
 /// The time after which an idle RPC channel is closed.
 pub const LINE_IDLE: Duration = Duration::from_secs(60);
 /// The maximum responses that a node caches for calls with an idempotency key.
-pub const ANSWERS_KEPT: usize = 64 * 1_024;
+pub(crate) const ANSWERS_KEPT: usize = 64 * 1_024;
 /// The maximum total bytes of cached responses to keyed calls.
-pub const ANSWERS_KEPT_BYTES: usize = 16 * 1_024 * 1_024;
+pub(crate) const ANSWERS_KEPT_BYTES: usize = 16 * 1_024 * 1_024;
 /// Keys of finished calls that a node remembers, as a handler and as a caller. A retry with an older key runs again.
 pub const KEYS_KEPT: usize = 256 * 1_024;
 /// A keyed call is stopped after this many times its timeout, unless the handler sets its own limit.
-pub const KEYED_TIMEOUTS: u32 = 3;
+pub(crate) const KEYED_TIMEOUTS: u32 = 3;
 /// The minimum default time limit of a keyed call.
-pub const KEYED_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+pub(crate) const KEYED_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// Calls of one peer and function that wait at a handler for a slot, or `max_concurrent` if that is more.
-pub const CALLS_QUEUED: usize = 16;
+pub(crate) const CALLS_QUEUED: usize = 16;
 /// The maximum total bytes of the requests that are queued at one node's handlers.
-pub const CALLS_QUEUED_BYTES: usize = 8 * CALL_BYTES;
+pub(crate) const CALLS_QUEUED_BYTES: usize = 8 * CALL_BYTES;
 /// Longest wait for a slot at a handler. The call then returns to its caller, which may know a free handler.
-pub const CALL_QUEUE_WAIT: Duration = Duration::from_millis(500);
+pub(crate) const CALL_QUEUE_WAIT: Duration = Duration::from_millis(500);
 /// Longest interval at which a caller with a backlog tries more calls at full handlers.
-pub const CALL_PROBE_MAX: Duration = Duration::from_millis(100);
+pub(crate) const CALL_PROBE_MAX: Duration = Duration::from_millis(100);
 /// Least time between two trial calls to a handler that is avoided for its failures.
-pub const CALL_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const CALL_TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum number of other calls between two trial calls to a failing handler.
-pub const CALL_TRIAL_CALLS: u64 = 20;
+pub(crate) const CALL_TRIAL_CALLS: u64 = 20;
 /// The longest pause between a call that has hung and the next trial call.
 pub(crate) const CALL_TRIAL_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A handler is unresponsive after a silence of this many response times.

@@ -11,17 +11,17 @@ pub const VOTERS: usize = 15;
 /// The default number of voters that a leader aims for.
 pub const MAX_VOTERS: usize = 5;
 /// The minimum number of heartbeats that a follower must miss before it starts an election.
-pub const BEATS: u32 = 3;
+pub(crate) const BEATS: u32 = 3;
 /// The longest heartbeat interval that followers honour. A leader's longer interval is capped at
 /// this.
-pub const HEARTBEAT: Duration = Duration::from_secs(60);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(60);
 /// The maximum bytes of entries in one append message. A larger entry is sent alone.
 pub const APPEND_BYTES: usize = 256 * 1024;
 /// The default bytes of entries in flight to one follower.
 pub const APPEND_WINDOW: usize = 4 * 1024 * 1024;
 /// The default append messages in flight to one follower. Later entries are batched into the next
 /// one.
-pub const APPENDS_IN_FLIGHT: usize = 64;
+pub(crate) const APPENDS_IN_FLIGHT: usize = 64;
 /// The bytes of entries that a follower still stores once it is throttled for lack of room. Small
 /// writes are thus applied without delay, and not sent twice.
 pub(crate) const THROTTLED_BYTES: usize = 64 * 1024;
@@ -66,7 +66,7 @@ pub(crate) const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const SNAPSHOT_INTERVAL_BYTES: u64 = 4 * SNAPSHOT_AFTER_LEAST_BYTES;
 /// The multiple of `snapshot_after` to which the log of a small state may grow while a member
 /// catches up. A new snapshot would restart its fetch.
-pub const SNAPSHOT_PATIENCE: u64 = 4;
+pub(crate) const SNAPSHOT_PATIENCE: u64 = 4;
 /// How long a leader keeps the log for a member that catches up but makes no progress.
 pub(crate) const CATCH_UP_SILENCE: Duration = Duration::from_secs(60);
 /// The default bytes of log entries that are retained after a snapshot, so that slightly lagging
@@ -84,19 +84,19 @@ pub(crate) const LOG_PAGES: usize = 4;
 /// The pause after a failed read of the log.
 pub(crate) const LOG_READ_RETRY: Duration = Duration::from_secs(1);
 /// The maximum size in bytes of a snapshot's header, which holds the deduplication table.
-pub const SNAPSHOT_HEAD_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const SNAPSHOT_HEAD_BYTES: usize = 64 * 1024 * 1024;
 /// The default bytes of a snapshot that may be requested but not yet stored. This fills a path of 1
 /// Gbit/s and 30 ms.
 pub const FETCH_WINDOW: usize = 4 * 1024 * 1024;
 /// The maximum members that a snapshot is fetched from concurrently.
-pub const FETCH_SOURCES: usize = 8;
+pub(crate) const FETCH_SOURCES: usize = 8;
 /// The time without receiving any byte after which a snapshot source is dropped. It does not depend
 /// on the transfer size.
-pub const FETCH_SILENCE: Duration = Duration::from_secs(5);
+pub(crate) const FETCH_SILENCE: Duration = Duration::from_secs(5);
 /// The default number of chunks that one member may request at once: its whole window.
 pub const FETCH_ASKS: usize = FETCH_WINDOW / SNAPSHOT_CHUNK;
 /// The maximum concurrent snapshot chunk reads per group, which bounds memory use with a slow disk.
-pub const CHUNK_READS: usize = 4;
+pub(crate) const CHUNK_READS: usize = 4;
 /// The number of commands between two comparisons of the members' state digests.
 pub const DIGEST_EVERY: u64 = 4_096;
 /// The maximum state digests kept per member for comparison.
@@ -155,14 +155,14 @@ pub(crate) const STORE_WITNESSES: usize = 32;
 pub(crate) const KNOWN_STORES_SAVE: Duration = Duration::from_millis(200);
 /// How long a bootstrap still waits for a peer that stopped advertising its store: time for the
 /// advertisement within a zone to arrive.
-pub const STORED_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const STORED_GRACE: Duration = Duration::from_secs(2);
 /// The longest wait for a connected peer that has data and lacks its ticket, in dead-voter timeouts.
 pub(crate) const TICKET_WAITS: u32 = 10;
 /// The tombstones of deleted groups that a node keeps, and of deleted collections that a store keeps.
 pub const TOMBSTONES: usize = 1_024;
 /// Wait before tombstones are sent again to a peer that did not acknowledge them, and before the
 /// sender of a claim is checked again.
-pub const TOMBSTONE_RETRY: Duration = Duration::from_secs(2);
+pub(crate) const TOMBSTONE_RETRY: Duration = Duration::from_secs(2);
 /// How long a deletion waits for running nodes to open the group, before it is refused.
 pub(crate) const DELETION_GRACE: Duration = Duration::from_secs(5);
 /// How long a deletion waits for an unresponsive member that has a lock or an ephemeral entry. A
@@ -182,7 +182,7 @@ pub const DELETION_CLAIMS: usize = 8 * TOMBSTONES;
 /// The maximum members of one group that a node connects to.
 pub const BONDS: usize = 1_024;
 /// Time for the handshake of a bond, and for the first frame of a channel.
-pub const BOND_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const BOND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for the handshake of a bond after several have timed out.
 pub(crate) const BOND_TIMEOUT_MAX: Duration = Duration::from_secs(16);
 /// Wait between the end of the node's search and the bootstrap of a lone member, with the default bootstrap delay:
@@ -191,13 +191,13 @@ pub const MEETING: Duration = Duration::from_millis(400);
 /// The time before each of the two checks that the node's record lists a group that was joined.
 pub(crate) const LISTING_CHECK: Duration = Duration::from_millis(500);
 /// Silence of a leader after which a follower probes it, and the time between probes, on a link without latency.
-pub const LEADER_PROBE: Duration = Duration::from_millis(115);
+pub(crate) const LEADER_PROBE: Duration = Duration::from_millis(115);
 /// Unanswered probes after which a follower suspects its leader.
-pub const LEADER_PROBES: u32 = 3;
+pub(crate) const LEADER_PROBES: u32 = 3;
 /// The maximum time that a slow response adds to the interval between leader probes.
-pub const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
+pub(crate) const LEADER_PROBE_SLACK: Duration = Duration::from_millis(125);
 /// How long a slow response keeps the interval between leader probes lengthened.
-pub const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
+pub(crate) const LEADER_PROBE_MEMORY: Duration = Duration::from_secs(30);
 /// How long a member may be silent after a roll call, on a link without latency: as long as a leader
 /// may be before its followers suspect it.
 pub(crate) const ROLL_CALL: Duration = LEADER_PROBE.saturating_mul(LEADER_PROBES + 1);
@@ -231,7 +231,7 @@ pub(crate) const STORE_STALL: Duration = Duration::from_secs(5);
 /// How long a redundancy check waits for the voters, or one election timeout if longer.
 pub(crate) const REDUNDANCY_CHECK: Duration = Duration::from_secs(2);
 /// Shortest time between two reports of a group's commit point.
-pub const COMMIT_REPORT: Duration = Duration::from_millis(50);
+pub(crate) const COMMIT_REPORT: Duration = Duration::from_millis(50);
 /// Wait before a bond that ended, or was refused a few times, is tried again; doubles up to [`BOND_RETRY_MAX`].
 pub const BOND_RETRY_MIN: Duration = Duration::from_millis(50);
 /// The longest backoff before a bond is retried. A bond that lasted this long resets the backoff.
@@ -241,7 +241,7 @@ pub const BOND_RETRY_MAX: Duration = Duration::from_secs(1);
 pub const BOND_DEBT: u64 = APPEND_WINDOW as u64 + 2 * COMMAND_BYTES as u64;
 /// The maximum runs of entries in one append message. Each counts as [`RUN_COST`] bytes in addition
 /// to its payload.
-pub const APPEND_RUNS: usize = APPEND_BYTES / RUN_COST + 1;
+pub(crate) const APPEND_RUNS: usize = APPEND_BYTES / RUN_COST + 1;
 /// The overhead in bytes that is counted for each run of entries, in messages and in memory.
 pub const RUN_COST: usize = 64;
 /// The maximum size in bytes of an encoded command. Larger ones are refused at the caller.
@@ -269,11 +269,11 @@ pub const SESSION_WINDOW: u64 = COMMANDS_IN_FLIGHT;
 /// snapshot cannot report their outcome.
 pub const SESSION_RANGES: usize = 1_024;
 /// The number of log entries after which an unused client id expires.
-pub const SESSION_IDLE: u64 = 4_000_000;
+pub(crate) const SESSION_IDLE: u64 = 4_000_000;
 /// The maximum client ids per cluster. The least recently used one is evicted.
 pub const SESSIONS: usize = 4_096;
 /// The maximum client ids per peer, which registers a new one after each restart.
-pub const SESSIONS_PER_PEER: usize = 16;
+pub(crate) const SESSIONS_PER_PEER: usize = 16;
 /// How long a member waits before it asks a leader again that refused its commands.
 pub const COMMAND_RETRY: Duration = Duration::from_millis(50);
 /// The maximum pending linearizable reads per node and group.

@@ -9,12 +9,12 @@ pub const LINKS: usize = 1_024;
 /// One key may have a delegate connected for each this many connections of the limit.
 pub(crate) const LINKS_PER_DELEGATE: usize = 4;
 /// The highest connection limit that can be configured.
-pub const LINKS_MOST: usize = 65_536;
+pub(crate) const LINKS_MOST: usize = 65_536;
 /// The maximum connections in their handshake, at about 256 KiB each. One source address may use
 /// half, which is enough for a few hundred processes of one host that start together.
 pub const HANDSHAKES: usize = 512;
 /// The highest limit on concurrent handshakes that can be configured.
-pub const HANDSHAKES_MOST: usize = 4_096;
+pub(crate) const HANDSHAKES_MOST: usize = 4_096;
 /// How long a connection attempt may wait before the node counts as having fallen behind.
 pub(crate) const ACCEPT_WAIT: Duration = Duration::from_secs(1);
 /// The most recent connection attempts that are never shed, so that a slow node still admits some.
@@ -24,14 +24,14 @@ pub(crate) const ACCEPT_OVERLOAD: Duration = Duration::from_secs(10);
 /// Time for the handshake of the transport, and again from there to admission.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest handshake timeout that an operator may set: a round trip around the earth must fit.
-pub const HANDSHAKE_TIMEOUT_LEAST: Duration = Duration::from_millis(100);
+pub(crate) const HANDSHAKE_TIMEOUT_LEAST: Duration = Duration::from_millis(100);
 /// The longest handshake timeout that an operator may set.
 pub const HANDSHAKE_TIMEOUT_MOST: Duration = Duration::from_secs(60);
 /// The maximum payload of a hello message: an entry and its header.
 pub const HELLO_BYTES: u32 = ENTRY_BYTES as u32 + 256;
 /// The lowest hello size limit that can be configured, which fits a peer record with a few
 /// addresses and streams.
-pub const HELLO_BYTES_LEAST: u64 = 1_024;
+pub(crate) const HELLO_BYTES_LEAST: u64 = 1_024;
 /// The maximum channels per connection. Each consumed stream needs one, and there may be thousands
 /// in each direction.
 pub const CHANNELS_PER_LINK: usize = 16 * 1_024;
@@ -44,7 +44,7 @@ pub const UNNAMED_CHANNELS_PER_LINK: usize = 4 * 1_024;
 pub const CHANNEL_DEBT: u64 = 256 * 1024;
 /// The maximum bytes of credit grants queued on one stream channel. It is twice what a driver may
 /// send without reporting `Drained`, or a grant could wait forever.
-pub const CREDIT_DEBT: u64 = 2 * DRAIN_REPORT;
+pub(crate) const CREDIT_DEBT: u64 = 2 * DRAIN_REPORT;
 /// The maximum bytes that a driver may send on a channel before it reports them as `Drained`.
 pub const DRAIN_REPORT: u64 = 32 * 1024;
 /// How long a link is challenged after a sign that its peer has restarted.
@@ -59,11 +59,11 @@ pub const REDIAL_MIN: Duration = Duration::from_millis(250);
 pub const REDIAL_MAX: Duration = Duration::from_secs(5);
 /// Longest time between the starts of two unanswered dials to a group member or a seed, unless the
 /// first dial is still running.
-pub const REDIAL_URGENT: Duration = Duration::from_secs(1);
+pub(crate) const REDIAL_URGENT: Duration = Duration::from_secs(1);
 /// The time between two dials to a lost member at whose addresses another peer answers.
 pub(crate) const REDIAL_REPLACED: Duration = Duration::from_secs(30);
 /// The maximum seeds that are redialled at the urgent rate, and addresses tried per seed name.
-pub const SEED_DIALS: usize = 32;
+pub(crate) const SEED_DIALS: usize = 32;
 /// The maximum addresses that are tried for one peer.
 pub const ADDRS_PER_PEER: usize = 16;
 /// The maximum concurrent dials. Further dials are queued.

@@ -54,13 +54,13 @@ pub(crate) const INDEX_LEAD_MS: u64 = 3_600_000;
 pub const GAP_MIN: u64 = 1 << 20;
 /// The highest command index that a restore derives from the clock. Leaves room below 2^53, up to which
 /// JSON numbers are exact.
-pub const RESTORE_INDEX: u64 = 1 << 52;
+pub(crate) const RESTORE_INDEX: u64 = 1 << 52;
 /// How long a restored member waits for other restores of the same backup before it leads.
-pub const RESTORE_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RESTORE_DELAY: Duration = Duration::from_secs(1);
 /// Commit points that a busy store writes before it syncs one. A power failure can lose this many.
 pub const UNSYNCED_COMMIT_POINTS: u32 = 10;
 /// Obsolete bytes that are never worth a snapshot.
-pub const GARBAGE_LEAST_BYTES: u64 = 64 * 1024;
+pub(crate) const GARBAGE_LEAST_BYTES: u64 = 64 * 1024;
 /// How long a small amount of obsolete data is kept, which bounds the rate of snapshots that it causes.
 pub const GARBAGE_DELAY: Duration = Duration::from_secs(10);
 /// How long deletions in a store are collected for one snapshot, which removes their data from the disk.
@@ -68,10 +68,10 @@ pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(15);
 /// Each so many bytes of a store add a second to [`ERASURE_DELAY`], which bounds the rate of its writes.
 pub(crate) const ERASURE_BYTES_PER_SECOND: u64 = 2 * 1024 * 1024;
 /// The size of a store from which it keeps a reserve for a full disk.
-pub const RESERVE_FROM_BYTES: u64 = 128 * 1024;
+pub(crate) const RESERVE_FROM_BYTES: u64 = 128 * 1024;
 /// The size of the smallest reserve: room for a removal, a new segment and a small snapshot.
-pub const RESERVE_LEAST_BYTES: u64 = 256 * 1024;
+pub(crate) const RESERVE_LEAST_BYTES: u64 = 256 * 1024;
 /// The size of the largest reserve.
-pub const RESERVE_BYTES: u64 = 4 * 1024 * 1024;
+pub(crate) const RESERVE_BYTES: u64 = 4 * 1024 * 1024;
 /// The memory that an entry of a collection is taken to need besides its encoding.
 pub(crate) const ENTRY_MEMORY_BYTES: u64 = 128;

@@ -39,12 +39,12 @@ pub const WORKER_JOBS_MAX: u64 = 4_096;
 pub const JOBS: usize = 64 * 1024;
 /// The maximum payload bytes of unconfirmed jobs per consumer group. An idle worker gets one more
 /// job, unless jobs that have failed reach this limit by themselves.
-pub const JOBS_BYTES: u64 = 16 * 1024 * 1024;
+pub(crate) const JOBS_BYTES: u64 = 16 * 1024 * 1024;
 /// The number of failing jobs that never block a consumer group, however large they are.
 pub(crate) const POISON_JOBS: u64 = 4;
 /// The delay before a job's third delivery. It doubles up to [`JOB_AGAIN_MAX`], because a job that
 /// keeps failing is probably at fault.
-pub const JOB_AGAIN_MIN: Duration = Duration::from_millis(50);
+pub(crate) const JOB_AGAIN_MIN: Duration = Duration::from_millis(50);
 /// The longest delay before a failed job is redelivered.
 pub const JOB_AGAIN_MAX: Duration = Duration::from_secs(10);
 /// Time without an acknowledgement after which a worker is asked to release the jobs that it has not started.
@@ -53,19 +53,19 @@ pub const JOB_RECALL: Duration = Duration::from_secs(5);
 pub const JOB_SILENCE_MIN: Duration = Duration::from_millis(100);
 /// The minimum interval between checks for stalled workers. A check visits every worker of a
 /// consumer group.
-pub const JOB_CHECK: Duration = Duration::from_secs(1);
+pub(crate) const JOB_CHECK: Duration = Duration::from_secs(1);
 /// The number of workers that may disconnect while holding a job before it is delivered in
 /// isolation, with no other jobs on the same node.
-pub const JOB_LOSSES: u32 = 2;
+pub(crate) const JOB_LOSSES: u32 = 2;
 /// The number of workers that may disconnect while holding a job before a disconnect counts as the
 /// job's failure, even if it did not run alone.
-pub const JOB_LOSSES_MAX: u32 = 5;
+pub(crate) const JOB_LOSSES_MAX: u32 = 5;
 /// The longest time that a node gets no other jobs while it runs one in isolation. A worker that
 /// collects a batch before it confirms anything would otherwise wait forever.
 pub const JOB_ISOLATION: Duration = Duration::from_secs(30);
 /// How long a job that other workers cannot decode waits for a worker that is accepting no jobs,
 /// before it is dead-lettered.
-pub const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const JOB_DECODE_WAIT: Duration = Duration::from_secs(30);
 /// Delivery limit of a producer that has a dead-letter sink and sets no limit.
 pub const JOB_DELIVERIES: u32 = 5;
 /// The maximum consumer groups per producer.
@@ -81,23 +81,23 @@ pub const CONSUMER_GROUP_IDLE: Duration = Duration::from_secs(60);
 pub const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a closing producer adds to [`LAG_TIMEOUT`]. A network outage takes about as long to
 /// end the link, and must not be mistaken for a slow consumer, for which the producer does not wait.
-pub const CLOSING_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const CLOSING_GRACE: Duration = Duration::from_secs(2);
 /// The minimum delay before a refused consumer retries, whatever its backoff, to prevent a busy
 /// loop.
-pub const RESUBSCRIBE_FLOOR: Duration = Duration::from_millis(1);
+pub(crate) const RESUBSCRIBE_FLOOR: Duration = Duration::from_millis(1);
 /// The initial backoff before a refused consumer resubscribes. It doubles up to
 /// [`RESUBSCRIBE_MAX`].
-pub const RESUBSCRIBE_MIN: Duration = Duration::from_millis(50);
+pub(crate) const RESUBSCRIBE_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff before a refused consumer resubscribes.
 pub const RESUBSCRIBE_MAX: Duration = Duration::from_secs(1);
 /// Time from the opening of a stream channel to the producer's answer.
 pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum departed producers for which a consumer remembers its resume position.
-pub const REMEMBERED_PRODUCERS: usize = 256;
+pub(crate) const REMEMBERED_PRODUCERS: usize = 256;
 /// How long a closing or flushing producer waits for a disconnected consumer to reconnect.
 pub const RETURN: Duration = Duration::from_secs(10);
 /// How long a subscription may be interrupted before its consumer reports that items may be missing.
-pub const RESUME_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const RESUME_GRACE: Duration = Duration::from_secs(2);
 /// The maximum gaps per subscription, and ended subscriptions per producer, that are remembered so
 /// that no gap is counted twice.
 pub(crate) const REMEMBERED_GAPS: usize = 256;
@@ -110,14 +110,14 @@ pub(crate) const STREAM_LINGER: Duration = Duration::from_secs(1);
 /// The number of closing producers beyond which further ones do not linger.
 pub(crate) const LINGERING_PRODUCERS: usize = 1_024;
 /// The maximum disconnected consumers that one producer waits for.
-pub const ABSENT_CONSUMERS: usize = LINKS;
+pub(crate) const ABSENT_CONSUMERS: usize = LINKS;
 /// The maximum tickets whose expiry is tracked on the monotonic clock.
 pub const LEASES: usize = 8_192;
 /// The interval for re-evaluating predicates, and tickets that may become valid.
-pub const TICKET_LOOK: Duration = Duration::from_secs(1);
+pub(crate) const TICKET_LOOK: Duration = Duration::from_secs(1);
 /// The maximum zone members that a node connects to because of its zones. Larger zones work if
 /// their members are connected for other reasons.
-pub const ZONE_MEMBERS: usize = 256;
+pub(crate) const ZONE_MEMBERS: usize = 256;
 /// The maximum streams and groups that a node advertises privately to its zones.
 pub const HIDDEN_ITEMS: usize = 4_096;
 /// The burst of expensive ticket checks, such as signature checks, that one peer may cause.
@@ -125,7 +125,7 @@ pub const TICKET_CHECKS: u32 = 64;
 /// The time in which a peer's allowance of ticket checks is refilled.
 pub const TICKET_CHECKS_AGAIN: Duration = Duration::from_secs(8);
 /// The maximum peers for which a node logs a mismatched item type with the same name.
-pub const NAMESAKES_TOLD: usize = 256;
+pub(crate) const NAMESAKES_TOLD: usize = 256;
 /// The default time that a shutdown allows for delivering accepted items. A consumer that stalls
 /// this long is disconnected anyway ([`LAG_TIMEOUT`]).
 pub const DELIVERY: Duration = Duration::from_secs(5);

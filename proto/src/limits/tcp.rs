@@ -67,7 +67,7 @@ pub const BULK_RECORD: usize = 112 * 1024;
 /// The unacknowledged bytes of records from which a link sends no further ones.
 pub const BULK_WINDOW: usize = 2 * 1024 * 1024;
 /// The bytes that a connection for receiving counts as: its socket's buffer and its waiting records.
-pub const BULK_RECEIVE_BUFFERS: usize = 2 * BULK_WINDOW;
+pub(crate) const BULK_RECEIVE_BUFFERS: usize = 2 * BULK_WINDOW;
 /// A node's senders may take one of this many shares of its memory budget, and its receivers another.
 pub(crate) const BULK_BUDGET_SHARES: u64 = 8;
 /// The delivered bytes that are acknowledged at once. Fewer wait for [`BULK_ACK_DELAY`].

@@ -94,8 +94,7 @@ impl Log {
     }
 
     /// Returns the last index that can be compacted while keeping `bytes` of the log.
-    #[must_use]
-    pub fn before_tail(&self, bytes: u64) -> LogIndex {
+    pub(crate) fn before_tail(&self, bytes: u64) -> LogIndex {
         for (at, run) in self.runs.iter().enumerate().rev() {
             // STORE-30: the tail ends at a gap.
             if self.weight_from(at + 1) >= bytes || run.gap() > 0 {

@@ -180,8 +180,7 @@ impl RaftCore {
 
     /// RAFT-14: returns `true` if the founders (initial members) are ready to become voters with
     /// the first command.
-    #[must_use]
-    pub fn founders_are_here(&self) -> bool {
+    pub(crate) fn founders_are_here(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
         let ready = || {
             leader.members.iter().filter(|member| {
@@ -215,8 +214,7 @@ impl RaftCore {
 
     /// RAFT-17: returns `true` during a leadership transfer, while this leader accepts no
     /// proposals.
-    #[must_use]
-    pub const fn is_handing_over(&self) -> bool {
+    pub(crate) const fn is_handing_over(&self) -> bool {
         matches!(&self.state, State::Leader(leader) if leader.transfer.is_some())
     }
 

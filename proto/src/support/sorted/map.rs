@@ -77,7 +77,7 @@ impl<K, V> SortedMap<K, V> {
     }
 
     /// The entry with the smallest key.
-    pub fn first_key_value(&self) -> Option<(&K, &V)> {
+    pub(crate) fn first_key_value(&self) -> Option<(&K, &V)> {
         self.iter().next()
     }
 
