@@ -106,36 +106,32 @@ impl When {
     /// Resolves when the collection is not [`online`](Self::online), immediately if it is offline
     /// now. Local reads keep working.
     pub fn offline(&self) -> GroupFuture<()> {
-        if self.2.is_none() {
-            return self.0.offline();
-        }
-        let this = self.clone();
-        Box::pin(async move {
-            loop {
-                let changed = this.redefined();
-                if this.blocked().is_some() {
-                    return;
-                }
-                if let Either::Left(_) = select(this.0.offline(), changed).await {
-                    return;
-                }
-            }
-        })
+        self.until(groups::When::offline, |this| this.blocked().is_some())
     }
 
     /// Resolves when this node has learned that the collection, or its whole store, was deleted.
     pub fn deleted(&self) -> GroupFuture<()> {
+        let is_deleted = |this: &Self| this.2.as_ref().is_some_and(|it| it.deleted().is_some());
+        self.until(groups::When::deleted, is_deleted)
+    }
+
+    /// Resolves with the group's `event`, or once `has_ended` holds for a collection in a store.
+    fn until(
+        &self,
+        event: fn(&groups::When) -> GroupFuture<()>,
+        has_ended: fn(&Self) -> bool,
+    ) -> GroupFuture<()> {
         if self.2.is_none() {
-            return self.0.deleted();
+            return event(&self.0);
         }
         let this = self.clone();
         Box::pin(async move {
             loop {
                 let changed = this.redefined();
-                if this.2.as_ref().is_some_and(|it| it.deleted().is_some()) {
+                if has_ended(&this) {
                     return;
                 }
-                if let Either::Left(_) = select(this.0.deleted(), changed).await {
+                if let Either::Left(_) = select(event(&this.0), changed).await {
                     return;
                 }
             }
