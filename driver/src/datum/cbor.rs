@@ -2,6 +2,7 @@
 
 use std::{cell::Cell, fmt, marker::PhantomData, mem::DropGuard};
 
+use derive_more::{Deref, DerefMut, From};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, Error as _, SeqAccess, Visitor},
@@ -39,7 +40,7 @@ thread_local! {
 /// use mosaik::Cbor;
 /// use serde::{Deserialize, Serialize};
 ///
-/// #[derive(Serialize, Deserialize, derive_more::Deref, derive_more::DerefMut, derive_more::From)]
+/// #[derive(Serialize, Deserialize)]
 /// struct Reading {
 ///     value: f64,
 ///     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +50,9 @@ thread_local! {
 /// let reading = Cbor(Reading { value: 21.5, unit: None });
 /// assert_eq!(reading.value, 21.5); // `Cbor<T>` dereferences to `T`
 /// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deref, DerefMut, From,
+)]
 pub struct Cbor<T>(pub T);
 
 impl<T> Cbor<T> {
@@ -100,6 +103,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
 /// serde buffers the input of tagged, untagged and flattened types, and then reads it as
 /// human-readable whatever the format is. The binary form of an `IpAddr` does not decode there.
 pub(super) fn with_text_forms<R>(encode: impl FnOnce() -> R) -> R {
+    // Restores the setting, also if `encode` panics.
     let _restore = DropGuard::new(USES_TEXT_FORMS.replace(true), |was| USES_TEXT_FORMS.set(was));
     encode()
 }
