@@ -32,25 +32,19 @@ const DOMAIN: &str = "mosaik v1 peer entry";
 /// The incarnation is the process start time in milliseconds, raised if a higher one is seen. The
 /// counter increases with each change. Timestamps play no other part in the order.
 #[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    derive_more::Display,
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-#[display("{incarnation}.{counter}")]
 pub struct PeerEntryVersion {
     /// Increases each time the peer's process starts.
     pub incarnation: u64,
     /// Increases with each change within an incarnation.
     pub counter: u64,
+}
+
+impl fmt::Display for PeerEntryVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.incarnation, self.counter)
+    }
 }
 
 impl PeerEntryVersion {

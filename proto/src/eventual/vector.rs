@@ -1,5 +1,7 @@
 //! Replica ids, dots and version vectors.
 
+use core::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::collections::{btree::Tree, checksum::hash};
@@ -8,21 +10,7 @@ use crate::collections::{btree::Tree, checksum::hash};
 ///
 /// An id must never be used with two states. A replica therefore draws a new one each time it is
 /// opened, so that crashes, backups and copied directories cannot repeat a [`Dot`] (EVT-04).
-#[derive(
-    Clone,
-    Copy,
-    derive_more::Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    derive_more::Display,
-)]
-#[debug("{self}")]
-#[display("{_0:016x}{_1:016x}")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "[u8; 16]", into = "[u8; 16]")]
 pub struct ReplicaId(u64, u64);
 
@@ -62,22 +50,21 @@ impl From<ReplicaId> for [u8; 16] {
     }
 }
 
+impl fmt::Display for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:016x}", self.0, self.1)
+    }
+}
+
+impl fmt::Debug for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 /// The unique id of a write. The order of two dots says which was first only if they have the same
 /// replica.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    derive_more::Display,
-)]
-#[display("{replica}:{counter}")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dot {
     /// The replica that made the write.
     pub replica: ReplicaId,
@@ -85,10 +72,15 @@ pub struct Dot {
     pub counter: u64,
 }
 
+impl fmt::Display for Dot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.replica, self.counter)
+    }
+}
+
 /// A version vector: for each replica, how many of its writes have been seen. Clones take constant
 /// time.
-#[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
-#[debug("{rows:?}")]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Vector {
     /// An incrementally updated hash of the rows.
     fingerprint: u64,
@@ -166,5 +158,11 @@ impl FromIterator<Dot> for Vector {
         let mut vector = Self::default();
         dots.into_iter().for_each(|dot| vector.raise(dot));
         vector
+    }
+}
+
+impl fmt::Debug for Vector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.rows.fmt(f)
     }
 }

@@ -10,20 +10,7 @@ use super::{Lineage, Membership, ReplicaId, Voters};
 use crate::{ids::PeerId, streams::item};
 
 /// A Raft term. Each term has at most one leader.
-#[derive(
-    Clone,
-    Copy,
-    derive_more::Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-)]
-#[debug("t{_0}")]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
 impl Term {
@@ -34,21 +21,14 @@ impl Term {
     }
 }
 
+impl fmt::Debug for Term {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "t{}", self.0)
+    }
+}
+
 /// The index of a log entry. The first entry has index 1, and 0 precedes it.
-#[derive(
-    Clone,
-    Copy,
-    derive_more::Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-)]
-#[debug("#{_0}")]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
@@ -66,26 +46,25 @@ impl LogIndex {
     }
 }
 
+impl fmt::Debug for LogIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{}", self.0)
+    }
+}
+
 /// The term and index of an entry. Logs are compared by term first, then by index (§5.4.1).
-#[derive(
-    Clone,
-    Copy,
-    derive_more::Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-)]
-#[debug("{term:?}{index:?}")]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     /// The entry's term.
     pub term: Term,
     /// The entry's index.
     pub index: LogIndex,
+}
+
+impl fmt::Debug for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}{:?}", self.term, self.index)
+    }
 }
 
 /// The kind of content that an entry has.
