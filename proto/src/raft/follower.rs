@@ -511,7 +511,9 @@ mod tests {
     #[test]
     fn raft_04_a_probe_precedes_a_large_entry() {
         let mut raft = follower();
-        let (mut out, from, mut now) = (Outbox::new(), replica_id(2), Instant::ZERO);
+        let mut out = Outbox::new();
+        let from = replica_id(2);
+        let mut now = Instant::ZERO;
         let (term, index) = (Term(1), LogIndex(0));
         let data = alloc::vec![1; crate::limits::APPEND_BYTES + 1].into();
         let run = Run { data, ..Run::empty(term, index.next(), crate::raft::Kind::Control) };

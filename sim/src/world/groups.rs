@@ -317,7 +317,9 @@ impl World {
                     digest: taken.digest(),
                 });
                 self.unload(process, group, &mut stored);
-                let (storage_id, boot, boots) = (loaded.storage_id, loaded.boot, loaded.boots);
+                let storage_id = loaded.storage_id;
+                let boot = loaded.boot;
+                let boots = loaded.boots;
                 let loaded =
                     mosaik_proto::groups::Loaded { storage_id, boot, boots, stored, snapshot };
                 self.feed_group(process, group, Input::Loaded(Box::new(loaded)));
