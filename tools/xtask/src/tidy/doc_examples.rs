@@ -4,10 +4,9 @@ use super::{RustFile, is_test_path};
 use crate::finding::Finding;
 
 /// The crates that `mosaik` re-exports.
-const LIBRARIES: [&str; 10] = [
+const LIBRARIES: [&str; 9] = [
     "src",
     "proto",
-    "storage",
     "driver",
     "driver-tokio",
     "driver-smol",

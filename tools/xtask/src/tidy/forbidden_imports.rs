@@ -27,8 +27,14 @@ const HOST: &str = "proto/src/host.rs";
 const BELOW_HOST: &str = "proto/src/host/";
 /// Names of runtimes, which no neutral crate may use.
 const RUNTIMES: [&str; 6] = ["tokio", "smol", "async_std", "async_io", "async_executor", "mio"];
-const NEUTRAL: [&str; 6] =
-    ["host/src/", "storage/src/", "driver/src/", "operator/src/", "collections/src/", "tee/src/"];
+const NEUTRAL: [&str; 6] = [
+    "proto/host/src/",
+    "driver/storage/src/",
+    "driver/src/",
+    "driver/operator/src/",
+    "collections/src/",
+    "tee/src/",
+];
 
 pub(super) fn check(rust: &[RustFile<'_>]) -> Vec<Finding> {
     let host: Vec<_> =

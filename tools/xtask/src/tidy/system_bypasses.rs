@@ -7,8 +7,14 @@ use crate::{
     rust_source::{line_of, words},
 };
 
-const SIMULATED: [&str; 6] =
-    ["storage/src/", "driver/src/", "operator/src/", "collections/src/", "tickets/src/", "src/"];
+const SIMULATED: [&str; 6] = [
+    "driver/storage/src/",
+    "driver/src/",
+    "driver/operator/src/",
+    "collections/src/",
+    "tickets/src/",
+    "src/",
+];
 /// Code that only real nodes run, or that describes the real machine.
 const REAL_ONLY: [&str; 10] = [
     "driver/src/bootstrap/address_book/host",
@@ -18,9 +24,9 @@ const REAL_ONLY: [&str; 10] = [
     "driver/src/transport/portmap/",
     "driver/src/transport/quic/interfaces.rs",
     "driver/src/transport/quic/mtu.rs",
-    "storage/src/advisory_lock.rs",
-    "storage/src/disk_file.rs",
-    "storage/src/file_sharing.rs",
+    "driver/storage/src/advisory_lock.rs",
+    "driver/storage/src/disk_file.rs",
+    "driver/storage/src/file_sharing.rs",
 ];
 const NAMES: [&str; 7] = [
     "std::fs",
