@@ -109,9 +109,6 @@ spec:
               value: "off"
             - name: MOSAIK_PORT_MAPPING
               value: "off"
-            # For bulk data, and for `kubectl port-forward`, which forwards only TCP.
-            - name: MOSAIK_LISTEN_TCP
-              value: 0.0.0.0:4400
             - name: MOSAIK_METRICS
               value: 0.0.0.0:9400
             # Lets `mosaik top` and `mosaik why` in any pod with the secret see all members by name.
@@ -125,6 +122,7 @@ spec:
             - name: quic
               containerPort: 4400
               protocol: UDP
+            # For bulk data, and for `kubectl port-forward`, which forwards only TCP.
             - name: tcp
               containerPort: 4400
             - name: metrics

@@ -5,7 +5,7 @@
 //! mosaik put stock apples '{"cents":120,"count":3}'    # in a second terminal
 //! ```
 //!
-//! On several hosts, set `MOSAIK_SECRET_FILE=network.secret MOSAIK_BOOTSTRAP=a,b,c MOSAIK_LISTEN_TCP=4400`, and open that port for UDP and TCP.
+//! On several hosts, set `MOSAIK_SECRET_FILE=network.secret MOSAIK_BOOTSTRAP=a,b,c`, and open port 4400 for UDP and TCP.
 //! `docs/operations/checklist.md` has the other settings for production.
 
 use mosaik::{

@@ -15,8 +15,8 @@ use std::{
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 pub(crate) use mosaik::__private::driver::values::{
-    Listen, default_founders, is_blank, listen, listen_addr_or, listen_addrs, metrics_addr, name,
-    reject_dash, seed, seeds, variable, with_port,
+    Listen, default_founders, is_blank, listen, listen_addr_or, listen_addrs, listen_tcp,
+    metrics_addr, name, reject_dash, seed, seeds, variable, with_port,
 };
 pub(crate) use mosaik_host::internal::text;
 

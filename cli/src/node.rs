@@ -74,10 +74,11 @@ pub(crate) struct ConnectivityOptions {
     #[arg(short, long, env = "MOSAIK_LISTEN", value_name = "ADDRESS")]
     #[arg(value_delimiter = ',', value_parser = listen)]
     pub(crate) listen: Vec<Listen>,
-    /// A TCP port or address to listen on too, for bulk data and for peers whose UDP is blocked; may be repeated
+    /// A TCP port or address to listen on too, for bulk data and for peers whose UDP is blocked, or `off`; may be
+    /// repeated [default: with a secret or --require-ticket, the UDP addresses that have a fixed port]
     #[arg(long, env = "MOSAIK_LISTEN_TCP", value_name = "ADDRESS")]
-    #[arg(value_delimiter = ',', value_parser = listen)]
-    pub(crate) listen_tcp: Vec<Listen>,
+    #[arg(value_delimiter = ',', value_parser = input::listen_tcp)]
+    listen_tcp: Vec<Option<Listen>>,
     /// Use only TCP for connections to peers, and dial all seeds over TCP; see --listen-tcp
     #[arg(long, env = "MOSAIK_TCP_ONLY", value_name = "on|off", default_value = "off")]
     #[arg(num_args = 0..=1, default_missing_value = "on")]
@@ -323,7 +324,10 @@ fn validator(access: &AccessOptions) -> Fallible<(Option<Jwt>, Option<WatchedFil
 
 fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     let Arguments { network, tag, reach, access, .. } = arguments;
-    if reach.listen_tcp.is_empty() && reach.external_addr.iter().any(|addr| addr.is_tcp()) {
+    let tcp = listen_addrs(&Vec::from_iter(reach.listen_tcp.iter().flatten().cloned()));
+    let has_credentials = access.secret.is_given() || access.require_ticket.is_some();
+    let has_default_tcp = reach.listen_tcp.is_empty() && has_credentials;
+    if tcp.is_empty() && !has_default_tcp && reach.external_addr.iter().any(|addr| addr.is_tcp()) {
         return Err("a tcp:// address in --external-addr needs --listen-tcp".into());
     }
     // The parser ignores an empty variable, which here means `nobody`.
@@ -334,6 +338,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
         .with_discovery(mosaik::discovery::Config::builder().with_local_discovery(true))
         .with_bootstrap(input::seeds(&reach.bootstrap))
         .with_relay_mode(reach.relay)
+        .with_default_tcp(has_default_tcp)
         .with_tcp_only(reach.tcp_only)
         .with_prometheus_addr(arguments.metrics)
         .with_tags(tag)
@@ -347,8 +352,7 @@ fn builder(arguments: &Arguments) -> Result<NetworkBuilder, Box<dyn Error>> {
     }
     builder = reach.mdns.into_iter().fold(builder, NetworkBuilder::with_mdns);
     builder = access.secret.apply(builder);
-    builder =
-        listen_addrs(&reach.listen_tcp).into_iter().fold(builder, NetworkBuilder::with_tcp_address);
+    builder = tcp.into_iter().fold(builder, NetworkBuilder::with_tcp_address);
     for addr in &reach.external_addr {
         builder = match *addr {
             Address::Udp(addr) => builder.with_external_addr(addr),

@@ -1,8 +1,11 @@
 //! Compares a program that calls `with_env` with `mosaik serve`, in the same environment.
 
-use std::{net::UdpSocket, process::Command};
+use std::{
+    net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
+    process::Command,
+};
 
-use mosaik_testkit::{CommandOutput, RuntimeDir, TempDir, example};
+use mosaik_testkit::{CommandOutput, RuntimeDir, TempDir, example, reserved_addr};
 
 use crate::common::clear_env;
 
@@ -62,6 +65,28 @@ fn a_port_that_is_in_use_is_reported_with_its_variable() {
     let addr = socket.local_addr().unwrap().to_string();
     CommandOutput::of(&mut serve(example("kv"), &TempDir::new(), &[("MOSAIK_LISTEN", &addr)]))
         .fails(1, &["could not be bound", "choose others with MOSAIK_LISTEN"]);
+}
+
+#[test]
+fn node_07_a_secret_and_a_fixed_port_add_a_tcp_listener() {
+    let secret = ("MOSAIK_SECRET", "8d1f0c6b7a52e94311fe02cd59b7a6e3");
+    for program in [CLI.into(), example("kv")] {
+        let warns_and_listens = |addr: SocketAddr, env: &[(&str, &str)]| {
+            let (home, runtime) = (TempDir::new(), RuntimeDir::new());
+            let mut command = serve(&program, &home, env);
+            let node = runtime.start("member", command.env("MOSAIK_LISTEN", addr.to_string()));
+            node.wait_for_log("group is online");
+            let warns = node.log().contains("the default TCP port is not available");
+            (warns, TcpStream::connect(addr).is_ok())
+        };
+        assert_eq!(warns_and_listens(reserved_addr(), &[secret]), (false, true));
+        assert_eq!(warns_and_listens(reserved_addr(), &[]), (false, false));
+        let off = [secret, ("MOSAIK_LISTEN_TCP", "off")];
+        assert_eq!(warns_and_listens(reserved_addr(), &off), (false, false));
+
+        let taken = TcpListener::bind(reserved_addr()).unwrap();
+        assert!(warns_and_listens(taken.local_addr().unwrap(), &[secret]).0);
+    }
 }
 
 #[test]

@@ -69,6 +69,7 @@ fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     access::settle(config)?;
     access::load(config)?;
     access::check_validators(config)?;
+    config.apply_default_tcp();
     if config.memory_budget < limits::MEMORY_BUDGET_MIN {
         return Err(Error::MemoryBudget(config.memory_budget));
     }
@@ -221,8 +222,18 @@ fn prepare_sockets(
         }
     }
     if let Some((sockets, tcp)) = sockets.zip(runtime.tcp()) {
-        config.reach.tcp =
-            sockets.add_tcp(tcp, &config.reach.tcp, config.bulk_over_tcp).map_err(Error::Bind)?;
+        let mut bound = sockets.add_tcp(Arc::clone(&tcp), &config.reach.tcp, config.bulk_over_tcp);
+        if let Err(error) = &bound
+            && config.is_tcp_optional()
+        {
+            tracing::warn!(
+                %error,
+                "the default TCP port is not available, so bulk data may stay on UDP; choose another \
+                 with MOSAIK_LISTEN_TCP, or set that to off"
+            );
+            bound = sockets.add_tcp(tcp, &BTreeSet::new(), config.bulk_over_tcp);
+        }
+        config.reach.tcp = bound.map_err(Error::Bind)?;
         if config.reach.tcp_only {
             sockets.ignore_udp();
         }
@@ -267,6 +278,7 @@ pub(crate) fn start_with(
     mut sockets: Option<Sockets>,
     mut config: Config,
 ) -> Result<Network, Error> {
+    config.has_default_tcp &= sockets.is_some() && runtime.tcp().is_some();
     check(&mut config, &runtime)?;
     let metrics_addr = serve_metrics(&config)?;
     let has_fixed_port = config.has_fixed_port();

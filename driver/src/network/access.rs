@@ -42,7 +42,7 @@ pub(crate) fn settle(config: &mut Config) -> Result<(), Error> {
         config.access.is_strict |= is_set && !is_switched_off(STRICT_VARIABLE);
         config.access.is_open |= is_switched_on(OPEN_VARIABLE);
     }
-    if config.secrets.is_set() || !config.policy.validators().is_empty() {
+    if config.has_credentials() {
         return Ok(());
     }
     // A monitoring client presents a ticket without requiring any, and serves nothing.

@@ -61,7 +61,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// |---|---|---|
     /// | `MOSAIK_BOOTSTRAP` | `a,b,c:4401` | [`with_bootstrap`](Self::with_bootstrap) |
     /// | `MOSAIK_LISTEN` | `4400`, `10.0.0.7:4400` | [`with_addresses`](Self::with_addresses) |
-    /// | `MOSAIK_LISTEN_TCP` | `4400` | [`with_tcp_address`](Self::with_tcp_address) |
+    /// | `MOSAIK_LISTEN_TCP` | `443`, `off` | [`with_tcp_address`](Self::with_tcp_address) |
     /// | `MOSAIK_DATA_DIR` | `/var/lib/app` | [`with_data_dir`](Self::with_data_dir) |
     /// | `MOSAIK_TAG` | `api,eu` | [`with_tags`](Self::with_tags) |
     /// | `MOSAIK_NAME` | `api-1` | [`Inspection::named`](crate::network::inspect::Inspection::named) |
@@ -79,6 +79,10 @@ impl<L: Launch> NetworkBuilder<L> {
     /// With `MOSAIK_BOOTSTRAP`, two defaults change, as in `mosaik serve`: the node listens on UDP
     /// port 4400, and its founders are a majority of those seeds, and at least 2. For a second node
     /// on the same host, set another port, or `MOSAIK_LISTEN=0` for a free one.
+    ///
+    /// A node that has a fixed UDP port, and a secret or required tickets, also listens on that port
+    /// for TCP, which carries [bulk data](Self::with_bulk_over_tcp). If the port is taken, the node
+    /// warns and starts without it. `MOSAIK_LISTEN_TCP` chooses other addresses, or none with `off`.
     ///
     /// Every node reads `MOSAIK_SECRET`, `MOSAIK_SECRET_FILE`, `MOSAIK_OPEN_ACCESS`, `MOSAIK_STRICT`,
     /// `MOSAIK_FOUNDERS`, `MOSAIK_INSPECTION`, `MOSAIK_MDNS` and `MOSAIK_PORT_MAPPING`, also without

@@ -43,6 +43,8 @@ pub struct Config {
     pub(crate) has_default_addrs: bool,
     /// True if the program has bound the socket, and the system seems to have chosen its port.
     pub(crate) has_ephemeral_port: bool,
+    /// True if the node may listen on TCP at its UDP addresses, unless it is given TCP addresses.
+    pub(crate) has_default_tcp: bool,
     pub(crate) reach: reach::Config,
     pub(crate) discovery: ConfigBuilder,
     pub(super) extras: DiscoveryExtras,
@@ -65,7 +67,6 @@ pub struct Config {
     pub(crate) congestion_control: CongestionControl,
     pub(crate) bulk_over_tcp: bool,
     pub(crate) crypto_provider: Option<Arc<rustls::crypto::CryptoProvider>>,
-    #[cfg(feature = "prometheus")]
     pub(crate) prometheus: Option<SocketAddr>,
     #[cfg(feature = "conformance")]
     pub(crate) tap: Option<Arc<dyn crate::shared::event_tap::Tap>>,
@@ -131,8 +132,26 @@ impl Config {
         !self.has_ephemeral_port && self.listen_addrs().any(|addr| addr.socket().port() != 0)
     }
 
-    pub(super) fn add_tcp_address(&mut self, addr: SocketAddr) {
-        self.reach.tcp.insert(addr);
+    /// Returns true if only holders of a secret or a ticket can connect.
+    pub(super) fn has_credentials(&self) -> bool {
+        self.secrets.is_set() || !self.policy.validators().is_empty()
+    }
+
+    /// NODE-07: lets a node with credentials listen on TCP at its fixed UDP ports. A free port would
+    /// be of no use, because no firewall is opened for it.
+    pub(crate) fn apply_default_tcp(&mut self) {
+        self.has_default_tcp &=
+            self.reach.tcp.is_empty() && self.bulk_over_tcp && self.has_credentials();
+        if self.has_default_tcp {
+            let excluded = [0, self.prometheus.map_or(0, |addr| addr.port())];
+            self.reach.tcp.extend(self.addrs.iter().filter(|it| !excluded.contains(&it.port())));
+        }
+    }
+
+    /// Returns true if the user has not asked for the TCP listeners, and no setting depends on them.
+    pub(crate) fn is_tcp_optional(&self) -> bool {
+        let is_advertised = self.reach.external.iter().any(|addr| addr.is_tcp());
+        self.has_default_tcp && !self.reach.tcp_only && !is_advertised
     }
 
     /// Creates the default configuration for a network: a new key, and a free port.
@@ -151,6 +170,7 @@ impl Config {
             addrs: BTreeSet::new(),
             has_default_addrs: true,
             has_ephemeral_port: false,
+            has_default_tcp: false,
             reach: reach::Config::default(),
             discovery: ConfigBuilder::default(),
             extras: DiscoveryExtras::default(),
@@ -171,7 +191,6 @@ impl Config {
             congestion_control: CongestionControl::default(),
             bulk_over_tcp: true,
             crypto_provider: None,
-            #[cfg(feature = "prometheus")]
             prometheus: None,
             #[cfg(feature = "conformance")]
             tap: None,
@@ -304,10 +323,7 @@ impl Config {
         {
             sources.dht = None;
         }
-        #[cfg(feature = "prometheus")]
-        {
-            self.prometheus = None;
-        }
+        self.prometheus = None;
         self.without_env_secret()
     }
 }

@@ -70,6 +70,7 @@ impl Environment {
     /// application's own loop has a socket already, and so no default port.
     pub(super) fn apply(&mut self, config: &mut Config, binds_ports: bool) {
         let seeds = self.apply_seeds(config);
+        config.has_default_tcp = binds_ports;
         self.apply_addresses(config, binds_ports && seeds > 0);
         self.apply_membership(config, seeds);
         self.apply_identity(config);
@@ -115,9 +116,12 @@ impl Environment {
             let port = Vec::from_iter(values::listen(&DEFAULT_PORT.to_string()));
             config.addrs = values::listen_addrs(&port).into_iter().collect();
         }
-        let tcp = self.list("MOSAIK_LISTEN_TCP", values::listen);
+        let tcp = self.list("MOSAIK_LISTEN_TCP", values::listen_tcp);
         if !tcp.is_empty() {
-            config.reach.tcp = values::listen_addrs(&tcp).into_iter().collect();
+            config.has_default_tcp = false;
+            config.reach.tcp = values::listen_addrs(&Vec::from_iter(tcp.into_iter().flatten()))
+                .into_iter()
+                .collect();
         }
     }
 

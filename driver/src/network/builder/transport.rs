@@ -31,9 +31,16 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Links still prefer UDP. The address takes their [bulk data](Self::with_bulk_over_tcp) in both
     /// directions, so with the same port as for UDP, a firewall has to admit only that number. Peers
     /// also dial it when UDP gets no response; as a [seed](Self::with_bootstrap) it is written
-    /// `tcp://host:port`.
+    /// `tcp://host:port`. It replaces the default of [`with_env`](Self::with_env).
     pub fn with_tcp_address(mut self, addr: SocketAddr) -> Self {
-        self.config.add_tcp_address(addr);
+        self.config.reach.tcp.insert(addr);
+        self
+    }
+
+    /// Sets whether the node has the default TCP addresses of [`with_env`](Self::with_env).
+    #[doc(hidden)]
+    pub fn with_default_tcp(mut self, enabled: bool) -> Self {
+        self.config.has_default_tcp = enabled;
         self
     }
 

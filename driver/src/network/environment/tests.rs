@@ -107,6 +107,34 @@ fn seeds_change_only_the_defaults_of_the_port_and_the_founders() {
 }
 
 #[test]
+fn node_07_credentials_and_a_fixed_port_add_a_tcp_listener() {
+    let tcp = |variables: &[(&str, &str)], program: fn(&mut Config)| {
+        let mut config = between(|_| (), variables, program).unwrap();
+        config.apply_default_tcp();
+        (config.is_tcp_optional(), config.reach.tcp)
+    };
+    let (seeds, secret) = (("MOSAIK_BOOTSTRAP", "a,b,c"), ("MOSAIK_SECRET_FILE", "file"));
+    let udp = configured(&[seeds]).unwrap().addrs;
+    assert_eq!(tcp(&[seeds, secret], |_| ()), (true, udp.clone()));
+    assert_eq!(tcp(&[seeds, secret], |it| it.reach.tcp_only = true), (false, udp));
+    let listen = ("MOSAIK_LISTEN", "127.0.0.1:7,127.0.0.2:0");
+    assert_eq!(tcp(&[listen, secret], |_| ()), (true, addrs(&["127.0.0.1:7"])));
+    let chosen = ("MOSAIK_LISTEN_TCP", "127.0.0.1:8");
+    assert_eq!(tcp(&[seeds, secret, chosen], |_| ()), (false, addrs(&["127.0.0.1:8"])));
+
+    for (_, none) in [
+        tcp(&[seeds], |_| ()),
+        tcp(&[seeds], |it| it.access.is_open = true),
+        tcp(&[secret], |_| ()),
+        tcp(&[seeds, secret, ("MOSAIK_LISTEN_TCP", "Off")], |_| ()),
+        tcp(&[seeds, secret], |it| it.bulk_over_tcp = false),
+        tcp(&[seeds, secret], |it| it.prometheus = "127.0.0.1:4400".parse().ok()),
+    ] {
+        assert_eq!(none, addrs(&[]));
+    }
+}
+
+#[test]
 fn each_invalid_value_is_named_with_its_variable() {
     let variables = [
         ("MOSAIK_LISTEN", "host"),

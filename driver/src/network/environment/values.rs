@@ -108,6 +108,11 @@ pub fn listen(text: &str) -> Result<Listen, &'static str> {
     Ok(Listen { addr: listen_addr(text)?, port_only })
 }
 
+/// Parses a TCP address to listen on, or `off` for none.
+pub fn listen_tcp(text: &str) -> Result<Option<Listen>, &'static str> {
+    if name(text)?.eq_ignore_ascii_case("off") { Ok(None) } else { listen(text).map(Some) }
+}
+
 /// Returns the addresses to bind. A port alone also binds IPv6, if the host supports it and no IPv6
 /// address was given.
 pub fn listen_addrs(listen: &[Listen]) -> Vec<SocketAddr> {
