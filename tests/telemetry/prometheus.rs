@@ -26,6 +26,16 @@ pub(crate) fn request(addr: SocketAddr, method: &str, path: &str) -> (u16, Strin
     (head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"), body.to_owned())
 }
 
+#[tokio::test]
+async fn a_failed_start_leaves_no_exporter_running() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let addr = reserved_addr();
+    let builder = Network::builder(NetworkId::random()).with_prometheus_addr(addr);
+    let failed = builder.with_tcp_address(taken.local_addr().expect("bound")).build().await;
+    assert!(matches!(failed, Err(network::Error::Bind(_))), "{failed:?}");
+    assert!(TcpStream::connect(addr).is_err(), "the exporter listens");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_are_served() {
     if !in_own_process(module_path!(), "metrics_are_served") {

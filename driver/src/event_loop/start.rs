@@ -265,10 +265,11 @@ pub fn start<R: Runtime, T: Transport>(
 /// Like [`start`], on any endpoint. `sockets` are those of a polled one.
 ///
 /// The order matters in these places:
-/// - `serve_metrics` precedes `Shared::new`, whose metrics go to the recorder that exists by then.
 /// - `has_fixed_port` is read before `prepare_sockets` replaces a TCP port of zero with the bound one.
 ///   `first_entry` comes after that, because the record advertises the bound addresses.
-/// - `first_entry` is the last step that can fail, so no task that is spawned here has to be stopped.
+/// - The Prometheus exporter is the last step that can fail, because neither it nor a task that is
+///   spawned here could be stopped again. It precedes `Shared::new`, whose metrics go to the recorder
+///   that exists by then.
 /// - `prepare_search` precedes the address sources. One that had already reported would be awaited forever.
 /// - `Inspection::resolve` gives the books the key for local inspection before the loop publishes the
 ///   node in them, so that the first record there has it.
@@ -280,11 +281,15 @@ pub(crate) fn start_with(
 ) -> Result<Network, Error> {
     config.has_default_tcp &= sockets.is_some() && runtime.tcp().is_some();
     check(&mut config, &runtime)?;
-    let metrics_addr = serve_metrics(&config)?;
     let has_fixed_port = config.has_fixed_port();
     let interfaces = transport.local_addrs();
     prepare_sockets(&runtime, &transport, sockets.as_mut(), &mut config)?;
     let entry = first_entry(&config, &interfaces, sockets.is_some(), runtime.now().wall)?;
+    #[cfg(feature = "prometheus")]
+    if let Some(addr) = config.prometheus {
+        crate::telemetry::prometheus::serve(addr, Some(&config.network))
+            .map_err(Error::Prometheus)?;
+    }
     let clock = Clock::of(&runtime);
     let ConfigBuilder { core: discovery, events_backlog: backlog, .. } = config.discovery;
     let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
@@ -321,7 +326,8 @@ pub(crate) fn start_with(
         Arc::clone(&functions),
         Arc::clone(&groups),
     );
-    network.serve_readiness(metrics_addr);
+    #[cfg(feature = "prometheus")]
+    network.serve_readiness(config.prometheus);
     let pending = PendingLoop {
         seeds: SeedAddresses::new(&discovery.bootstrap, &sources.names),
         core: node::Config { discovery },
@@ -485,18 +491,6 @@ fn spawn_background_tasks(
     if let Some(config) = portmap::config(port_mapping) {
         spawn(Box::pin(portmap::run(runtime.clone(), Arc::clone(state), config)));
     }
-}
-
-/// Starts the Prometheus exporter, if one is configured, and returns its address.
-fn serve_metrics(config: &Config) -> Result<Option<SocketAddr>, Error> {
-    #[cfg(feature = "prometheus")]
-    if let Some(addr) = config.prometheus {
-        crate::telemetry::prometheus::serve(addr, Some(&config.network))
-            .map_err(Error::Prometheus)?;
-        return Ok(Some(addr));
-    }
-    let _ = config;
-    Ok(None)
 }
 
 /// Sets the transport's limits, and adds the connections that it refuses to their metric.

@@ -1,7 +1,5 @@
 //! `network.readiness()`: whether a node can serve requests, which `/ready` reports.
 
-use std::net::SocketAddr;
-
 use mosaik_proto::{
     Short,
     internal::readiness::{
@@ -59,13 +57,11 @@ impl Network {
     }
 
     /// Makes `/ready` at this address answer for the node, until it has stopped.
-    pub(crate) fn serve_readiness(&self, addr: Option<SocketAddr>) {
-        #[cfg(feature = "prometheus")]
+    #[cfg(feature = "prometheus")]
+    pub(crate) fn serve_readiness(&self, addr: Option<std::net::SocketAddr>) {
         if let Some(addr) = addr {
-            let registry = std::sync::Arc::downgrade(&self.groups.registry);
-            probes::add(addr, registry);
+            probes::add(addr, std::sync::Arc::downgrade(&self.groups.registry));
         }
-        let _ = (self, addr);
     }
 }
 
