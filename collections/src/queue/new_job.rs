@@ -78,8 +78,10 @@ impl<T> NewJob<T> {
     ///
     /// A transaction that [confirms](crate::StoreTransaction::confirming) the job with this key may
     /// push its successor under the same key, which restarts the window. Only the same value without a
-    /// delay is still a duplicate. A revived job may pass its key only to the same value if release 0.1.7
-    /// pushed it without sessions.
+    /// delay is still a duplicate.
+    ///
+    /// Suppose that release 0.1.7 pushed a job without `enable_sessions`, and that it became a dead
+    /// letter and was revived. Its successor then takes over the key only if it has the same value.
     ///
     /// # Panics
     /// If the key fails to serialize.
