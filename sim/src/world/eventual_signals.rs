@@ -1,6 +1,6 @@
 //! Checks what replicas of an eventual collection report against what all of them really did.
 //!
-//! Each oracle checks a definition in `docs/reference/signals.md`.
+//! Each oracle checks a definition in `docs/spec/signals.md`.
 
 use mosaik_proto::{
     Digest, PeerId,
