@@ -372,7 +372,7 @@ impl Jwt {
     ) -> Result<Claims, Rejection> {
         let keys = self.keys.now();
         let (token, keys) = self.read(token.as_ref(), &keys, peer, now)?;
-        let signed = self.check(token, &keys).ok_or_else(forged)?;
+        let signed = self.check(token, keys).ok_or_else(forged)?;
         self.check_claims(&signed, peer, now).map(|_| signed.claims)
     }
 
@@ -401,7 +401,7 @@ impl Jwt {
                 "the peer presented too many new tickets",
             ));
         }
-        let Some(signed) = self.check(token, &candidates).map(Arc::new) else {
+        let Some(signed) = self.check(token, candidates).map(Arc::new) else {
             self.checked(|known| known.bad.insert(hash, keys.clone()));
             return Err(forged());
         };
@@ -425,10 +425,8 @@ impl Jwt {
     }
 
     /// Checks the signature.
-    fn check(&self, token: Token<'_>, keys: &[&VerifyingKey]) -> Option<Signed> {
-        let mut keys = keys.iter().copied();
-        let key =
-            keys.find(|key| key.verify_as(token.algorithm, token.signed, &token.signature))?;
+    fn check(&self, token: Token<'_>, keys: Vec<&VerifyingKey>) -> Option<Signed> {
+        let key = VerifyingKey::find_signer(keys, token.algorithm, token.signed, &token.signature)?;
         Some(Signed { ids: token.ids(self.class), claims: token.claims, key: key.clone() })
     }
 

@@ -13,7 +13,13 @@ mod pkcs;
 mod rsa;
 mod set;
 
-use std::sync::Arc;
+use std::{
+    cmp::Reverse,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use jsonwebtoken::{Algorithm, Header};
 use mosaik_proto::ids::Digest;
@@ -46,6 +52,8 @@ struct Verifier {
     algorithms: Box<[Algorithm]>,
     fingerprint: Digest,
     verify: Box<Verify>,
+    /// Higher than that of the other candidates when this key last verified a token.
+    recency: AtomicU64,
 }
 
 type Verify = dyn Fn(Algorithm, &[u8], &[u8]) -> bool + Send + Sync;
@@ -70,8 +78,12 @@ impl VerifyingKey {
         let mut fields = FieldHasher::new("mosaik tickets: a key");
         algorithms.iter().for_each(|algorithm| _ = fields.text("algorithm", name(*algorithm)));
         let fingerprint = fields.bytes("key", material).digest();
-        let verifier =
-            Verifier { algorithms: algorithms.into(), fingerprint, verify: Box::new(verify) };
+        let verifier = Verifier {
+            algorithms: algorithms.into(),
+            fingerprint,
+            verify: Box::new(verify),
+            recency: AtomicU64::new(0),
+        };
         Self { verifier: Arc::new(verifier), id: None }
     }
 
@@ -196,7 +208,25 @@ impl VerifyingKey {
         self.verify_as(self.algorithms()[0], message, signature)
     }
 
-    pub(crate) fn verify_as(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+    /// Returns the candidate that verifies a signature.
+    ///
+    /// An issuer signs with one or two of its keys at a time, so the most recently used is tried first.
+    /// That only orders the checks: a key that is no candidate is never tried, and each candidate is.
+    pub(crate) fn find_signer<'k>(
+        mut candidates: Vec<&'k Self>,
+        algorithm: Algorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Option<&'k Self> {
+        let recency = |key: &Self| key.verifier.recency.load(Relaxed);
+        // Other threads change the numbers, and a sort may panic unless it reads each only once.
+        candidates.sort_by_cached_key(|key| Reverse(recency(key)));
+        let signer = candidates.iter().find(|key| key.verify_as(algorithm, message, signature))?;
+        signer.verifier.recency.fetch_max(recency(candidates[0]) + 1, Relaxed);
+        Some(signer)
+    }
+
+    fn verify_as(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         self.algorithms().contains(&algorithm)
             && (self.verifier.verify)(algorithm, message, signature)
     }

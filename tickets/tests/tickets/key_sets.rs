@@ -1,6 +1,14 @@
 //! Tests that a key file replaces the keys of a set unless it is damaged (TKT-14).
 
-use mosaik_tickets::{EdDsaSigningKey, KeyError, KeySet, VerifyingKey};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use mosaik_proto::tickets::Refusal;
+use mosaik_tickets::{EdDsaSigningKey, Hs256, Jwt, KeyError, KeySet, VerifyingKey};
+
+use crate::common::{HS256, NOW, at, claims, peer, token_by};
 
 const POINT: &str = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
 const PEM: &str = "-----BEGIN PUBLIC KEY-----\n\
@@ -100,4 +108,33 @@ fn tkt_14_a_damaged_file_changes_nothing() {
     for file in ["{}", r#"{"error":"unavailable"}"#, r#"{"keys":"none"}"#, "<html>502</html>"] {
         assert_eq!(load(file, None), None, "{file}");
     }
+}
+
+#[test]
+fn the_keys_in_use_are_tried_first_and_only_while_they_are_in_the_set() {
+    let checks = Arc::new(AtomicUsize::new(0));
+    let counted = |number: u8| {
+        let key = VerifyingKey::from(Hs256::new([number; 32]));
+        let checks = Arc::clone(&checks);
+        let verify = move |message: &[u8], signature: &[u8]| {
+            checks.fetch_add(1, Relaxed);
+            key.verify(message, signature)
+        };
+        VerifyingKey::custom("HS256", [number], verify).unwrap()
+    };
+    let keys = KeySet::new("issuer");
+    keys.replace((1..=30).map(counted));
+    let validator = Jwt::with_keys(&keys);
+    let verify = |signer: u8| {
+        let token = token_by(&[signer; 32], HS256, claims(""));
+        let refusal = validator.verify(token, &peer(1), at(NOW)).err();
+        (refusal, checks.swap(0, Relaxed))
+    };
+    for (signer, expected) in [(30, 30), (30, 1), (20, 21), (30, 2), (20, 2), (20, 1)] {
+        assert_eq!(verify(signer), (None, expected), "key {signer}");
+    }
+    assert_eq!(verify(31), (Some(Refusal::Forged), 30));
+    assert!(keys.remove(counted(20)));
+    assert_eq!(verify(20), (Some(Refusal::Forged), 29));
+    assert_eq!(verify(30), (None, 1));
 }
