@@ -96,6 +96,14 @@ impl Values {
     pub(super) fn next(&mut self, deadline: Option<Instant>) -> Result<Next, String> {
         loop {
             while let Some(&byte) = self.chunk.get(self.scanned) {
+                if self.partial.text.is_empty()
+                    && let Some(text) = whole_value(&self.chunk[self.scanned..])
+                {
+                    let value = Value::checked(self.line, text.into())?;
+                    self.scanned += text.len();
+                    self.line = value.last_line;
+                    return Ok(Next::Value(value));
+                }
                 let is_complete = self.partial.push(byte, self.line);
                 self.scanned += 1;
                 self.line += u64::from(byte == b'\n');
@@ -199,6 +207,18 @@ impl Value {
     }
 }
 
+/// Returns the object or array with which `bytes` begin, if it is valid and complete. Most values are, and
+/// the parser that has to check them finds their end too. [`Partial`] takes all others.
+fn whole_value(bytes: &[u8]) -> Option<&str> {
+    let opens = |byte: &&u8| matches!(byte, b'[' | b'{');
+    bytes.first().filter(opens)?;
+    let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    let text = &bytes[..values.byte_offset()];
+    // The parser skips any depth.
+    (text.iter().filter(opens).count() <= MAX_DEPTH).then(|| str::from_utf8(text).ok())?
+}
+
 /// Describes an error in a value that starts on line `start`.
 fn syntax_error(error: &serde_json::Error, start: u64) -> String {
     let text = error.to_string();
@@ -261,6 +281,17 @@ mod tests {
     }
 
     #[test]
+    fn a_chunk_may_end_anywhere_in_a_value() {
+        let text = "{\"a]\\\"\\\\\":[12.5,\n-3e7,{}]}\n\"b\" 45";
+        let whole = read(text.as_bytes()).unwrap();
+        assert_eq!(Vec::from_iter(whole.iter().map(|(line, _)| *line)), [1, 3, 3]);
+        for at in 1..text.len() {
+            let (first, second) = text.as_bytes().split_at(at);
+            assert_eq!(read(first.chain(second)).unwrap(), whole, "{at}");
+        }
+    }
+
+    #[test]
     fn utf_16_is_converted_across_chunks() {
         let text = format!("\"a{}\"", "🍐".repeat(CHUNK_BYTES));
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
@@ -302,6 +333,9 @@ mod tests {
     fn endless_input_is_refused() {
         assert!(read(io::repeat(b'[')).unwrap_err().contains("nested"));
         assert!(read(b"\"a".chain(io::repeat(b'a'))).unwrap_err().contains("larger than"));
+        let nested = |depth| io::Cursor::new("[".repeat(depth) + &"]".repeat(depth));
+        assert!(read(nested(MAX_DEPTH)).is_ok());
+        assert!(read(nested(MAX_DEPTH + 1)).unwrap_err().contains("nested"));
         assert!(read(io::repeat(0)).unwrap_err().contains("not UTF-8"));
     }
 }
