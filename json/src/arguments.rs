@@ -1,6 +1,6 @@
 //! The arguments of a request. Each stays text until the operation asks for it with its type.
 
-use std::{fmt, time::Duration};
+use std::{borrow::Cow, fmt, time::Duration};
 
 use mosaik_collections::internal::encode_value;
 use mosaik_proto::{collections::Blob, limits::COMMAND_BYTES};
@@ -11,7 +11,7 @@ use serde::{
 use serde_json::value::RawValue;
 
 use crate::{
-    convert::{decode, elements},
+    convert::{FieldName, decode, elements, elements_as},
     error::{Error, ErrorKind, Result},
 };
 
@@ -31,8 +31,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Json for T {}
 const WHITESPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
 /// The fields of a request's object, or of an object in one of its arrays.
+#[derive(Clone)]
 pub(crate) struct Arguments<'a> {
-    fields: Vec<(String, &'a RawValue)>,
+    fields: Vec<(Cow<'a, str>, &'a RawValue)>,
     /// The array that has this object, and its index there.
     entry: Option<(&'static str, usize)>,
     is_dry_run: bool,
@@ -49,10 +50,16 @@ impl<'a> Arguments<'a> {
         Ok(Self { fields, entry: None, is_dry_run })
     }
 
+    /// Returns false if no object in `text` has one of these fields. It is far faster than parsing.
+    pub(crate) fn may_have(text: &str, quoted_names: &[&str]) -> bool {
+        // An escape can spell any letter of a name.
+        quoted_names.iter().chain(&["\\u005", "\\u006", "\\u007"]).any(|it| text.contains(it))
+    }
+
     /// Refuses duplicates, and any field that is not in `known`.
     pub(crate) fn only(&self, known: &[&str]) -> Result<()> {
         for (at, (name, _)) in self.fields.iter().enumerate() {
-            if !known.contains(&name.as_str()) {
+            if !known.contains(&name.as_ref()) {
                 let known = if known.is_empty() { "none".into() } else { known.join(", ") };
                 return Err(self.invalid(name, format_args!("unexpected here (expected: {known})")));
             }
@@ -133,11 +140,13 @@ impl<'a> Arguments<'a> {
 
     /// Reads `values`, or `value` as a batch of one.
     pub(crate) fn values<T: Json>(&self) -> Result<Vec<T>> {
-        let Some(items) = self.items("values")? else { return Ok(vec![self.required("value")?]) };
+        let Some(items) = self.items::<&RawValue>("values")? else {
+            return Ok(vec![self.required("value")?]);
+        };
         if self.has("value") {
             return Err(self.invalid("values", "cannot be combined with `value`"));
         }
-        let items = items.enumerate();
+        let items = items.flatten().enumerate();
         items.map(|(at, item)| self.convert(item.get(), &|| format!("values[{at}]"))).collect()
     }
 
@@ -150,7 +159,7 @@ impl<'a> Arguments<'a> {
     ) -> Result<Vec<T>> {
         let Some(items) = self.items("entries")? else { return Ok(vec![convert(self)?]) };
         self.only(&["entries", "ttl_ms", "dry_run"])?;
-        let entry = |(at, item): (usize, &'a RawValue)| {
+        let entry = |(at, item)| {
             let entry = self.object("entries", at, item)?;
             entry.only(known)?;
             convert(&entry)
@@ -194,14 +203,17 @@ impl<'a> Arguments<'a> {
         Ok(value)
     }
 
-    fn object(&self, array: &'static str, at: usize, json: &'a RawValue) -> Result<Self> {
-        let Fields(fields) = serde_json::from_str(json.get())
-            .map_err(|_| Error::invalid(&format!("{array}[{at}]"), "expected an object"))?;
+    fn object(&self, array: &'static str, at: usize, fields: Option<Fields<'a>>) -> Result<Self> {
+        let Fields(fields) = fields
+            .ok_or_else(|| Error::invalid(&format!("{array}[{at}]"), "expected an object"))?;
         Ok(Self { fields, entry: Some((array, at)), is_dry_run: self.is_dry_run })
     }
 
-    fn items(&self, name: &str) -> Result<Option<impl Iterator<Item = &'a RawValue> + use<'a>>> {
-        let items = |text| elements(text).ok_or_else(|| self.invalid(name, "expected an array"));
+    fn items<T: Deserialize<'a>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<impl Iterator<Item = Option<T>> + use<'a, T>>> {
+        let items = |text| elements_as(text).ok_or_else(|| self.invalid(name, "expected an array"));
         self.text(name).map(items).transpose()
     }
 
@@ -227,7 +239,7 @@ fn check_size(
 }
 
 /// The fields of an object in their order, with duplicates.
-struct Fields<'a>(Vec<(String, &'a RawValue)>);
+struct Fields<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Fields<'de> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -243,11 +255,43 @@ impl<'de> Visitor<'de> for Fields<'de> {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
-        while let Some(field) = fields.next_entry()? {
+        while let Some((FieldName(name), value)) = fields.next_entry()? {
             if self.0.len() < FIELDS {
-                self.0.push(field);
+                self.0.push((name, value));
             }
         }
         Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_array_has_the_same_elements_with_any_white_space() {
+        for text in
+            [r#"{"values":[1,-2.5,"],",[3],null]}"#, r#"{"values":[ 1 , -2.5 ,"]," ,[3], null ]}"#]
+        {
+            let arguments = Arguments::parse(text).unwrap();
+            let values = serde_json::to_string(&arguments.values::<serde_json::Value>().unwrap());
+            assert_eq!(values.unwrap(), r#"[1,-2.5,"],",[3],null]"#);
+            assert_eq!(arguments.count("values"), 5);
+        }
+        assert_eq!(Arguments::parse(r#"{"values":[ ]}"#).unwrap().count("values"), 0);
+    }
+
+    #[test]
+    fn the_search_for_a_field_finds_each_spelling_of_its_name() {
+        let may_have = |text| Arguments::may_have(text, &["\"dry_run\""]);
+        for text in [
+            r#"{"dry_run":1}"#,
+            r#"{"\u0064ry_run":1}"#,
+            r#"{"dry\u005Frun":1}"#,
+            r#"{"d\u0072y_run":1}"#,
+        ] {
+            assert!(may_have(text) && Arguments::parse(text).unwrap().has("dry_run"), "{text}");
+        }
+        assert!(!may_have(r#"{"value":[1,"\u00e9"]}"#));
     }
 }

@@ -28,21 +28,32 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     at: &dyn Fn() -> String,
 ) -> Result<T> {
     let is_document = Document::is::<T>();
+    let read = |text: &str, on_unknown: OnUnknown<'_>| {
+        let mut json = serde_json::Deserializer::from_str(text);
+        let value =
+            T::deserialize(serde_ignored::Deserializer::new(&mut json, &mut &mut *on_unknown));
+        value.ok().filter(|_| json.end().is_ok())
+    };
     let value: T = if is_document {
         serde_json::from_str(text).map_err(|why| Error::invalid(&at(), why))?
     } else {
-        let mut value = None;
-        read_strictly(text, at, &mut |json, on_unknown| {
-            let json = serde_ignored::Deserializer::new(json, on_unknown);
-            value = Some(serde_path_to_error::deserialize(json)?);
-            Ok(())
-        })?;
-        value.expect("it was read")
+        check_unique_keys(text, at)?;
+        let mut has_unknown = false;
+        // Only an error needs its path, and tracking that costs as much as the reading.
+        match read(text, &mut |_| has_unknown = true).filter(|_| !has_unknown) {
+            Some(value) => value,
+            None => {
+                return Err(find_fault(text, at, &|json, on_unknown| {
+                    let json = serde_ignored::Deserializer::new(json, on_unknown);
+                    serde_path_to_error::deserialize::<_, T>(json).err()
+                }));
+            }
+        }
     };
     if may_lose(text, is_document)
         && let Ok(output) = encode(&value)
     {
-        let convert = |text: &str| encode(&serde_json::from_str::<T>(text).ok()?).ok();
+        let convert = |text: &str| encode(&read(text, &mut |_| {})?).ok();
         check_kept(text, &output, &convert, at)?;
     } else if !is_document {
         // A number that is too large for an `f32` has become infinite, which `encode` refuses too.
@@ -52,32 +63,39 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     Ok(value)
 }
 
-/// Deserializes a value, and reports the fields that its type ignores.
-type Read<'a> = dyn FnMut(
+/// Is called with each field that a type ignores.
+type OnUnknown<'a> = &'a mut dyn FnMut(Path<'_>);
+
+/// Deserializes a value, and returns its error.
+type Read<'a> = dyn Fn(
         &mut serde_json::Deserializer<StrRead<'_>>,
-        &mut &mut dyn FnMut(Path<'_>),
-    ) -> Result<(), serde_path_to_error::Error<serde_json::Error>>
+        &mut OnUnknown<'_>,
+    ) -> Option<serde_path_to_error::Error<serde_json::Error>>
     + 'a;
 
-/// Calls `read`, and refuses repeated keys, unknown fields and trailing text.
-fn read_strictly(text: &str, at: &dyn Fn() -> String, read: &mut Read<'_>) -> Result<()> {
-    let invalid = |error| invalid(at(), &error);
-    // Only an error needs its path, which costs a copy of each key.
+fn check_unique_keys(text: &str, at: &dyn Fn() -> String) -> Result<()> {
     if text.contains('{') && serde_json::from_str::<UniqueKeys>(text).is_err() {
         let mut json = serde_json::Deserializer::from_str(text);
-        serde_path_to_error::deserialize::<_, UniqueKeys>(&mut json).map_err(invalid)?;
+        serde_path_to_error::deserialize::<_, UniqueKeys>(&mut json)
+            .map_err(|error| invalid(at(), &error))?;
     }
+    Ok(())
+}
+
+/// Reads a text again that has an unknown field, a bad value or trailing data, and returns that fault.
+fn find_fault(text: &str, at: &dyn Fn() -> String, read: &Read<'_>) -> Error {
     let mut unknown = None;
-    let mut on_unknown: &mut dyn FnMut(Path<'_>) =
+    let mut on_unknown: OnUnknown<'_> =
         &mut |path| _ = unknown.get_or_insert_with(|| suffix(&path));
     let mut json = serde_json::Deserializer::from_str(text);
-    let result = read(&mut json, &mut on_unknown);
-    // A misspelled field is also a missing one. The misspelling is the better hint.
-    if let Some(path) = unknown {
-        return Err(Error::invalid(&(at() + &path), "unknown field"));
+    let error = read(&mut json, &mut on_unknown);
+    match (unknown, error, json.end()) {
+        // A misspelled field is also a missing one. The misspelling is the better hint.
+        (Some(path), ..) => Error::invalid(&(at() + &path), "unknown field"),
+        (_, Some(error), _) => invalid(at(), &error),
+        (.., Err(why)) => Error::invalid(&at(), why),
+        _ => Error::invalid(&at(), "its type accepts it only at times"),
     }
-    result.map_err(invalid)?;
-    json.end().map_err(|why| Error::invalid(&at(), why))
 }
 
 /// Returns false if any value that was read from `text` passes [`check_kept`].
@@ -86,6 +104,10 @@ fn may_lose(text: &str, is_document: bool) -> bool {
         // A document loses nothing, but its escapes can make it six times as long.
         return text.len() > MAX_REQUEST_BYTES
             || text.len() > MAX_REQUEST_BYTES / 6 && has_unsafe(text);
+    }
+    // A string has no parts to lose, but a long one may be read as too many bytes.
+    if text.starts_with('"') {
+        return text.len() > PART_BYTES;
     }
     // A shorter scalar fits 64 bits.
     text.len() >= 20 || text.contains(['{', '['])
@@ -114,15 +136,22 @@ fn check_kept(
 
 /// Returns the elements of valid JSON one at a time, or `None` if it is no array.
 pub(crate) fn elements(json: &str) -> Option<impl Iterator<Item = &RawValue>> {
+    elements_as(json).map(Iterator::flatten)
+}
+
+/// Like [`elements`]. They end with the first that is no `T`, for which the item is `None`.
+pub(crate) fn elements_as<'a, T: Deserialize<'a>>(
+    json: &'a str,
+) -> Option<impl Iterator<Item = Option<T>> + use<'a, T>> {
     let mut rest = json.strip_prefix('[')?;
     Some(std::iter::from_fn(move || {
-        rest = rest.trim_ascii_start();
-        if rest.starts_with(']') {
+        if rest.trim_ascii_start().starts_with(']') {
             return None;
         }
-        let element =
-            <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(rest)).ok()?;
-        rest = rest[element.get().len()..].trim_ascii_start().trim_start_matches(',');
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter();
+        let element = values.next()?.ok();
+        rest = if element.is_some() { &rest[values.byte_offset()..] } else { "" };
+        rest = rest.trim_ascii_start().trim_start_matches(',');
         Some(element)
     }))
 }
@@ -244,6 +273,11 @@ fn suffix(path: &Path<'_>) -> String {
     }
 }
 
+/// The name of a field, which is copied only if it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+pub(crate) struct FieldName<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
+
 /// Any JSON value whose objects repeat no key. A Rust map would silently keep the last value.
 struct UniqueKeys;
 
@@ -276,12 +310,8 @@ impl<'de> Visitor<'de> for UniqueKeys {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
-        #[derive(Deserialize)]
-        #[serde(transparent)]
-        struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
-
         let mut keys = BTreeSet::new();
-        while let Some(Key(key)) = fields.next_key()? {
+        while let Some(FieldName(key)) = fields.next_key()? {
             if let Some(key) = keys.replace(key) {
                 return Err(de::Error::custom(format_args!("duplicate key `{key}`")));
             }

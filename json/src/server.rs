@@ -51,6 +51,12 @@ pub(crate) struct Server {
     pub(crate) streams: Arc<AtomicUsize>,
 }
 
+/// A request, whose arguments are parsed once for its admission and all its attempts.
+struct Sent<'a> {
+    request: &'a wire::Request,
+    arguments: Result<Arguments<'a>>,
+}
+
 /// Adds heartbeats to the frames of a response, and slows them down while memory is short.
 struct Sender {
     frames: BoxStream<'static, Result<Frame>>,
@@ -75,12 +81,13 @@ impl Server {
         let buffers = Arc::clone(&self.context.buffers);
         let streams = Arc::clone(&self.streams);
         let open = async move {
-            let _reserved = self.admit(&request, MEMORY_PATIENCE).await?;
+            let sent = Sent::new(&request);
+            let _reserved = self.admit(&sent, MEMORY_PATIENCE).await?;
             let caller = self.context.access.identify(&caller);
             let entry = self.context.access.begin(&caller, &self.name, function, &request);
-            let result = match self.open(function, &request, &caller).await {
+            let result = match self.open(function, &sent, &caller).await {
                 Err(error) if self.outlasts_election(&error).await => {
-                    self.open(function, &request, &caller).await
+                    self.open(function, &sent, &caller).await
                 }
                 result => result,
             };
@@ -102,26 +109,7 @@ impl Server {
         upload: Requests<wire::Request>,
         caller: PeerEntry,
     ) -> Result<Frame, Failure> {
-        // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
-        let accepted = self.context.clock.uptime();
-        let result = match self.receive(upload, accepted).await {
-            Ok((request, mut reserved)) => {
-                // The tickets are checked now, because an upload can take any time.
-                let access = &self.context.access;
-                let caller = access.identify(&caller);
-                let mut entry = access.begin(&caller, &self.name, Function::Write, &request);
-                let first = self.execute(&request, &caller, accepted, &mut reserved, &mut entry);
-                let result = match first.await {
-                    Err(error) if self.outlasts_election(&error).await => {
-                        self.execute(&request, &caller, accepted, &mut reserved, &mut entry).await
-                    }
-                    result => result,
-                };
-                entry.finish(&result);
-                result
-            }
-            Err(error) => Err(error),
-        };
+        let result = self.receive(upload, &caller).await;
         let result = result.map_err(|error| error.with_full_member(|| self.last_full_member()));
         result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
     }
@@ -131,12 +119,14 @@ impl Server {
         successor.as_deref().unwrap_or(&self.resource).replica.last_full_member()
     }
 
-    /// MEM-31: returns a write, and the memory for its execution.
+    /// MEM-31: receives a write and executes it, each once it has the memory.
     async fn receive(
         &self,
         mut upload: Requests<wire::Request>,
-        accepted: Duration,
-    ) -> Result<(wire::Request, Reservation)> {
+        caller: &PeerEntry,
+    ) -> Result<String> {
+        // JSON-38: the client measures its remaining time after this, so a slow upload adds none.
+        let accepted = self.context.clock.uptime();
         // The buffer of the item is copied as it grows, and again when it is decoded.
         let bytes = 3 * upload.next_size().await as u64;
         let mut received = self.context.buffers.admit(Step::Upload, bytes, MEMORY_PATIENCE).await?;
@@ -152,23 +142,36 @@ impl Server {
             let deadline = accepted + Validity::from_cursor(cursor).time;
             deadline.saturating_sub(self.context.clock.uptime()) / 2
         });
-        let reserved = self.admit(&request, patience.min(MEMORY_PATIENCE)).await?;
-        Ok((request, reserved))
+        let sent = Sent::new(&request);
+        let mut reserved = self.admit(&sent, patience.min(MEMORY_PATIENCE)).await?;
+        drop(received);
+        // The tickets are checked now, because an upload can take any time.
+        let caller = self.context.access.identify(caller);
+        let mut entry = self.context.access.begin(&caller, &self.name, Function::Write, &request);
+        let result = match self.execute(&sent, &caller, accepted, &mut reserved, &mut entry).await {
+            Err(error) if self.outlasts_election(&error).await => {
+                self.execute(&sent, &caller, accepted, &mut reserved, &mut entry).await
+            }
+            result => result,
+        };
+        entry.finish(&result);
+        result
     }
 
-    async fn admit(&self, request: &wire::Request, patience: Duration) -> Result<Reservation> {
+    async fn admit(&self, sent: &Sent<'_>, patience: Duration) -> Result<Reservation> {
         let buffers = &self.context.buffers;
-        let text = &request.arguments;
+        let text = &sent.request.arguments;
         if text.len() <= UNCHARGED_TEXT_BYTES || !buffers.memory().is_limited() {
             return Ok(Reservation::default());
         }
-        let bytes = cost::of_request(&self.resource, text);
+        let bytes =
+            sent.arguments.as_ref().map_or(0, |it| cost::of_request(&self.resource, it, text));
         // The text is allocated already, with the copies of the HTTP server and the upload.
         buffers.check_ceiling(bytes + 3 * text.len() as u64)?;
         let reserved = buffers.admit(Step::Execution, bytes, patience).await;
         // Clients do not repeat what no node can accept.
         if reserved.is_err() && self.resource.kind == Kind::Queue {
-            queue::check_count(&Arguments::parse(text)?)?;
+            queue::check_count(&sent.arguments.clone()?)?;
         }
         reserved
     }
@@ -190,18 +193,18 @@ impl Server {
 
     async fn execute(
         &self,
-        sent: &wire::Request,
+        sent: &Sent<'_>,
         caller: &Identity<'_>,
         accepted: Duration,
         reserved: &mut Reservation,
         entry: &mut AuditEntry,
     ) -> Result<String> {
         let peer = caller.peer.id();
-        if sent.operation == KIND {
+        if sent.request.operation == KIND {
             return Object::of(KIND, &self.resource.kind).finish();
         }
-        let validity = sent.cursor.map(Validity::from_cursor);
-        if sent.operation == REVOKE
+        let validity = sent.request.cursor.map(Validity::from_cursor);
+        if sent.request.operation == REVOKE
             && let Some(validity) = validity
         {
             return revocation::revoke(&self.resource.replica, peer, validity).boxed().await;
@@ -227,7 +230,8 @@ impl Server {
         let time = validity.map(|validity| validity.time);
         let write = match &request.id {
             Some(id) => {
-                let parts = [&self.name, " ", request.verb.name(), " ", sent.arguments.trim()];
+                let parts =
+                    [&self.name, " ", request.verb.name(), " ", sent.request.arguments.trim()];
                 let fingerprint = wire::short_hash(&parts);
                 let remaining = time.unwrap_or_default();
                 Once { resource, request: &request, id, fingerprint, remaining }.run(write).boxed()
@@ -254,10 +258,10 @@ impl Server {
     async fn open(
         &self,
         function: Function,
-        request: &wire::Request,
+        sent: &Sent<'_>,
         caller: &Identity<'_>,
     ) -> Result<BoxStream<'static, Result<Frame>>> {
-        if function == Function::Read && request.operation == KIND {
+        if function == Function::Read && sent.request.operation == KIND {
             let response = Response::one(Object::of(KIND, &self.resource.kind))?;
             return Ok(self.frames(&Replica::None, response, true, None));
         }
@@ -269,13 +273,13 @@ impl Server {
             let wait = wait.as_ref().expect("only such resources serve waits");
             return Ok(self.frames(
                 replica,
-                wait(self.context.clock.clone(), request.cursor),
+                wait(self.context.clock.clone(), sent.request.cursor),
                 false,
                 None,
             ));
         }
         let marker = marker.as_ref().filter(|_| self.context.buffers.memory().is_limited());
-        let request = Request { marker, ..self.parse(request, caller, false)? };
+        let request = Request { marker, ..self.parse(sent, caller, false)? };
         let stale = request.arguments.flag("stale")?;
         let open = request.verb.streams().then(|| OpenStream::new(&self.streams)).transpose()?;
         replica.prepare_read(stale).await?;
@@ -293,10 +297,11 @@ impl Server {
     /// the caller's rights (JSON-51). No operation runs without a `Request`, which only this builds.
     fn parse<'a>(
         &'a self,
-        request: &'a wire::Request,
+        sent: &Sent<'a>,
         caller: &Identity<'a>,
         writes: bool,
     ) -> Result<Request<'a>> {
+        let request = sent.request;
         wire::check_size(&request.arguments)?;
         let kind = self.resource.kind;
         let batch = BatchHeader::from_operation(&request.operation).filter(|_| writes);
@@ -313,7 +318,7 @@ impl Server {
             Error::new(ErrorKind::Invalid, why)
         })?;
         caller.check(&self.name, operation.verb, &request.arguments)?;
-        let arguments = Arguments::parse(&request.arguments)?;
+        let arguments = sent.arguments.clone()?;
         if matches!(operation.verb, Verb::Take | Verb::Confirm) && arguments.has(WORKER) {
             arguments.only(&[WORKER])?;
         } else {
@@ -384,6 +389,12 @@ fn fitting(line: String) -> Result<String> {
         return Err(Error::new(ErrorKind::Unconvertible, why));
     }
     Ok(line)
+}
+
+impl<'a> Sent<'a> {
+    fn new(request: &'a wire::Request) -> Self {
+        Self { request, arguments: Arguments::parse(&request.arguments) }
+    }
 }
 
 impl Sender {

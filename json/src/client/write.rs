@@ -57,8 +57,11 @@ enum Role {
 
 impl<'a> Write<'a> {
     pub(super) fn new(verb: Verb, request: &'a Request) -> Self {
+        let text = &request.arguments;
+        let fields = ["\"dry_run\"", "\"entries\"", "\"values\"", "\"once\""];
         // Invalid arguments are left for the service to report.
-        let arguments = Arguments::parse(&request.arguments).ok();
+        let arguments =
+            Arguments::may_have(text, &fields).then(|| Arguments::parse(text).ok()).flatten();
         let has = |name| arguments.as_ref().is_some_and(|arguments| arguments.has(name));
         let is_dry_run = arguments.as_ref().is_some_and(Arguments::is_dry_run);
         let effect = if is_dry_run { Effect::None } else { effect_of(verb) };

@@ -64,6 +64,8 @@ impl Search<'_> {
         match (given.as_bytes().first(), kept.as_bytes().first()) {
             _ if given == kept => Ok(()),
             (Some(b'['), Some(b'{')) => Loss::here("expected an object, not an array"),
+            // Encoders write numbers differently, but only an object or a wide integer can lose anything.
+            _ if !kept.contains('{') && !has_many_digits(given) => Ok(()),
             (Some(b'['), Some(b'[')) => self.compare_arrays(given, kept),
             (Some(b'{'), Some(b'{')) => self.compare_objects(given, kept),
             _ if is_rounded(given, kept) => {
@@ -108,6 +110,11 @@ impl Search<'_> {
         (self.convert)(&changed)
             .is_some_and(|output| output.len() == self.output.len() && !output.contains(PROBE))
     }
+}
+
+/// Returns true if the text has as many digits in a row as the shortest integer beyond 64 bits.
+fn has_many_digits(json: &str) -> bool {
+    json.as_bytes().split(|byte| !byte.is_ascii_digit()).any(|digits| digits.len() >= 19)
 }
 
 /// Returns true if an integer beyond 64 bits has become a float with other digits.

@@ -29,12 +29,13 @@ const COMPARED_FIELD_BYTES: u64 = 80;
 const STRUCT_FIELDS: u64 = 32;
 
 /// Returns the bytes that a request needs in addition to its text.
-pub(crate) fn of_request(resource: &Resource, text: &str) -> u64 {
-    let Ok(arguments) = Arguments::parse(text) else { return 0 };
-    let count = (arguments.count("entries") + arguments.count("values")) as u64;
+pub(crate) fn of_request(resource: &Resource, arguments: &Arguments<'_>, text: &str) -> u64 {
     let shape = Shape::of(text);
+    // A batch with a second array is refused before anything is converted.
+    let is_batch = arguments.has("entries") || arguments.has("values");
+    let count = if is_batch { shape.outer_commas + 1 } else { 0 };
     let copies = if arguments.is_dry_run() { COPIES / 2 } else { COPIES };
-    let elements = if count == 0 { 0 } else { count * of_element(resource, &arguments, text) };
+    let elements = if count == 0 { 0 } else { count * of_element(resource, arguments, text) };
     if resource.has_documents() {
         let compared = arguments.text("if").map_or(0, |it| Shape::of(it).map_entries);
         return copies * shape.bytes + elements + compared * COMPARED_FIELD_BYTES;
@@ -48,7 +49,8 @@ pub(crate) fn of_request(resource: &Resource, text: &str) -> u64 {
 fn of_element(resource: &Resource, arguments: &Arguments<'_>, text: &str) -> u64 {
     // A struct has its full size however few fields the text has.
     let typed = resource.rust_type.element_bytes.saturating_sub(ELEMENT_BYTES) as u64;
-    let timer = || if may_have_timers(text) { TIMER_BYTES } else { 0 };
+    let may_have_timers = || Arguments::may_have(text, &["\"ttl_ms\"", "\"delay_ms\""]);
+    let timer = || if may_have_timers() { TIMER_BYTES } else { 0 };
     typed
         + match resource.kind {
             // Jobs are collected twice, and each has a copy of the order key.
@@ -63,11 +65,6 @@ fn of_element(resource: &Resource, arguments: &Arguments<'_>, text: &str) -> u64
         }
 }
 
-/// Returns true if a field may be a TTL or a delay. An escape can spell any letter of its name.
-fn may_have_timers(json: &str) -> bool {
-    ["\"ttl_ms\"", "\"delay_ms\"", "\\u005", "\\u006", "\\u007"].iter().any(|it| json.contains(it))
-}
-
 /// What valid JSON consists of.
 #[derive(Debug, Default, PartialEq)]
 struct Shape {
@@ -76,6 +73,8 @@ struct Shape {
     /// Its arrays, objects and strings, without the names of fields.
     allocations: u64,
     commas: u64,
+    /// Those between the elements or fields of an argument.
+    outer_commas: u64,
     /// The fields of its objects beyond the first [`STRUCT_FIELDS`] of each.
     map_entries: u64,
 }
@@ -86,12 +85,22 @@ impl Shape {
         // The fields so far of each open object. Deeper ones are refused (JSON-03).
         let mut fields = [0; 128];
         let mut depth = 0;
+        let mut open_arrays = 0;
         let mut bytes = json.bytes();
         while let Some(byte) = bytes.next() {
+            // A branch for the commas between numbers would be mispredicted at each one.
+            if matches!(byte, b','..=b'9') {
+                shape.commas += u64::from(byte == b',');
+                shape.outer_commas += u64::from((byte == b',') & (depth + open_arrays == 2));
+                continue;
+            }
             match byte {
                 b' ' | b'\t' | b'\n' | b'\r' => shape.bytes -= 1,
-                b',' => shape.commas += 1,
-                b'[' => shape.allocations += 1,
+                b'[' => {
+                    shape.allocations += 1;
+                    open_arrays += 1;
+                }
+                b']' => open_arrays -= 1,
                 b'{' => {
                     shape.allocations += 1;
                     depth += 1;
@@ -131,8 +140,11 @@ mod tests {
 
     #[test]
     fn a_shape_ignores_white_space_and_what_strings_contain() {
-        let expected = Shape { bytes: 17, allocations: 3, commas: 1, ..Shape::default() };
+        let expected =
+            Shape { bytes: 17, allocations: 3, commas: 1, outer_commas: 1, map_entries: 0 };
         assert_eq!(Shape::of(r#"{ "a": ["[\": ", 1] }"#), expected);
         assert_eq!(Shape::of("\"\u{7f}\u{80}§\"").bytes, 16);
+        let batch = r#"{"entries":[{"a":[1,2],"b":3},[4,5],6],"ttl_ms":7}"#;
+        assert_eq!(Shape::of(batch).outer_commas, 2);
     }
 }
