@@ -42,7 +42,7 @@ mod client;
 mod context;
 mod declarations;
 mod diagnostics;
-mod events;
+pub(crate) mod events;
 mod flow_control;
 mod frames;
 mod handlers;
@@ -62,13 +62,13 @@ mod send_queue;
 mod server;
 
 pub use self::events::{
-    Demands, Env, Failure, Flow, Form, Input, Output, Report, Request, Returned, Target, Terms,
+    CallerConfig, Demands, Env, Failure, Flow, Form, HandlerConfig, Input, Output, Report, Request,
+    Returned, Target, Terms,
 };
 pub(crate) use self::frames::first_limit as first_frame_limit;
 use self::{
-    client::{Client, Progress},
+    client::Client,
     context::{Cx, LOOPBACK, Shared, Timer},
-    idempotency_key::Key,
     rpc_channel::{MessageHeader, Received, RpcChannel},
     server::{Incoming, Server},
 };
@@ -109,7 +109,7 @@ impl FunctionsCore {
     #[must_use]
     pub fn new() -> Self {
         Self {
-            client: Client::new(),
+            client: Client::default(),
             server: Server::default(),
             shared: Shared::new(),
             incoming: ChannelTable::new(limits::SUBSCRIBE_TIMEOUT),
@@ -134,36 +134,25 @@ impl FunctionsCore {
         let Self { client, server, shared, .. } = self;
         let cx = &mut Cx { env, shared, out };
         match request {
-            Request::Serve { function, form, demands, max_concurrent } => {
-                server.serve(function, form, (demands, max_concurrent));
+            Request::Serve(config) => {
+                let function = config.function;
+                server.serve(config);
                 client.set_own(function, true, cx);
             }
-            Request::KeyedTimeout(function, limit) => server.set_keyed_timeout(&function, limit),
-            Request::HandlerLayouts(function, layouts) => server.set_layouts(function, layouts),
-            Request::CallerLayouts(caller, layouts) => client.set_layouts(caller, layouts),
             Request::Withdraw(function) => {
                 server.withdraw(&function, cx);
                 client.set_own(function, false, cx);
             }
-            Request::IncludeOwn(caller) => client.include_own(caller, cx),
-            Request::ProbeUntilStart(call) => client.probe_until(call, Progress::Started, cx),
-            Request::ProbeUntilResponse(call) => client.probe_until(call, Progress::Responding, cx),
             Request::ServeOwn(serves) => server.serves_own = serves,
             Request::Drain => {
                 server.drain(cx);
                 client.drain();
                 self.draining = true;
             }
-            Request::OpenCaller { caller, function, demands, ranking } => {
-                client.open(caller, function, (demands, ranking), cx);
-            }
+            Request::OpenCaller(caller, config) => client.open(caller, config, cx),
             Request::CloseCaller(caller) => client.close(caller, cx),
             Request::Call { call, caller, argument, terms } => {
-                let key = terms.key.map(|head| Key { head, tail: None });
-                client.call(call, caller, (argument, terms, key), cx);
-            }
-            Request::CallOnce { call, caller, argument, terms, key } => {
-                client.call(call, caller, (argument, terms, Some(Key::whole(&key))), cx);
+                client.call(call, caller, argument, terms, cx);
             }
             Request::Hedge { call, first } => client.hedge(call, first, cx),
             Request::GiveUp(call) => client.cancel(call, cx),
@@ -271,7 +260,7 @@ impl FunctionsCore {
     ) {
         // A response may close the channel, so it is looked up for every frame.
         while let Some(rpc) = self.shared.channels.get_mut(&channel) {
-            let received = match rpc.reader.read(&mut chunk, rpc_channel::limit) {
+            let received = match rpc.reader.read(&mut chunk, frames::limit) {
                 Ok(Some(frame)) => rpc.on_frame(frame.kind, frame.payload),
                 Ok(None) => return,
                 Err(_) => Err(frames::Violation),
@@ -367,7 +356,8 @@ impl Core for FunctionsCore {
         let cx = &mut Cx { env, shared, out };
         match event {
             Input::Timeout => self.on_timeout(env, out),
-            Input::Connected(peer) => client.connected(&peer, cx),
+            // The peer may have restarted and lost its keys (FUN-06).
+            Input::Connected(peer) => client.on_peer_changed(&peer, cx),
             Input::Disconnected(peer, reason) => client.disconnected(peer, reason, cx),
             Input::Packet(link) => client.on_packet(link, cx),
             Input::Measure(peer) => client.measure(peer, cx),

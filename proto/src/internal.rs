@@ -11,6 +11,7 @@ pub use crate::{
     },
     discovery::{used_names::UsedName, validate::Verifier},
     eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
+    functions::events::Progress,
     groups::{
         commands::{hold::Hold, last_command},
         write_history::WriteHistory,

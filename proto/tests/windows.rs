@@ -12,7 +12,7 @@ use core::time::Duration;
 use apps::{Reader, Sender, group};
 use bytes::Bytes;
 use mosaik_proto::{
-    functions::{self, Demands, Form, Ranking, Target, Terms},
+    functions::{self, CallerConfig, Form, HandlerConfig, Terms},
     groups::{GroupConfig, Input},
     ids::{CallId, CallerId, ConsumerId, ProducerId, StreamId},
     limits::{self, TAIL_BYTES, WINDOW_BYTES},
@@ -83,28 +83,18 @@ impl Net {
 
     /// Serves a function on node 0, and opens a caller of it on node 1.
     fn serve(&mut self, caller: u64, form: Form) {
-        let (function, demands) = (stream(caller as usize), Demands::default);
-        let serve =
-            functions::Request::Serve { function, form, demands: demands(), max_concurrent: 100 };
+        let function = stream(caller as usize);
+        let config = HandlerConfig { form, max_concurrent: 100, ..HandlerConfig::new(function) };
+        let serve = functions::Request::Serve(config);
         self.step(0, Event::Functions(serve));
         self.edit(0, |entry| _ = entry.functions().insert(function));
-        let (caller, ranking) = (CallerId(caller), Ranking::default());
-        let open = functions::Request::OpenCaller { caller, function, demands: demands(), ranking };
+        let open = functions::Request::OpenCaller(CallerId(caller), CallerConfig::new(function));
         self.step(1, Event::Functions(open));
         self.run_ms(1_000);
     }
 
     fn call(&mut self, (caller, call): (u64, u64), form: Form, argument: Bytes) {
-        let timeout = Duration::from_secs(60);
-        let terms = Terms {
-            form,
-            timeout,
-            target: Target::Best,
-            key: None,
-            hedge: None,
-            is_idempotent: false,
-            span: None,
-        };
+        let terms = Terms { form, ..Terms::new(Duration::from_secs(60)) };
         let (call, caller) = (CallId(call), CallerId(caller));
         self.step(1, Event::Functions(functions::Request::Call { call, caller, argument, terms }));
     }

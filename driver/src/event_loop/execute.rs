@@ -41,7 +41,7 @@ impl EventLoop {
             }
             Event::OpenProducer { .. }
             | Event::OpenConsumer { .. }
-            | Event::Functions(functions::Request::OpenCaller { .. })
+            | Event::Functions(functions::Request::OpenCaller(..))
             | Event::Eventual { input: eventual::Input::Open(_), .. }
             | Event::Streams(streams::Request::Settle { done: false, .. }) => {
                 self.verdicts.on_change(self.clock.now.mono);

@@ -18,8 +18,9 @@ use futures_util::{
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerInfo},
-    functions::{Failure, Form, Ranking, Request, Returned, Target, Terms},
-    ids::{CallId, CallerId, FunctionId, Tag},
+    functions::{CallerConfig, Failure, Form, Ranking, Returned, Target, Terms},
+    ids::{CallerId, FunctionId, Tag},
+    internal::Progress,
     limits,
     streams::Condition,
     tickets::{TicketValidator, Zone},
@@ -89,8 +90,7 @@ pub struct Caller<Req, Res, E = ()> {
     timeout: Option<Duration>,
     hedge: Option<Duration>,
     is_idempotent: bool,
-    /// Makes the request that has the node of a streaming call probed.
-    pub(super) probe: Option<fn(CallId) -> Request>,
+    pub(super) probed_until: Progress,
     origin: Option<Arc<Origin>>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
@@ -185,7 +185,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         timeout: Duration,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         let terms = Terms { timeout, hedge: self.hedge, ..self.terms(Form::PLAIN) };
-        self.begin(&request, terms, None)
+        self.begin(&request, terms)
     }
 
     /// Calls the function with an idempotency key. A later call from this node with the same key
@@ -234,7 +234,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         request: Req,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + 'static + use<K, Req, Res, E>
     {
-        self.begin(&request, self.terms(Form::PLAIN), Some(key.into()))
+        self.begin(&request, Terms { key: Some(key.into()), ..self.terms(Form::PLAIN) })
     }
 
     /// Calls the function on every [available handler](Self::handlers) (scatter-gather).
@@ -252,7 +252,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             .map(|handler| {
                 let peer = handler.id();
                 let terms = Terms { target: Target::Peer(peer), ..self.terms(Form::PLAIN) };
-                let result = self.begin(request, terms, None);
+                let result = self.begin(request, terms);
                 async move { (peer, result.await) }
             })
             .collect();
@@ -268,15 +268,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
 
     /// Returns the options for a call to the best handler with the caller's default timeout.
     pub(super) fn terms(&self, form: Form) -> Terms {
-        Terms {
-            form,
-            timeout: self.timeout.unwrap_or(TIMEOUT),
-            target: Target::Best,
-            key: None,
-            hedge: None,
-            is_idempotent: self.is_idempotent,
-            span: None,
-        }
+        let Self { is_idempotent, probed_until, .. } = *self;
+        Terms { form, is_idempotent, probed_until, ..Terms::new(self.timeout.unwrap_or(TIMEOUT)) }
     }
 
     pub(super) fn encode_request(&self, request: &Req) -> Result<Bytes, CallError<E>> {
@@ -309,7 +302,6 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: &Req,
         terms: Terms,
-        key: Option<Digest>,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         let argument = self.encode_request(request);
         let open = Arc::clone(&self.open);
@@ -326,7 +318,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             if let Some(origin) = origin {
                 registry.set_origin(call, origin);
             }
-            let pending = registry.call(call, &state, argument, terms, key);
+            let pending = registry.call(call, &state, argument, terms);
             // Dropping the future before the response arrives cancels the call.
             let guard = DropGuard::new(call, |call| registry.cancel(call));
             let result = poll_fn(|cx| pending.poll(cx)).await;
@@ -536,11 +528,12 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// Creates the caller, which starts looking for handlers. This does not wait for one.
     #[must_use]
     pub fn build(self) -> Caller<Req, Res, E> {
-        let layouts = function_layouts::<Req, Res, E>(&self.function);
+        let layouts = Some(function_layouts::<Req, Res, E>(&self.function));
         let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(self.function);
-        let Self { online_when, timeout, hedge, is_idempotent, .. } = self;
+        let Self { ranking, own, online_when, timeout, hedge, is_idempotent, .. } = self;
+        let config = CallerConfig { function, demands, ranking, own, layouts };
         let registry = Arc::clone(self.registry);
-        let state = registry.open(function, (demands, self.ranking), zone.as_ref(), |id| {
+        let state = registry.open(config, zone.as_ref(), |id| {
             let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
             CallerState::new(
                 id,
@@ -550,10 +543,6 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
                 Tracer::new(registry.shared.me, function),
             )
         });
-        registry.outbox.post(Request::CallerLayouts(state.id(), layouts));
-        if self.own {
-            registry.outbox.post(Request::IncludeOwn(state.id()));
-        }
         let when = When::new(Arc::clone(&state.status), &registry.shared);
         let open = Arc::new(Registration { id: state.id(), registry });
         Caller {
@@ -564,7 +553,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             timeout,
             hedge,
             is_idempotent,
-            probe: None,
+            probed_until: Progress::Pending,
             origin: None,
             types: PhantomData,
         }

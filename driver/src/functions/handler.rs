@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
     discovery::PeerInfo,
-    functions::Returned,
+    functions::{HandlerConfig, Returned},
     ids::FunctionId,
     limits,
     tickets::{TicketValidator, Zone},
@@ -246,11 +246,14 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let reported = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function, reported);
         let clock = self.registry.shared.clock.clone();
-        let stats = Arc::new(Stats::new(metrics, reported, layouts, clock));
+        let stats = Arc::new(Stats::new(metrics, reported, Arc::clone(&layouts), clock));
         let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
-        let terms = (demands, self.max_concurrent, self.keyed_timeout);
-        registry.serve(function, run, terms, zone.as_ref())?;
+        let Self { max_concurrent, keyed_timeout, .. } = self;
+        let (form, layouts) = (run.form(), Some(layouts));
+        let config =
+            HandlerConfig { function, form, demands, max_concurrent, keyed_timeout, layouts };
+        registry.serve(config, run, zone.as_ref())?;
         Ok(Handler { function, declared, zone, registry, stats, types: PhantomData })
     }
 }

@@ -13,7 +13,7 @@ use futures_util::{
     future::{AbortHandle, Aborted, BoxFuture, abortable},
 };
 use mosaik_proto::{
-    functions::{Flow, Form, Report, Request},
+    functions::{Flow, Form, HandlerConfig, Report, Request},
     ids::{FunctionId, InvocationId},
     internal::sorted::SortedMap,
     node::{Event, NodeCore},
@@ -75,7 +75,8 @@ impl LoopHandler {
             self.running.remove(invocation);
         } else if let Request::GiveUp(call) = &request {
             self.registry.forget_origin(*call);
-        } else if let Request::HandlerLayouts(function, layouts) = &request
+        } else if let Request::Serve(HandlerConfig { function, layouts: Some(layouts), .. }) =
+            &request
             && let Some(run) = self.registry.served(function)
         {
             run.stats().on_registered(layouts);

@@ -15,8 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
-    Digest,
-    functions::{Demands, Failure, Flow, Form, Ranking, Request, Returned, Terms},
+    functions::{CallerConfig, Failure, Flow, Form, HandlerConfig, Request, Returned, Terms},
     ids::{CallId, CallerId, FunctionId},
     inspect::{FUNCTION, LOCAL_FUNCTION},
     internal::sorted::SortedMap,
@@ -169,11 +168,11 @@ impl Registry {
     /// Serves a function and advertises it.
     pub(super) fn serve(
         &self,
-        function: FunctionId,
+        config: HandlerConfig,
         run: Arc<dyn ErasedFunction>,
-        (demands, max_concurrent, keyed_timeout): (Demands, usize, Option<Duration>),
         zone: Option<&Zone>,
     ) -> Result<(), BuilderError> {
+        let function = config.function;
         let mut served = lock(&self.served);
         if served.contains_key(&function) {
             return Err(BuilderError::AlreadyExists);
@@ -181,12 +180,8 @@ impl Registry {
         if is_programs_own(&function) {
             self.shared.start_search();
         }
-        let form = run.form();
-        let layouts = Request::HandlerLayouts(function, Arc::clone(&run.stats().layouts));
         served.insert(function, run);
-        let serve = Request::Serve { function, form, demands, max_concurrent };
-        let limit = keyed_timeout.map(|limit| Request::KeyedTimeout(function, limit));
-        self.outbox.post_all([layouts, serve].into_iter().chain(limit));
+        self.outbox.post(Request::Serve(config));
         // INS-10: peers must not see a difference from a node without inspection.
         if function == LOCAL_FUNCTION {
             return Ok(());
@@ -249,8 +244,7 @@ impl Registry {
 
     pub(super) fn open(
         &self,
-        function: FunctionId,
-        (demands, ranking): (Demands, Ranking),
+        config: CallerConfig,
         zone: Option<&Zone>,
         state: impl FnOnce(CallerId) -> CallerState,
     ) -> Arc<CallerState> {
@@ -260,7 +254,7 @@ impl Registry {
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, ZoneResource::Caller(caller));
         }
-        self.outbox.post(Request::OpenCaller { caller, function, demands, ranking });
+        self.outbox.post(Request::OpenCaller(caller, config));
         state
     }
 
@@ -300,15 +294,10 @@ impl Registry {
         state: &CallerState,
         argument: Bytes,
         terms: Terms,
-        key: Option<Digest>,
     ) -> Arc<Pending> {
         let (caller, pending) = (state.id(), Arc::new(Pending::new(state)));
         let terms = Terms { span: pending.span.id(), ..terms };
-        let request = match key {
-            Some(key) => Request::CallOnce { call, caller, argument, terms, key },
-            None => Request::Call { call, caller, argument, terms },
-        };
-        self.submit(call, pending, request)
+        self.submit(call, pending, Request::Call { call, caller, argument, terms })
     }
 
     /// FUN-28: repeats the call `first` on another node.
@@ -321,7 +310,7 @@ impl Registry {
         // Check after the insertion, so that a concurrent shutdown cannot miss the call.
         if self.ended.load(Ordering::SeqCst) {
             // Nothing is known any more about earlier calls with the key.
-            let has_key = matches!(request, Request::CallOnce { .. });
+            let has_key = matches!(request, Request::Call { terms, .. } if terms.key.is_some());
             let failure = if has_key { Failure::Lost } else { Failure::Unavailable };
             self.answer(call, Err(failure), Duration::ZERO);
         } else {

@@ -16,8 +16,9 @@ use futures_util::{
     stream::FusedStream,
 };
 use mosaik_proto::{
-    functions::{Flow, Form, Request, Returned},
+    functions::{Flow, Form, Returned},
     ids::CallId,
+    internal::Progress,
 };
 
 use super::{
@@ -99,10 +100,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         // Register the pipe before the call, so that the event loop finds it when the first bytes
         // arrive.
         let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
-        let pending = registry.call(call, &self.state, argument, self.terms(form), None);
-        if let Some(probe) = self.probe {
-            registry.outbox.post(probe(call));
-        }
+        let pending = registry.call(call, &self.state, argument, self.terms(form));
         StreamingCall { call, pending, end, open }
     }
 }
@@ -151,12 +149,12 @@ impl<Req: Datum, Res: Datum, E: Datum> CallerStreaming<Req, Res, E> for Caller<R
     }
 
     fn probing_until_start(mut self) -> Self {
-        self.probe = Some(Request::ProbeUntilStart);
+        self.probed_until = Progress::Started;
         self
     }
 
     fn probing_until_response(mut self) -> Self {
-        self.probe = Some(Request::ProbeUntilResponse);
+        self.probed_until = Progress::Responding;
         self
     }
 }

@@ -18,6 +18,7 @@ use super::{
     Failure, Flow, Form, Output, Report, Returned, Target, Terms,
     backlog::PinnedHandler,
     context::{Cx, LOOPBACK, Timer},
+    events::Progress,
     frames,
     handlers::{Caller, Choice},
     health::Outcome,
@@ -42,7 +43,7 @@ use crate::{
 };
 
 /// The callers and calls of this node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Client {
     callers: SortedMap<CallerId, Caller>,
     by_function: SortedSet<(FunctionId, CallerId)>,
@@ -98,18 +99,6 @@ struct Call {
     head: [u8; 16],
     rounds: u32,
     progress: Progress,
-    /// The node of a streaming call is probed until the call has made this progress (FUN-22).
-    probed_until: Progress,
-}
-
-/// How far a streaming call has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Progress {
-    Pending,
-    /// A handler has started the call.
-    Started,
-    /// Data of the response stream has arrived.
-    Responding,
 }
 
 impl Call {
@@ -120,7 +109,7 @@ impl Call {
     /// Returns `true` if the nodes at which this call waits are probed (FUN-15, FUN-22).
     fn is_probed(&self) -> bool {
         self.terms.target == Target::Best
-            && (self.terms.form == Form::PLAIN || self.progress < self.probed_until)
+            && (self.terms.form == Form::PLAIN || self.progress < self.terms.probed_until)
     }
 
     /// FUN-06: returns `true` if the call may be sent again although it may have run. A handler
@@ -160,34 +149,15 @@ struct Attempt {
 }
 
 impl Client {
-    pub(super) const fn new() -> Self {
-        Self {
-            callers: SortedMap::new(),
-            by_function: SortedSet::new(),
-            known: ByPeer::new(),
-            former: SortedMap::new(),
-            calls: SortedMap::new(),
-            attempts: SortedMap::new(),
-            keys: KeyBindings::new(),
-            health: HealthTable::new(),
-            own: BTreeSet::new(),
-            draining: SortedMap::new(),
-            probes: Probes::new(),
-            rtt_probes: RttProbes::new(),
-            changed: BTreeSet::new(),
-            ready: SortedSet::new(),
-            awaited: SortedSet::new(),
-            last: 0,
-        }
-    }
-
     pub(super) fn call(
         &mut self,
         id: CallId,
         caller: CallerId,
-        (argument, terms, key): (Bytes, Terms, Option<Key>),
+        argument: Bytes,
+        terms: Terms,
         cx: &mut Cx<'_>,
     ) {
+        let key = terms.key.as_ref().map(Key::whole);
         let scoped = |key: Key| Some(key.scoped(self.callers.get(&caller)?.function.as_bytes()));
         let call = Call {
             caller,
@@ -205,7 +175,6 @@ impl Client {
             head: key.map_or([0; 16], |key| key.head),
             rounds: 0,
             progress: Progress::Pending,
-            probed_until: Progress::Pending,
         };
         self.start(id, call, cx);
     }

@@ -1,6 +1,6 @@
 //! The state that callers and handlers share within a step: RPC channels and timers.
 
-use alloc::{sync::Arc, vec::Vec};
+use alloc::sync::Arc;
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -299,10 +299,5 @@ impl<'a> Cx<'a> {
             self.shared.timers.set(timer, Some(at));
         }
         decision.with_code(CloseCode::FUNCTION_NOT_ALLOWED)
-    }
-
-    /// Returns the numbers of the calls on a channel that have not been sent at all.
-    pub(super) fn unsent(rpc: &RpcChannel) -> Vec<u64> {
-        rpc.unsent().collect()
     }
 }

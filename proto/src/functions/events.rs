@@ -47,6 +47,69 @@ impl Default for Demands {
     }
 }
 
+/// Settings of one local handler.
+#[derive(Clone, Debug)]
+pub struct HandlerConfig {
+    /// The id of the function to serve.
+    pub function: FunctionId,
+    /// Whether its requests and responses are streams.
+    pub form: Form,
+    /// The requirements for its callers.
+    pub demands: Demands,
+    /// The maximum number of concurrent calls.
+    pub max_concurrent: usize,
+    /// How long a keyed call may run, if not for a multiple of its timeout (FUN-10).
+    pub keyed_timeout: Option<Duration>,
+    /// The function's types. Callers that would misread them are refused (FUN-25).
+    #[doc(hidden)]
+    pub layouts: Option<Arc<Layouts>>,
+}
+
+impl HandlerConfig {
+    /// Returns the default configuration: any peer may make any number of unary calls.
+    #[must_use]
+    pub fn new(function: FunctionId) -> Self {
+        Self {
+            function,
+            form: Form::PLAIN,
+            demands: Demands::default(),
+            max_concurrent: usize::MAX,
+            keyed_timeout: None,
+            layouts: None,
+        }
+    }
+}
+
+/// Settings of one local caller.
+#[derive(Clone, Debug)]
+pub struct CallerConfig {
+    /// The id of the function to call.
+    pub function: FunctionId,
+    /// The requirements for its handlers.
+    pub demands: Demands,
+    /// The order of preference among its handlers.
+    pub ranking: Ranking,
+    /// Whether the handler on this node may be called too (FUN-14).
+    pub own: bool,
+    /// The function's types, which handlers compare with theirs (FUN-25).
+    #[doc(hidden)]
+    pub layouts: Option<Arc<Layouts>>,
+}
+
+impl CallerConfig {
+    /// Returns the default configuration: the handlers on all other nodes rank alike.
+    #[must_use]
+    pub fn new(function: FunctionId) -> Self {
+        Self {
+            function,
+            demands: Demands::default(),
+            ranking: Ranking::default(),
+            own: false,
+            layouts: None,
+        }
+    }
+}
+
 /// Which handlers a call may go to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -90,14 +153,45 @@ pub struct Terms {
     pub timeout: Duration,
     /// The handlers that the call may be sent to.
     pub target: Target,
-    /// A 16-byte idempotency key. [`Request::CallOnce`] takes one of 32 bytes.
-    pub key: Option<[u8; 16]>,
+    /// The idempotency key (FUN-09).
+    pub key: Option<Digest>,
     /// The delay after which the call is also sent to a second handler; the first response wins.
     pub hedge: Option<Duration>,
     /// True if a unary call without a key may run more than once, so that it can fail over.
     pub is_idempotent: bool,
     /// The span of the call, if it is traced.
     pub span: Option<SpanContext>,
+    /// A streaming call fails if its node falls silent before it has made this progress (FUN-22).
+    #[doc(hidden)]
+    pub probed_until: Progress,
+}
+
+impl Terms {
+    /// Returns the options of a unary call to the best handler, which runs at most once.
+    #[must_use]
+    pub const fn new(timeout: Duration) -> Self {
+        Self {
+            form: Form::PLAIN,
+            timeout,
+            target: Target::Best,
+            key: None,
+            hedge: None,
+            is_idempotent: false,
+            span: None,
+            probed_until: Progress::Pending,
+        }
+    }
+}
+
+/// How far a streaming call has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Progress {
+    /// No handler has started the call.
+    Pending,
+    /// A handler has started the call.
+    Started,
+    /// Data of the response stream has arrived.
+    Responding,
 }
 
 /// A request from the host (the driver) to this core.
@@ -105,29 +199,11 @@ pub struct Terms {
 #[non_exhaustive]
 pub enum Request {
     /// Serve a function; calls come as [`Report::Invoke`].
-    Serve {
-        /// The id of the function to serve.
-        function: FunctionId,
-        /// Whether its requests and responses are streams.
-        form: Form,
-        /// The requirements for its callers.
-        demands: Demands,
-        /// The maximum number of concurrent calls.
-        max_concurrent: usize,
-    },
+    Serve(HandlerConfig),
     /// Stop serving a function. Running calls are stopped, and queued ones are refused.
     Withdraw(FunctionId),
-    /// Create a caller, which tracks the handlers of a function.
-    OpenCaller {
-        /// The caller's id, allocated by the host and never reused.
-        caller: CallerId,
-        /// The id of the function to call.
-        function: FunctionId,
-        /// The requirements for its handlers.
-        demands: Demands,
-        /// The order of preference among its handlers.
-        ranking: Ranking,
-    },
+    /// Create a caller, which tracks the handlers of a function. The host never reuses its id.
+    OpenCaller(CallerId, CallerConfig),
     /// Remove a caller whose handle was dropped. Its calls are cancelled without a report.
     CloseCaller(CallerId),
     /// Call a function; answered by one [`Report::Answered`].
@@ -156,37 +232,10 @@ pub enum Request {
     Send(Flow, Bytes),
     /// The application consumed this many bytes of a stream, so the peer can get more credit.
     Took(Flow, u64),
-    /// As [`Call`](Self::Call), with a 32-byte idempotency key in place of [`Terms::key`].
-    CallOnce {
-        /// The call's id, allocated by the host and never reused.
-        call: CallId,
-        /// The caller that makes the call.
-        caller: CallerId,
-        /// The encoded argument.
-        argument: Bytes,
-        /// The options of the call.
-        terms: Terms,
-        /// The idempotency key.
-        key: Digest,
-    },
-    /// Let an open caller use the handler on this node too.
-    IncludeOwn(CallerId),
-    /// Fail a streaming call if its node falls silent before it has started the call (FUN-22).
-    ProbeUntilStart(CallId),
-    /// Fail a streaming call if its node falls silent before it has begun to respond (FUN-22).
-    ProbeUntilResponse(CallId),
-    /// Set how long the keyed calls of a served function may run.
-    KeyedTimeout(FunctionId, Duration),
     /// Refuse new calls from now on and finish those in flight; answered by [`Report::Drained`].
     Drain,
     /// Set whether a draining node accepts the calls of its own callers (FUN-13).
     ServeOwn(bool),
-    /// Refuse callers whose types would misread these (FUN-25). Send this before the function is served.
-    #[doc(hidden)]
-    HandlerLayouts(FunctionId, Arc<Layouts>),
-    /// Let handlers compare these types with theirs (FUN-25). Send this after the caller is opened.
-    #[doc(hidden)]
-    CallerLayouts(CallerId, Arc<Layouts>),
     /// Repeat a call with a response stream on another node (FUN-28); answered by one [`Report::Answered`].
     #[doc(hidden)]
     Hedge {

@@ -4,7 +4,7 @@ use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
 use super::{
-    Demands,
+    CallerConfig, Demands,
     backlog::Backlog,
     hang_detector::longest_silence,
     health::Outcome,
@@ -15,7 +15,7 @@ use crate::{
     ids::{CallId, FunctionId, PeerId},
     inspect::{Partner, Topic},
     limits,
-    preference::{Ranking, Selection},
+    preference::Selection,
     schema::layouts::Layouts,
     support::{
         paths::Paths,
@@ -178,20 +178,11 @@ impl Handler {
 }
 
 impl Caller {
-    pub(super) fn new(function: FunctionId, demands: Demands, ranking: Ranking) -> Self {
+    pub(super) fn new(config: CallerConfig) -> Self {
+        let CallerConfig { function, demands, ranking, own, layouts } = config;
         let (handlers, waiting, backlog) = Default::default();
         let selection = (!ranking.is_equal()).then(|| Selection::new(ranking, 1));
-        Self {
-            function,
-            demands,
-            layouts: None,
-            selection,
-            handlers,
-            waiting,
-            backlog,
-            own: false,
-            attempts: 0,
-        }
+        Self { function, demands, layouts, selection, handlers, waiting, backlog, own, attempts: 0 }
     }
 
     /// Returns the best `free` handler among the eligible ones, for which `may` returns a
@@ -318,7 +309,7 @@ mod tests {
             (entry.id(), Handler::new(entry.signed().entry().clone()))
         });
         let [near, far] = [handlers[0].0, handlers[1].0];
-        let mut caller = Caller::new(FunctionId::zero(), Demands::default(), Ranking::default());
+        let mut caller = Caller::new(CallerConfig::new(FunctionId::zero()));
         caller.handlers = handlers.into();
         let ms = Duration::from_millis;
         let rtt = move |peer: &PeerId| Some(if *peer == near { ms(5) } else { ms(50) });

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The functions that have callers, and some whose last caller has left failures behind.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct HealthTable {
     functions: SortedMap<FunctionId, FunctionHealth>,
     /// The functions without a caller, the oldest first. At most [`limits::IDLE_FUNCTIONS`].
@@ -22,10 +22,6 @@ pub(super) struct HealthTable {
 }
 
 impl HealthTable {
-    pub(super) const fn new() -> Self {
-        Self { functions: SortedMap::new(), idle: VecDeque::new() }
-    }
-
     pub(super) fn get(&self, function: &FunctionId) -> Option<&FunctionHealth> {
         self.functions.get(function)
     }
@@ -143,7 +139,7 @@ mod tests {
 
     #[test]
     fn fun_24_only_the_latest_functions_with_failures_outlast_their_callers() {
-        let mut table = HealthTable::new();
+        let mut table = HealthTable::default();
         for number in 0..1_000 {
             let function = FunctionId::from_u64(number);
             let outcome = if number % 2 == 0 { Outcome::Error } else { Outcome::Success };

@@ -6,7 +6,7 @@ use crate::ids::Digest;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) head: [u8; 16],
-    /// The last 16 bytes, or `None` if the caller supplied a 16-byte key.
+    /// The last 16 bytes, or `None` if a custom driver of an earlier release sent only a head.
     pub(super) tail: Option<[u8; 16]>,
 }
 

@@ -23,7 +23,7 @@ pub(super) fn process_start(entry: &PeerEntry, paths: &Paths) -> i64 {
 
 /// Maps each idempotency key, scoped to a function, to the only handler that may receive calls with
 /// it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KeyBindings {
     bound: SortedMap<Key, Binding>,
     /// Keys whose calls have ended, the oldest first.
@@ -43,10 +43,6 @@ pub(super) struct Binding {
 }
 
 impl KeyBindings {
-    pub(super) const fn new() -> Self {
-        Self { bound: SortedMap::new(), ended: VecDeque::new() }
-    }
-
     pub(super) fn get(&self, key: &Key) -> Option<Binding> {
         self.bound.get(key).copied()
     }
@@ -92,7 +88,7 @@ mod tests {
 
     #[test]
     fn fun_06_a_key_stays_bound_if_the_function_may_have_run() {
-        let (mut keys, key) = (KeyBindings::new(), Key { head: [1; 16], tail: None });
+        let (mut keys, key) = (KeyBindings::default(), Key { head: [1; 16], tail: None });
         let peer = PeerId::from_bytes([1; 32]);
         keys.begin(key, peer, 7);
         keys.begin(key, peer, 7);

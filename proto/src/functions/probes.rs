@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The nodes at which calls are pending or were recently, and their probes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Probes {
     watched: SortedMap<PeerId, Watch>,
     by_channel: SortedMap<ChannelId, PeerId>,
@@ -41,10 +41,6 @@ struct Watch {
 }
 
 impl Probes {
-    pub(super) const fn new() -> Self {
-        Self { watched: SortedMap::new(), by_channel: SortedMap::new(), by_link: SortedMap::new() }
-    }
-
     /// Returns `true` if a node has left its probes unanswered, and has not responded since.
     pub(super) fn is_silent(&self, peer: &PeerId) -> bool {
         self.watched.get(peer).is_some_and(|watch| watch.silent)

@@ -13,8 +13,8 @@ use super::{
     declarations::Declarations,
     flow_control::{Flows, Next},
     frames::{
-        self, ANSWER, Answer, CALL, CANCEL, Call, DENIED, FLOW, GRANT, LAYOUTS, Message,
-        NUMBER_BYTES, OPTIONS, Options, PART, REFUSED, SPAN, STREAM, Streamed, Violation,
+        ANSWER, Answer, CALL, CANCEL, Call, DENIED, FLOW, GRANT, LAYOUTS, Message, NUMBER_BYTES,
+        OPTIONS, Options, PART, REFUSED, SPAN, STREAM, Streamed, Violation,
     },
     outgoing_message::{Outgoing, Sending},
     partial_payload::PartialPayload,
@@ -476,11 +476,6 @@ fn refusal(number: u64, code: CloseCode) -> Outgoing {
     Outgoing::new(number, Sending::First(REFUSED, payload.into()), Bytes::new())
 }
 
-/// Returns the maximum payload size for a frame kind on an RPC channel.
-pub(super) const fn limit(kind: u8) -> Option<u32> {
-    frames::limit(kind)
-}
-
 impl Invariants for RpcChannel {
     fn check_invariants(&self, check: &Check) {
         self.flows.check_invariants(check);
@@ -505,7 +500,7 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::ids::FunctionId;
+    use crate::{functions::frames::limit, ids::FunctionId};
 
     fn call(number: u64, size: usize) -> (Call, Bytes) {
         let function = FunctionId::zero();

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The peers that were measured recently, each on a channel of its own.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RttProbes {
     by_peer: SortedMap<PeerId, ProbeChannel>,
     by_channel: SortedMap<ChannelId, PeerId>,
@@ -32,10 +32,6 @@ struct ProbeChannel {
 }
 
 impl RttProbes {
-    pub(super) const fn new() -> Self {
-        Self { by_peer: SortedMap::new(), by_channel: SortedMap::new() }
-    }
-
     /// Probes a connected peer, unless a probe is on its way.
     pub(super) fn measure(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         let Some(link) = cx.link(&peer) else { return };

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use self::{access::Callers, call_queue::Queue};
 use super::{
-    Demands, Flow, Form, Report, Returned,
+    Flow, Form, HandlerConfig, Report, Returned,
     context::{Cx, Direction, Timer},
     frames::{Call, PROBE_FUNCTION, Streamed},
     idempotency_key::Key,
@@ -32,8 +32,6 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Server {
     served: SortedMap<FunctionId, Served>,
-    /// The types of the functions that are about to be served.
-    layouts: SortedMap<FunctionId, Arc<Layouts>>,
     running: SortedMap<InvocationId, Running>,
     /// The invocation that each pending call waits for, by channel and call number.
     waiting: SortedMap<(ChannelId, u64), InvocationId>,
@@ -51,13 +49,8 @@ pub(super) struct Server {
 
 #[derive(Debug)]
 struct Served {
-    form: Form,
-    demands: Demands,
-    /// The types of the function, if its host knows them (FUN-25).
-    layouts: Option<Arc<Layouts>>,
-    max_concurrent: usize,
+    config: HandlerConfig,
     running: usize,
-    keyed_timeout: Option<Duration>,
     /// The channel that most recently got a slot from the queue, for round-robin fairness.
     turn: ChannelId,
 }
@@ -107,25 +100,8 @@ struct Running {
 }
 
 impl Server {
-    pub(super) fn serve(
-        &mut self,
-        function: FunctionId,
-        form: Form,
-        (demands, max_concurrent): (Demands, usize),
-    ) {
-        let (keyed_timeout, turn) = (None, ChannelId(0));
-        let layouts = self.layouts.remove(&function);
-        let served =
-            Served { form, demands, layouts, max_concurrent, running: 0, keyed_timeout, turn };
-        self.served.insert(function, served);
-    }
-
-    pub(super) fn set_layouts(&mut self, function: FunctionId, layouts: Arc<Layouts>) {
-        self.layouts.insert(function, layouts);
-    }
-
-    pub(super) fn set_keyed_timeout(&mut self, function: &FunctionId, timeout: Duration) {
-        self.served.get_mut(function).into_iter().for_each(|it| it.keyed_timeout = Some(timeout));
+    pub(super) fn serve(&mut self, config: HandlerConfig) {
+        self.served.insert(config.function, Served { config, running: 0, turn: ChannelId(0) });
     }
 
     /// Stops serving a function. Its queued calls are refused, so that their callers retry
@@ -212,11 +188,11 @@ impl Server {
             return Ok(None);
         }
         let served = self.served.get(&call.function).ok_or(CloseCode::FUNCTION_NOT_FOUND)?;
-        cx.check_caller(&served.demands, entry, Stage::New)?;
-        if served.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
+        cx.check_caller(&served.config.demands, entry, Stage::New)?;
+        if served.config.form != streamed.map_or(Form::PLAIN, |streamed| streamed.form) {
             return Err(CloseCode::FUNCTION_OTHER_FORM);
         }
-        if let Some(ours) = served.layouts.as_ref().filter(|_| origin == Origin::Channel)
+        if let Some(ours) = served.config.layouts.as_ref().filter(|_| origin == Origin::Channel)
             && let Some(difference) = cx.difference(*channel, &call.function, Some(ours))
         {
             cx.refused_type((Direction::Served, call.function, *peer), ours, &difference);
@@ -228,11 +204,11 @@ impl Server {
         if self.draining && !(self.serves_own && *peer == cx.env.catalog.local_id()) {
             return Err(CloseCode::FUNCTION_DRAINING);
         }
-        (served.running < served.max_concurrent).ok_or(CloseCode::FUNCTION_NO_CAPACITY)?;
+        (served.running < served.config.max_concurrent).ok_or(CloseCode::FUNCTION_NO_CAPACITY)?;
         let no_room =
             || cx.shared.channels.get(channel).is_some_and(|rpc| !rpc.has_room_for_flow());
         if self.counts.get(channel).is_some_and(|count| *count >= limits::CALLS_PER_PEER)
-            || served.form.fed && no_room()
+            || served.config.form.fed && no_room()
         {
             return Err(CloseCode::BUSY);
         }
@@ -250,7 +226,9 @@ impl Server {
         let ((channel, number), function) = (incoming.number(), incoming.call.function);
         let (served, of) =
             (self.served.get(&function), (Direction::Served, function, incoming.peer));
-        if let Some(Err(code)) = served.map(|it| cx.check_caller(&it.demands, entry, Stage::Open)) {
+        if let Some(Err(code)) =
+            served.map(|it| cx.check_caller(&it.config.demands, entry, Stage::Open))
+        {
             cx.refused(of, By::Us, code);
             cx.deny((channel, number), code);
             return;
@@ -290,7 +268,7 @@ impl Server {
         self.last += 1;
         let id = InvocationId(self.last);
         let (started, waiting) = (cx.now(), alloc::vec![(channel, call.number)]);
-        let layouts = key.and_then(|_| self.served.get(&call.function)?.layouts.clone());
+        let layouts = key.and_then(|_| self.served.get(&call.function)?.config.layouts.clone());
         self.running
             .insert(id, Running { function: call.function, key, layouts, started, waiting });
         self.wait((channel, call.number), id);
@@ -317,7 +295,7 @@ impl Server {
         let Some(running) = self.running.get(&id) else { return };
         let timeout = Duration::from_millis(call.options.timeout.max(call.left).into());
         let default = (timeout * limits::KEYED_TIMEOUTS).max(limits::KEYED_TIMEOUT_MIN);
-        let limit = self.served.get(&call.function).and_then(|served| served.keyed_timeout);
+        let limit = self.served.get(&call.function).and_then(|served| served.config.keyed_timeout);
         let (timer, at) = (Timer::Keyed(id), running.started + limit.unwrap_or(default));
         cx.shared.timers.set(timer, cx.shared.timers.at(&timer).max(Some(at)));
     }
@@ -332,7 +310,8 @@ impl Server {
     }
 
     fn may_queue(&self, incoming: &Incoming) -> bool {
-        let slots = self.served.get(&incoming.call.function).map_or(0, |it| it.max_concurrent);
+        let slots =
+            self.served.get(&incoming.call.function).map_or(0, |it| it.config.max_concurrent);
         slots > 0 && self.queue.has_room(incoming, slots.max(limits::CALLS_QUEUED))
     }
 
@@ -340,7 +319,7 @@ impl Server {
     fn start_queued(&mut self, function: FunctionId, cx: &mut Cx<'_>) {
         while !self.queue.is_empty()
             && let Some(served) = self.served.get_mut(&function)
-            && served.running < served.max_concurrent
+            && served.running < served.config.max_concurrent
             && let Some(next) = self.queue.next(function, served.turn)
         {
             served.turn = next.0;
@@ -396,7 +375,8 @@ impl Server {
         let Some(running) = self.stop(id) else { return };
         if let Some(key) = running.key {
             let served = self.served.get(&running.function);
-            let restricted = outcome.is_ok() && served.is_none_or(|it| it.demands.can_refuse());
+            let restricted =
+                outcome.is_ok() && served.is_none_or(|it| it.config.demands.can_refuse());
             self.responses.finish(key, outcome.clone(), restricted, running.layouts);
             cx.shared.timers.cancel(&Timer::Keyed(id));
         }
@@ -485,8 +465,5 @@ fn reply(
 }
 
 fn refuse(channel: ChannelId, number: u64, code: CloseCode, cx: &mut Cx<'_>) {
-    if let Some(rpc) = cx.shared.channels.get_mut(&channel) {
-        rpc.refuse(number, code);
-    }
-    cx.flush(channel);
+    cx.with_channel(Some((channel, number)), |rpc, number| rpc.refuse(number, code));
 }

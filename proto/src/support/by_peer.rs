@@ -12,6 +12,12 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct ByPeer<P>(SortedMap<PeerId, SortedSet<P>>);
 
+impl<P> Default for ByPeer<P> {
+    fn default() -> Self {
+        Self(SortedMap::new())
+    }
+}
+
 impl<P: Copy + Ord> ByPeer<P> {
     pub(crate) const fn new() -> Self {
         Self(SortedMap::new())

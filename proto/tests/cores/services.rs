@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Digest, PeerId, Resources,
+    Digest, PeerId, Ranking, Resources,
     discovery::Catalog,
     eventual::{self, Replicas},
-    functions::{self, Demands, Form, FunctionsCore, Ranking, Returned, Target, Terms},
+    functions::{self, FunctionsCore, Returned, Terms},
     groups::{self, GroupConfig, GroupKey, GroupsCore},
     ids::{CallId, CallerId, ConsumerId, FunctionId, GroupId, ProducerId, StreamId},
     links::{ChannelEvent, DownReason, Paths},
@@ -135,27 +135,17 @@ fn streams_deliver_flush_and_return_items() {
 
 #[test]
 fn functions_answer_a_call_and_drain() {
-    use functions::{Input, Output, Report, Request};
+    use functions::{CallerConfig, HandlerConfig, Input, Output, Report, Request};
     let function = FunctionId::from("echo");
     let new = |_| FunctionsCore::new();
     let mut pair =
         Pair::new(new, |at, draft| draft.functions().extend((at == 0).then_some(function)));
-    let (caller, form, demands) = (CallerId(1), Form::PLAIN, Demands::default);
-    let serve = Request::Serve { function, form, demands: demands(), max_concurrent: 1 };
-    let open =
-        Request::OpenCaller { caller, function, demands: demands(), ranking: Ranking::default() };
+    let caller = CallerId(1);
+    let serve = Request::Serve(HandlerConfig { max_concurrent: 1, ..HandlerConfig::new(function) });
+    let open = Request::OpenCaller(caller, CallerConfig::new(function));
     pair.send(0, Input::Request(serve)).send(1, Input::Request(open));
     pair.send(1, Input::PeerChanged(id("a"))).send(1, Input::Connected(id("a")));
-    let timeout = Duration::from_secs(5);
-    let terms = Terms {
-        form,
-        timeout,
-        target: Target::Best,
-        key: None,
-        hedge: None,
-        is_idempotent: false,
-        span: None,
-    };
+    let terms = Terms::new(Duration::from_secs(5));
     let call = Request::Call { call: CallId(1), caller, argument: "ping".into(), terms };
     pair.send(1, Input::Request(call)).send(1, Input::Packet(LINK));
     let invocation = find!(pair.take(0), Output::Report(Report::Invoke { invocation, argument, .. })

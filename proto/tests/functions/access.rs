@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use mosaik_proto::{
-    functions::{Demands, Failure, Ranking, Request},
+    functions::{CallerConfig, Demands, Failure, Request},
     ids::CallerId,
     refusals::{By, Refusal},
     streams::Predicate,
@@ -67,9 +67,10 @@ fn fun_21_a_denied_call_moves_to_another_handler_only_if_it_is_idempotent() {
 #[test]
 fn fun_21_a_handler_that_hides_its_function_is_still_checked() {
     let (mut world, gate) = (World::new(&[Conduct::Silent]), Gate::default());
-    let (caller, function, ranking) = (CallerId(1), function(), Ranking::default());
+    let caller = CallerId(1);
+    let config = CallerConfig { demands: gate.demands(), ..CallerConfig::new(function()) };
     world.request(0, Request::CloseCaller(caller));
-    world.request(0, Request::OpenCaller { caller, function, demands: gate.demands(), ranking });
+    world.request(0, Request::OpenCaller(caller, config));
     world.call(1, "a", terms(30_000));
     world.run(LONG);
     world.announce(1, false);

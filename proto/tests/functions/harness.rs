@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use mosaik_proto::{
     Core as _, Digest, Outbox, PeerId, discovery,
-    functions::{Demands, Failure, Form, Ranking, Report, Request, Returned, Target, Terms},
+    functions::{CallerConfig, Demands, Failure, HandlerConfig, Report, Request, Returned, Terms},
     ids::{CallId, CallerId, FunctionId},
     limits,
     node::{Action, Config, Event, NodeCore, Output},
@@ -77,20 +77,16 @@ pub(crate) fn idempotent(timeout: u64) -> Terms {
 }
 
 pub(crate) fn terms(timeout: u64) -> Terms {
-    Terms {
-        form: Form::PLAIN,
-        timeout: Duration::from_millis(timeout),
-        target: Target::Best,
-        key: None,
-        hedge: None,
-        is_idempotent: false,
-        span: None,
-    }
+    Terms::new(Duration::from_millis(timeout))
 }
 
 impl World {
     /// Creates a caller and one handler node for each of these behaviours.
     pub(crate) fn new(conduct: &[Conduct]) -> Self {
+        Self::with_caller(conduct, CallerConfig::new(function()))
+    }
+
+    pub(crate) fn with_caller(conduct: &[Conduct], caller: CallerConfig) -> Self {
         let count = conduct.len() + 1;
         let mut world = Self {
             nodes: Nodes::new(&NAMES[..count], 7, DELAY, 2 * DELAY),
@@ -104,22 +100,20 @@ impl World {
                 world.step(0, world.nodes.dial(node));
             }
         }
-        world.open_caller(0);
+        world.open_caller(0, caller);
         assert_eq!(world.known, conduct.len());
         world
     }
 
-    fn open_caller(&mut self, node: usize) {
-        let (caller, function) = (CallerId(1), function());
-        let (demands, ranking) = (Demands::default(), Ranking::default());
-        self.request(node, Request::OpenCaller { caller, function, demands, ranking });
+    fn open_caller(&mut self, node: usize, config: CallerConfig) {
+        self.request(node, Request::OpenCaller(CallerId(1), config));
         self.run(Duration::from_secs(1));
     }
 
     /// Turns a handler into one more caller.
     pub(crate) fn make_caller(&mut self, node: usize) {
         self.announce(node, false);
-        self.open_caller(node);
+        self.open_caller(node, CallerConfig::new(function()));
     }
 
     /// Restarts the caller with the same identity.
@@ -131,7 +125,7 @@ impl World {
         self.nodes.entries[0] = local(NAMES[0], network(), now.wall.0);
         self.announce(0, false);
         (1..self.conduct.len()).for_each(|node| self.step(0, self.nodes.dial(node)));
-        self.open_caller(0);
+        self.open_caller(0, CallerConfig::new(function()));
     }
 
     /// Restarts a handler with the same identity, and with its clock set back by a minute.
@@ -167,10 +161,8 @@ impl World {
     }
 
     pub(crate) fn serve(&mut self, node: usize, demands: Demands, max_concurrent: usize) {
-        self.request(
-            node,
-            Request::Serve { function: function(), form: Form::PLAIN, demands, max_concurrent },
-        );
+        let config = HandlerConfig { demands, max_concurrent, ..HandlerConfig::new(function()) };
+        self.request(node, Request::Serve(config));
     }
 
     pub(crate) fn request(&mut self, node: usize, request: Request) {
@@ -199,8 +191,7 @@ impl World {
         key: Digest,
         timeout: u64,
     ) {
-        let (call, caller, argument) = (CallId(call), CallerId(1), argument.into());
-        self.request(0, Request::CallOnce { call, caller, argument, terms: terms(timeout), key });
+        self.call(call, argument, Terms { key: Some(key), ..terms(timeout) });
     }
 
     pub(crate) fn step(&mut self, node: usize, event: Event) {

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use mosaik_proto::{
     Digest,
-    functions::{Demands, Failure, Request, Returned},
+    functions::{Demands, Failure, HandlerConfig, Request, Returned},
     limits,
     wire::CloseCode,
 };
@@ -65,10 +65,12 @@ fn fun_09_a_key_outlives_its_response() {
 fn fun_10_a_hung_keyed_call_releases_its_slot() {
     for (limit, seconds) in [(None, 6), (Some(20 * SECOND), 20)] {
         let mut world = World::new(&[Conduct::Silent]);
-        world.serve(1, Demands::default(), 1);
-        if let Some(limit) = limit {
-            world.request(1, Request::KeyedTimeout(function(), limit));
-        }
+        let config = HandlerConfig {
+            max_concurrent: 1,
+            keyed_timeout: limit,
+            ..HandlerConfig::new(function())
+        };
+        world.request(1, Request::Serve(config));
         // Retries do not extend the limit.
         for call in 0..seconds {
             world.call_once(call, "hangs", "key".into(), 2_000);

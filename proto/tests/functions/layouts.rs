@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    functions::{Demands, Failure, Request},
+    functions::{CallerConfig, Failure, HandlerConfig, Request},
     groups::{Schema, Shape},
     ids::{CallId, CallerId, ConsumerId, ProducerId},
     internal::{Layout, Layouts},
@@ -30,15 +30,18 @@ fn layouts(number: &str) -> Arc<Layouts> {
 
 /// Creates a caller of `u64`, and one handler of `i64`.
 fn mismatched() -> World {
-    let mut world = World::new(&[QUICK]);
-    world.request(0, Request::CallerLayouts(CallerId(1), layouts("u64")));
+    let mut world = World::with_caller(&[QUICK], caller_of("u64"));
     serve(&mut world, "i64");
     world
 }
 
+fn caller_of(number: &str) -> CallerConfig {
+    CallerConfig { layouts: Some(layouts(number)), ..CallerConfig::new(function()) }
+}
+
 fn serve(world: &mut World, number: &str) {
-    world.request(1, Request::HandlerLayouts(function(), layouts(number)));
-    world.serve(1, Demands::default(), usize::MAX);
+    let config = HandlerConfig { layouts: Some(layouts(number)), ..HandlerConfig::new(function()) };
+    world.request(1, Request::Serve(config));
 }
 
 #[test]
@@ -67,9 +70,7 @@ fn fun_25_matching_types_cost_no_round_trip() {
 #[test]
 fn fun_25_interleaved_calls_of_two_callers_keep_their_types() {
     let mut world = mismatched();
-    let (caller, demands, ranking) = (CallerId(2), Demands::default(), Default::default());
-    world.request(0, Request::OpenCaller { caller, function: function(), demands, ranking });
-    world.request(0, Request::CallerLayouts(caller, layouts("i64")));
+    world.request(0, Request::OpenCaller(CallerId(2), caller_of("i64")));
     let argument = |call: u64| Bytes::from(vec![call as u8; call as usize % 5 * limits::CALL_PART]);
     for call in 1..=20 {
         let caller = CallerId(1 + call % 2);

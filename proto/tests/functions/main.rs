@@ -13,6 +13,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
+    Digest,
     discovery::Abilities,
     functions::{Demands, Failure, Request, Returned, Target, Terms},
     ids::{CallId, ConsumerId, ProducerId},
@@ -133,7 +134,7 @@ fn fun_07_calls_are_cancelled_and_hedged() {
 #[test]
 fn fun_06_cuts_at_every_message() {
     for cut in 0..12 {
-        for key in [None, Some([9; 16])] {
+        for is_keyed in [false, true] {
             let mut world = World::new(&[QUICK, QUICK]);
             world.call(1, "first", terms(1_000));
             world.run(Duration::from_secs(1));
@@ -141,8 +142,7 @@ fn fun_06_cuts_at_every_message() {
             world.cut = Some((at, cut));
             for call in 2..5 {
                 let target = Target::Peer(world.id(at));
-                let key = key.map(|key: [u8; 16]| [&key[..15], &[call as u8]].concat());
-                let key = key.map(|key| key.try_into().unwrap());
+                let key = is_keyed.then(|| Digest::from_u64(call));
                 let target = if key.is_some() { target } else { Target::Best };
                 world.call(
                     call,
@@ -154,12 +154,9 @@ fn fun_06_cuts_at_every_message() {
             for call in 2..5 {
                 let text = format!("call {call}");
                 let answer = result(&world, call);
-                assert_eq!(answer, Ok(Returned::Ok(text.clone().into())), "cut {cut}, {key:?}");
+                assert_eq!(answer, Ok(Returned::Ok(text.clone().into())), "cut {cut}, {is_keyed}");
                 let runs = world.ran.iter().filter(|(_, argument)| *argument == text).count();
-                assert!(
-                    runs == 1 || key.is_none() && runs == 2,
-                    "cut {cut}: {text} ran {runs} times"
-                );
+                assert!(runs == 1 || !is_keyed && runs == 2, "cut {cut}: {text} ran {runs} times");
             }
         }
     }
@@ -171,7 +168,7 @@ fn fun_06_cuts_at_every_message() {
 fn fun_06_a_dead_handler_leaves_a_doubt_or_another_run() {
     let cases = [
         (terms(60_000), Err(Failure::Lost)),
-        (Terms { key: Some([1; 16]), ..idempotent(60_000) }, Err(Failure::Lost)),
+        (Terms { key: Some(Digest::from_u64(1)), ..idempotent(60_000) }, Err(Failure::Lost)),
         (idempotent(60_000), ok("x")),
         (Terms { hedge: Some(Duration::from_secs(55)), ..terms(60_000) }, ok("x")),
     ];
@@ -212,7 +209,7 @@ fn fun_06_any_seed() {
                 7 if call > 30 => world.kill(at),
                 _ => {}
             }
-            let key = rng.chance(500_000).then_some([call as u8; 16]);
+            let key = rng.chance(500_000).then_some(Digest::from_u64(call));
             let hedge = rng.chance(300_000).then_some(Duration::from_millis(20));
             hedged.extend(hedge.filter(|_| key.is_none()).map(|_| call));
             world.call(call, format!("{call}"), Terms { key, hedge, ..terms(3_000) });

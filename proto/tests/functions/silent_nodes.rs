@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use mosaik_proto::{
     Digest,
-    functions::{Demands, Failure, Form, Request, Target, Terms},
+    functions::{Demands, Failure, Form, HandlerConfig, Request, Target, Terms},
     node::Event,
     time::Instant,
 };
@@ -111,8 +111,8 @@ fn fun_15_streams_and_uploads_stay_with_their_handler() {
             idempotent_call(world);
             world.call(2, "stream", Terms { form, ..terms(3_000) });
         });
-        let (function, demands) = (function(), Demands::default());
-        world.request(2, Request::Serve { function, form, demands, max_concurrent: 9 });
+        let config = HandlerConfig { form, max_concurrent: 9, ..HandlerConfig::new(function()) };
+        world.request(2, Request::Serve(config));
         world.run(4 * SECOND);
         assert_eq!((result(&world, 2), world.known), (Err(Failure::Timeout), 1));
     }

@@ -4,7 +4,9 @@ use core::{ops::Range, time::Duration};
 
 use mosaik_proto::{
     Digest,
-    functions::{Demands, Failure, Form, Request, Returned, Target, Terms},
+    functions::{
+        CallerConfig, Demands, Failure, Form, HandlerConfig, Request, Returned, Target, Terms,
+    },
     ids::CallerId,
     limits,
     wire::CloseCode,
@@ -40,7 +42,7 @@ fn fun_11_a_burst_finishes_at_the_capacity_of_the_handlers() {
         }
         (handlers + 1..=3).for_each(|node| world.make_caller(node));
         for call in 0..400 {
-            let key = (call % 2 == 0).then_some(u128::from(call).to_be_bytes());
+            let key = (call % 2 == 0).then_some(Digest::from_u64(call));
             let node = [0, 3, 2][call as usize % callers];
             world.call_from(node, call, "x", Terms { key, ..terms(30_000) });
         }
@@ -124,8 +126,8 @@ fn fun_12_open_streams_do_not_make_a_failing_handler_look_better() {
     let mut world = World::new(&[Conduct::Panics, Conduct::Silent]);
     let form = Form { streamed: true, ..Form::PLAIN };
     for node in 1..=2 {
-        let (function, demands) = (function(), Demands::default());
-        world.request(node, Request::Serve { function, form, demands, max_concurrent: 100 });
+        let config = HandlerConfig { form, max_concurrent: 100, ..HandlerConfig::new(function()) };
+        world.request(node, Request::Serve(config));
     }
     for call in 0..100 {
         world.call(call, "x", Terms { form, ..terms(1_000) });
@@ -204,7 +206,9 @@ fn fun_14_a_caller_may_use_the_handler_of_its_own_node() {
     world.call(0, "unseen", terms(100));
     world.run(SECOND);
     assert_eq!(result(&world, 0), Err(Failure::Unavailable));
-    world.request(0, Request::IncludeOwn(CallerId(1)));
+    world.request(0, Request::CloseCaller(CallerId(1)));
+    let config = CallerConfig { own: true, ..CallerConfig::new(function()) };
+    world.request(0, Request::OpenCaller(CallerId(1), config));
     (1..50).for_each(|call| world.call(call, vec![1; 100_000], terms(1_000)));
     (50..52).for_each(|call| world.call_once(call, "once", "key".into(), 1_000));
     world.run(2 * limits::LINE_IDLE);

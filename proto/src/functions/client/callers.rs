@@ -1,13 +1,13 @@
 //! The callers of this node, and which peers are their handlers.
 
-use alloc::{collections::BTreeSet, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::Client;
 use crate::{
     authorization::Stage,
     discovery::PeerEntry,
     functions::{
-        Demands, Output, Ranking, Report,
+        CallerConfig, Output, Report,
         context::{Cx, Timer},
         handlers::{Caller, Handler},
         key_bindings::process_start,
@@ -15,7 +15,6 @@ use crate::{
     ids::{CallerId, FunctionId, PeerId},
     inspect::LOCAL_FUNCTION,
     limits,
-    schema::layouts::Layouts,
     support::{paths::DownReason, sorted::SortedSet},
     wire::CloseCode,
 };
@@ -24,15 +23,19 @@ impl Client {
     pub(in crate::functions) fn open(
         &mut self,
         id: CallerId,
-        function: FunctionId,
-        (demands, ranking): (Demands, Ranking),
+        config: CallerConfig,
         cx: &mut Cx<'_>,
     ) {
-        self.callers.insert(id, Caller::new(function, demands, ranking));
+        let CallerConfig { function, own, .. } = config;
+        self.callers.insert(id, Caller::new(config));
         self.by_function.insert((function, id));
         self.health.on_caller_opened(function);
         for peer in cx.env.catalog.peers().filter(|entry| may_serve(entry, &function)) {
             self.update_handler(id, &peer.id(), Some(peer), cx);
+        }
+        if own {
+            let me = cx.env.catalog.local_id();
+            self.update_handler(id, &me, cx.entry(&me), cx);
         }
     }
 
@@ -60,20 +63,6 @@ impl Client {
                 }
             }
         }
-    }
-
-    pub(in crate::functions) fn set_layouts(&mut self, id: CallerId, layouts: Arc<Layouts>) {
-        if let Some(caller) = self.callers.get_mut(&id) {
-            caller.layouts = Some(layouts);
-        }
-    }
-
-    /// FUN-14: lets a caller use the handler on this node.
-    pub(in crate::functions) fn include_own(&mut self, id: CallerId, cx: &mut Cx<'_>) {
-        let Some(caller) = self.callers.get_mut(&id) else { return };
-        caller.own = true;
-        let me = cx.env.catalog.local_id();
-        self.update_handler(id, &me, cx.entry(&me), cx);
     }
 
     /// Records whether this node serves a function.
@@ -243,12 +232,6 @@ impl Client {
         } else {
             self.on_peer_changed(&peer, cx);
         }
-    }
-
-    /// Handles a new connection to a peer.
-    pub(in crate::functions) fn connected(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        // Check its entry again: the peer may have restarted and lost its keys (FUN-06).
-        self.on_peer_changed(peer, cx);
     }
 }
 

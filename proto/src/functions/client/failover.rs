@@ -9,14 +9,6 @@ use crate::{
 };
 
 impl Client {
-    /// FUN-22: probes the node of a streaming call until the call has made this progress.
-    pub(in crate::functions) fn probe_until(&mut self, id: CallId, end: Progress, cx: &mut Cx<'_>) {
-        if let Some(call) = self.calls.get_mut(&id) {
-            call.probed_until = end;
-            self.update_probes(id, cx);
-        }
-    }
-
     /// Handles data of a request stream or a response stream.
     pub(in crate::functions) fn on_stream_data(&mut self, flow: Flow, cx: &mut Cx<'_>) {
         if let Flow::Call(id) = flow

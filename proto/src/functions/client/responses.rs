@@ -145,7 +145,7 @@ impl Client {
         let denial = Refusal::of_close(reason).filter(|it| it.code.denies_access());
         // LINK-07: a peer closes a link as idle only if it has seen no channel, and so no call.
         let was_seen = reason != DownReason::Closed(CloseCode::IDLE);
-        let unsent: SortedSet<u64> = Cx::unsent(rpc).into_iter().collect();
+        let unsent: SortedSet<u64> = rpc.unsent().collect();
         for number in self.attempts_on(channel) {
             self.interrupt(&rpc.peer, number, was_seen && !unsent.contains(&number), denial, cx);
         }

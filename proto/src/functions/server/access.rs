@@ -72,7 +72,7 @@ impl Server {
         let mut outcomes = SortedMap::new();
         for (call, function) in calls {
             let Some(served) = self.served.get(&function) else { continue };
-            let check = || cx.check_caller(&served.demands, &record, Stage::Open);
+            let check = || cx.check_caller(&served.config.demands, &record, Stage::Open);
             let Err(code) = *outcomes.entry(function).or_insert_with(check) else { continue };
             cx.refused((Direction::Served, function, *peer), By::Us, code);
             if self.queue.function_of(call).is_some() {

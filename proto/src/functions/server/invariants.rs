@@ -43,7 +43,7 @@ impl Server {
         for (function, served) in check.each(&self.served) {
             let running = by_function.get(function).copied().unwrap_or(0);
             assert_eq!(served.running, running, "the invocations of {function}");
-            assert!(running <= served.max_concurrent, "{function} runs {running} times");
+            assert!(running <= served.config.max_concurrent, "{function} runs {running} times");
         }
     }
 
