@@ -270,6 +270,7 @@ impl StreamsCore {
             self.shared.types.learn(config.stream, **item_type);
         }
         self.by_stream.insert((config.stream, id));
+        self.follows_own |= config.own;
         let mut cx = Cx { env, shared: &mut self.shared, out };
         let consumer = Consumer::open(id, config, &mut cx);
         self.consumers.insert(id, consumer);

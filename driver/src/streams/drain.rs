@@ -97,7 +97,7 @@ impl ConsumerDrain {
             }
             if stays || now < state.reader.deadline(self.began, self.item_time).min(self.ends_at) {
                 let own = Busy::ReadersOf(state.subscriptions.stream);
-                let is_alone = state.follows_own && [Busy::Nobody, own].contains(&self.busy);
+                let is_alone = state.config.own && [Busy::Nobody, own].contains(&self.busy);
                 self.busy = if is_alone { own } else { Busy::Others };
             }
         }

@@ -202,7 +202,6 @@ impl Registry {
         &self,
         config: ConsumerConfig,
         item: ItemType,
-        own: bool,
         worker: Option<WorkerConfig>,
         zone: Option<&Zone>,
     ) -> Arc<ConsumerState> {
@@ -216,7 +215,7 @@ impl Registry {
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
         lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);
-        let state = ConsumerState::new(id, config, own, subscriptions, inbox);
+        let state = ConsumerState::new(id, config, subscriptions, inbox);
         let state = Arc::new(state.with_worker(worker));
         let this: Weak<ConsumerState> = Arc::downgrade(&state);
         state.subscriptions.begin(this, &state.config.online_when);

@@ -58,8 +58,6 @@ pub(super) struct Consumer {
     /// The acceptable producers and the best of them, if the consumer has a preference.
     selection: Option<Selection>,
     online: bool,
-    /// True if the consumer also subscribes to this node's producer (STR-26).
-    own: bool,
     /// False once the consumer has left the producers on other nodes (STR-60).
     remote: bool,
     /// The window size in bytes that was last reported in a [`Report::Window`], or else the
@@ -87,7 +85,6 @@ impl Consumer {
             unreached: SortedMap::new(),
             selection,
             online: false,
-            own: false,
             remote: true,
         };
         if consumer.selection.is_some() {
@@ -104,14 +101,11 @@ impl Consumer {
         for entry in known {
             consumer.on_peer_changed(&entry.id(), Some(entry), cx);
         }
+        if consumer.config.own {
+            let me = cx.env.catalog.local_id();
+            consumer.on_peer_changed(&me, cx.entry(&me), cx);
+        }
         consumer
-    }
-
-    /// STR-26: also subscribes to this node's own producer.
-    pub(super) fn follow_own(&mut self, cx: &mut Cx<'_>) {
-        self.own = true;
-        let me = cx.env.catalog.local_id();
-        self.on_peer_changed(&me, cx.entry(&me), cx);
     }
 
     const fn owner(&self) -> Owner {
@@ -136,7 +130,8 @@ impl Consumer {
         entry: Option<&PeerEntry>,
         cx: &mut Cx<'_>,
     ) {
-        let follows = if *peer == cx.env.catalog.local_id() { self.own } else { self.remote };
+        let follows =
+            if *peer == cx.env.catalog.local_id() { self.config.own } else { self.remote };
         if !follows {
             return;
         }
@@ -624,7 +619,7 @@ impl Consumer {
         let me = cx.env.catalog.local_id();
         self.remote = false;
         // A preference that has passed over the local producer must not fall back to it.
-        self.own &= self.selection.is_none() || self.producers.contains_key(&me);
+        self.config.own &= self.selection.is_none() || self.producers.contains_key(&me);
         self.end_selection(cx);
         for peer in self.peers().filter(|peer| *peer != me).collect::<Vec<_>>() {
             self.report_if_over(&peer, cx);

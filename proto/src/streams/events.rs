@@ -139,6 +139,8 @@ pub struct ConsumerConfig {
     pub validators: Vec<Arc<dyn TicketValidator>>,
     /// When the consumer counts as online.
     pub online_when: Condition,
+    /// Whether to subscribe to this node's own producer too (STR-26).
+    pub own: bool,
     /// The backoff before resubscribing to a producer that refused the consumer.
     pub backoff: Backoff,
     /// The flow-control window in items, per producer.
@@ -176,6 +178,7 @@ impl ConsumerConfig {
             require: Predicate::everybody(),
             validators: Vec::new(),
             online_when: Condition::at_least(0),
+            own: false,
             backoff: Backoff::default(),
             window_items: limits::WINDOW_ITEMS,
             window_bytes: limits::WINDOW_BYTES,

@@ -47,8 +47,6 @@ pub enum Request {
         /// The number of the last such item.
         last: u64,
     },
-    /// Subscribe this consumer to the node's own producer too (STR-26).
-    FollowOwn(ConsumerId),
     /// End a consumer's subscriptions to other nodes, and start no new ones, because its node is
     /// shutting down (STR-60).
     Unsubscribe(ConsumerId),
@@ -159,7 +157,6 @@ impl StreamsCore {
                     consumer.on_undecodable(subscription, Undecodable { items, last }, cx);
                 });
             }
-            Request::FollowOwn(consumer) => self.follow_own(env, consumer, out),
             Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
             Request::Settle {
                 consumer,
@@ -200,11 +197,6 @@ impl StreamsCore {
             Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
             Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
         }
-    }
-
-    fn follow_own(&mut self, env: Env<'_>, consumer: ConsumerId, out: &mut Outbox<Output>) {
-        self.follows_own = true;
-        self.with_consumer(env, consumer, out, Consumer::follow_own);
     }
 
     fn on_milestone(&mut self, milestone: Milestone, at: Instant, now: Instant) {

@@ -158,7 +158,7 @@ impl Bench {
                 return self.shown(Input::Timeout);
             }
             "state" => return self.state(),
-            "await" | "seal" | "undecodable" | "own" => return self.ask(request(verb, &args)),
+            "await" | "seal" | "undecodable" => return self.ask(request(verb, &args)),
             "settle" => return self.ask(jobs::request(&args)),
             _ => {}
         }
@@ -266,6 +266,7 @@ impl Bench {
         let mut config = ConsumerConfig::new(self.stream(args.word(1)));
         config.replay = replay(args);
         config.consumer_group = args.key("group").map(Into::into);
+        config.own = args.key("own").is_some();
         (config.window_items, config.window_bytes) = args.key("window").map_or((8, 1_000), pair);
         config.require = require(args);
         config.validators = validators(args);

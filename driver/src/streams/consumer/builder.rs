@@ -38,7 +38,6 @@ pub struct ConsumerBuilder<'a, D: Datum> {
 struct Settings<'a> {
     registry: &'a Arc<Registry>,
     config: ConsumerConfig,
-    own: bool,
     requirements: Requirements<'a>,
     name: Option<String>,
     on_open: Option<OnOpen>,
@@ -170,7 +169,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// consumer applies backpressure to it, and counts towards its online condition. Its items do
     /// not leave the process.
     pub const fn with_own(mut self, yes: bool) -> Self {
-        self.settings.own = yes;
+        self.settings.config.own = yes;
         self
     }
 
@@ -250,7 +249,6 @@ impl<'a> Settings<'a> {
         Self {
             registry,
             config,
-            own: false,
             requirements: Requirements::new(&registry.shared),
             name: None,
             on_open: None,
@@ -268,7 +266,7 @@ impl<'a> Settings<'a> {
         self.config.require = demands.require;
         self.config.validators = demands.validators;
         self.config.consumer_group = worker.as_ref().map(|worker| worker.group.as_str().into());
-        let state = self.registry.consumer(self.config, item, self.own, worker, zone.as_ref());
+        let state = self.registry.consumer(self.config, item, worker, zone.as_ref());
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());
         }

@@ -97,7 +97,6 @@ impl Consumption {
 pub(crate) struct ConsumerState {
     pub(crate) id: ConsumerId,
     pub(crate) config: ConsumerConfig,
-    pub(in crate::streams) follows_own: bool,
     pub(in crate::streams) reader: Reader,
     pub(crate) subscriptions: Subscriptions,
     /// The counts of items that the application has received, updated with every item.
@@ -126,24 +125,19 @@ impl LagSource for ConsumerState {
 }
 
 impl ConsumerState {
-    /// Creates the state of a consumer. If `own` is true, it also subscribes to this node's
-    /// producer.
     pub(crate) fn new(
         id: ConsumerId,
         mut config: ConsumerConfig,
-        own: bool,
         subscriptions: Subscriptions,
         inbox: Arc<Inbox>,
     ) -> Self {
         let taken = subscriptions.stats();
         let (queue, queued) = (ReceiveQueue::<Delivery, Consumption>::default(), Queued::default());
-        queue.lock().extra.requests.extend(own.then_some(Request::FollowOwn(id)));
         queue.lock().extra.report_bytes = config.window_bytes.div_ceil(4);
         config.built_at = Some(subscriptions.clock.mono());
         Self {
             id,
             config,
-            follows_own: own,
             reader: Reader::default(),
             subscriptions,
             taken,
@@ -543,7 +537,7 @@ mod tests {
         let budget = Budget::shared(&Arc::new(monitor));
         let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), budget, metrics);
         let config = ConsumerConfig::new(stream);
-        ConsumerState::new(ConsumerId(1), config, false, subscriptions, Arc::default())
+        ConsumerState::new(ConsumerId(1), config, subscriptions, Arc::default())
     }
 
     /// Totals survive a reconnect. The core counts cumulatively, so a reset would lose credit

@@ -7,14 +7,12 @@ use mosaik_proto::{
 
 use super::{Args, Pair, jobs::show_jobs, name};
 
-/// Parses a request: `await PRODUCER NUMBER`, `seal PRODUCER TOTAL`,
-/// `undecodable CONSUMER SUBSCRIPTION ITEMS/LAST` or
-/// `own CONSUMER`.
+/// Parses a request: `await PRODUCER NUMBER`, `seal PRODUCER TOTAL` or
+/// `undecodable CONSUMER SUBSCRIPTION ITEMS/LAST`.
 pub(super) fn request(verb: &str, args: &Args<'_>) -> Request {
     match verb {
         "await" => Request::Await { producer: ProducerId(args.read(0)), upto: args.read(1) },
         "seal" => Request::Seal { producer: ProducerId(args.read(0)), total: args.read(1) },
-        "own" => Request::FollowOwn(ConsumerId(args.read(0))),
         _ => {
             let (consumer, subscription) = (ConsumerId(args.read(0)), args.read(1));
             let (items, last) = args.pair(2);
