@@ -142,13 +142,6 @@ impl Mismatch<'_> {
              docs/guides/changing-types.md describes, or delete the old collection"
         )
     }
-
-    /// Returns true if the text of a failure comes from one of these two methods.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_explanation(text: &str) -> bool {
-        text.starts_with(INCOMPATIBLE)
-    }
 }
 
 const INCOMPATIBLE: &str = "incompatible type change";

@@ -20,7 +20,6 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Directory, Scan};
 use serde::{Deserialize, Serialize};
 
-use super::store_label::misplaced;
 use crate::storage::StoreError;
 
 /// The file that holds a store's [`Record`].
@@ -84,7 +83,7 @@ impl Record {
             match schema.mismatch(&stored.schema) {
                 None => schema.merge(&stored.schema),
                 Some(mismatch) if has_commands(store) => {
-                    return Err(misplaced(mismatch.explain(format!("in {}", store.display()))));
+                    return Err(incompatible(mismatch.explain(format!("in {}", store.display()))));
                 }
                 Some(_) => {}
             }
@@ -131,11 +130,16 @@ fn kind(type_name: &str) -> &str {
     }
 }
 
+/// Returns the error that refuses a store whose data has other types.
+pub(crate) fn incompatible(why: String) -> io::Error {
+    io::Error::other(StoreError::Incompatible(why))
+}
+
 /// Fails if a new collection of `types` would hide `store`, which has the same key and holds data.
 pub(crate) fn check_name(types: &dyn Versioned, store: &Path) -> io::Result<()> {
     let conflict =
         Record::read(store).and_then(|it| name_conflict(types.name(), &it.name, &store.display()));
-    conflict.map_or(Ok(()), |why| Err(misplaced(why)))
+    conflict.map_or(Ok(()), |why| Err(incompatible(why)))
 }
 
 /// STORE-96: returns true unless the store is known to hold no command but housekeeping.

@@ -235,7 +235,8 @@ impl Store {
             }
             Report::Failed(error) => {
                 self.fail(&error);
-                if let (StoreError::Misplaced(_), Some(registration)) = (&error, &self.registration)
+                if matches!(error, StoreError::Misplaced(_) | StoreError::Incompatible(_))
+                    && let Some(registration) = &self.registration
                 {
                     registration.suspect();
                 }

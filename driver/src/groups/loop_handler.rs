@@ -323,6 +323,7 @@ impl LoopHandler {
             MachineOutput::SchemaMismatch { why, withdrawn } => {
                 member.status_log.on_mismatch(&why);
                 if withdrawn {
+                    member.published.view.change(|view| view.is_withdrawn = true);
                     self.registry.withdraw(member);
                 }
             }

@@ -29,8 +29,8 @@ use std::{
 use mosaik_proto::{
     PeerId,
     groups::{
-        AdminInput, GroupConfig, Input, LimitsInput, LimitsOutput, MemberOptions, Mismatch, Notice,
-        Outcome, Output, Rejection, Status, StoreFault,
+        AdminInput, GroupConfig, Input, LimitsInput, LimitsOutput, MemberOptions, Notice, Outcome,
+        Output, Rejection, Status, StoreFault,
     },
     ids::GroupId,
     internal::{LayoutHistory, UsedName},
@@ -244,9 +244,7 @@ impl LocalMember {
             store_reports::open(store, &self.snapshots, move |report| {
                 let storage::Report::Loaded(loaded) = report else { return };
                 let refusal = match loaded {
-                    Err(StoreError::Misplaced(why)) if Mismatch::is_explanation(why) => {
-                        Some(&why[..])
-                    }
+                    Err(StoreError::Incompatible(why)) => Some(&why[..]),
                     _ => None,
                 };
                 published.view.change(|view| view.refused_log = refusal.map(Arc::from));

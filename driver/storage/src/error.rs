@@ -37,6 +37,10 @@ pub enum StoreError {
     /// replaced while in use. Nothing was changed; the message says what to do.
     #[error("{0}")]
     Misplaced(String),
+    /// The directory holds data of types that this program would misread. Nothing was changed; the
+    /// message says what to do.
+    #[error("{0}")]
+    Incompatible(String),
     /// Like [`Locked`](Self::Locked), when the holder of the lock is known.
     #[error("the directory is in use by {holder}")]
     Held {

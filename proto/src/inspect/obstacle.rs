@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     discovery::rejection::Refused,
-    groups::{Blocked, Mismatch, StoreFault},
+    groups::Blocked,
     ids::PeerId,
     support::refusals::By,
     tickets,
@@ -172,9 +172,6 @@ impl Cause {
             }
             Blocked::Conflict(_) | Blocked::Stopped(_) | Blocked::OtherCluster { .. } => {
                 Self::TwoHistories
-            }
-            Blocked::StoreFailed(StoreFault::Failed(why)) if Mismatch::is_explanation(why) => {
-                Self::OtherType
             }
             Blocked::NameTaken => Self::OtherType,
             Blocked::StoreFailed(_) | Blocked::StoreStalled => Self::Disk,

@@ -12,7 +12,7 @@ use std::{
 use futures_util::future::select;
 use mosaik_proto::{
     PeerId,
-    groups::{Blocked, Cursor, GroupConfig, Index, Mismatch, Notice, Status, StoreFault},
+    groups::{Blocked, Cursor, GroupConfig, Index, Notice, Status, StoreFault},
     limits,
     raft::{Role, Term},
     time::Instant,
@@ -232,6 +232,8 @@ pub(crate) struct View {
     pub(crate) fenced: Option<Arc<str>>,
     /// The reason why this program does not open the log, whose data is of other types (GRP-83, GRP-86).
     pub(crate) refused_log: Option<Arc<str>>,
+    /// True once the member has withdrawn, because the other members have incompatible types.
+    pub(crate) is_withdrawn: bool,
     /// True once the node has left the group or shut down.
     pub(crate) closed: bool,
     /// True if the member is closed, or about to be, because the group was deleted.
@@ -303,6 +305,7 @@ impl View {
             awaits: None,
             fenced: None,
             refused_log: None,
+            is_withdrawn: false,
             closed: false,
             deleted: false,
             first_online: None,
@@ -361,9 +364,8 @@ impl View {
     /// Returns true if the member's types are incompatible with its files or with the other members.
     pub(crate) fn has_incompatible_types(&self) -> bool {
         match &self.status.blocked {
-            Some(Blocked::Fenced(why) | Blocked::StoreFailed(StoreFault::Failed(why))) => {
-                Mismatch::is_explanation(why)
-            }
+            Some(Blocked::Fenced(_)) => self.is_withdrawn,
+            Some(Blocked::StoreFailed(StoreFault::Failed(_))) => self.refused_log.is_some(),
             blocked => *blocked == Some(Blocked::NameTaken),
         }
     }

@@ -10,10 +10,7 @@ use mosaik_proto::{groups::StorageInput, internal::LayoutHistory};
 use mosaik_storage::internal::{Owner, Request, kept_files};
 
 use crate::{
-    data_dir::{
-        schema::{self, Record, has_commands},
-        store_label::misplaced,
-    },
+    data_dir::schema::{self, Record, has_commands},
     groups::member::outbox::Outbox,
     sync::watch::lock,
 };
@@ -65,7 +62,7 @@ impl CommandLayouts {
             (Some(misreading), _) if has_commands(path) => {
                 let difference = misreading.explain(format!("in {}", path.display()));
                 if !self.replaces {
-                    return Err(misplaced(format!("{difference}. {ADVICE}")));
+                    return Err(schema::incompatible(format!("{difference}. {ADVICE}")));
                 }
                 tracing::warn!("replacing the layout of a log's commands, as asked: {difference}");
             }

@@ -62,7 +62,7 @@ fn route_report(report: Report, snapshots: &Arc<Snapshots>) {
         Report::Loaded(Err(error)) | Report::Failed(error) => {
             tracing::error!(group = %title(&out.group), %error, "the group's storage failed");
             out.report(Input::StoreFailed(fault_of(&error)));
-            if matches!(error, StoreError::Misplaced(_)) {
+            if matches!(error, StoreError::Misplaced(_) | StoreError::Incompatible(_)) {
                 store.suspect();
             }
         }

@@ -58,6 +58,12 @@ impl Registry {
             let mut topic = settings.reported?(settings.id, &*member.machine_lock);
             let mut membership =
                 Membership::new(&view.status, settings.key.trace(), settings.durable);
+            // The core knows only that the store has failed.
+            if let Some((cause @ Cause::Disk, _)) = &mut membership.blocked
+                && view.refused_log.is_some()
+            {
+                *cause = Cause::OtherType;
+            }
             let fenced = view.fenced.map(|why| (Cause::Blocked, why.to_string()));
             membership.blocked = membership.blocked.or(fenced);
             let name = settings.name.as_deref().filter(|name| name.len() <= NAME_BYTES);
