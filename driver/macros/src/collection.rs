@@ -8,10 +8,10 @@
 //! id   := "string literal" | expression
 //! ```
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{
-    Attribute, Expr, Generics, Ident, Token, Type, Visibility,
+    Expr, Ident, Token, Type,
     ext::IdentExt,
     parse::{Parse, ParseStream},
 };
@@ -19,21 +19,17 @@ use syn::{
 use crate::{
     crate_path::CratePath,
     declaration::Id,
-    expand::{online_constructor, structure},
+    marker::{Marker, Sides, local, online_constructor},
     unique_id::id_of,
 };
 
 /// A parsed `collection!`.
 pub(crate) struct Collection {
-    attributes: Vec<Attribute>,
-    visibility: Visibility,
-    /// The only side that is public, if the declaration says `reader` or `writer`.
-    mode: Option<Side>,
-    name: Ident,
-    generics: Generics,
+    /// Its mode is the only side that is public.
+    marker: Marker<Side>,
     collection: Type,
     id: Id,
-    /// One expression for each option, which takes [`config`] and returns the updated configuration.
+    /// One expression for each option, which takes the local `config` and returns the updated configuration.
     settings: Vec<TokenStream>,
 }
 
@@ -44,8 +40,10 @@ enum Side {
     Writer,
 }
 
-impl Side {
-    const fn word(self) -> &'static str {
+impl Sides for Side {
+    const BOTH: [Self; 2] = [Self::Reader, Self::Writer];
+
+    fn word(self) -> &'static str {
         match self {
             Self::Reader => "reader",
             Self::Writer => "writer",
@@ -55,25 +53,7 @@ impl Side {
 
 impl Parse for Collection {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let attributes = input.call(Attribute::parse_outer)?;
-        let visibility = input.parse()?;
-        let mut name: Ident = input.parse()?;
-        let mut mode = None;
-        // `reader` and `writer` are modes only if another identifier follows. Otherwise they are
-        // the name.
-        if input.peek(Ident::peek_any) && !input.peek(Token![where]) {
-            let named = [Side::Reader, Side::Writer].into_iter().find(|side| name == side.word());
-            mode = Some(named.ok_or_else(|| {
-                syn::Error::new(
-                    name.span(),
-                    "expected `reader`, `writer` or the collection's name alone",
-                )
-            })?);
-            name = input.parse()?;
-        }
-        let mut generics: Generics = input.parse()?;
-        generics.where_clause = input.parse()?;
-        input.parse::<Token![=]>()?;
+        let marker = input.parse()?;
         let collection = input.parse()?;
         if input.is_empty() {
             return Err(input.error("expected `,` and the collection's id"));
@@ -88,20 +68,15 @@ impl Parse for Collection {
             }
             settings.push(setting(input)?);
         }
-        Ok(Self { attributes, visibility, mode, name, generics, collection, id, settings })
+        Ok(Self { marker, collection, id, settings })
     }
-}
-
-/// The hygienic local that holds the `CollectionConfig`.
-fn config() -> Ident {
-    Ident::new("config", Span::mixed_site())
 }
 
 /// Parses `key: value`.
 fn setting(input: ParseStream<'_>) -> syn::Result<TokenStream> {
     let key = input.call(Ident::parse_any)?;
     input.parse::<Token![:]>()?;
-    let config = config();
+    let config = local("config");
     if key == "renamed_type" {
         let (renamed, _, former) =
             (input.parse::<Type>()?, input.parse::<Token![=]>()?, input.parse::<Expr>()?);
@@ -124,31 +99,21 @@ fn setting(input: ParseStream<'_>) -> syn::Result<TokenStream> {
 /// Generates the marker struct and both sides. A public side implements its trait, and the other
 /// side gets crate-private functions.
 pub(crate) fn expand(facade: &CratePath, declared: &Collection) -> TokenStream {
-    let Collection { attributes, visibility, name, generics, mode, .. } = declared;
-    let structure = structure(attributes, visibility, name, generics);
-    let sides = [Side::Reader, Side::Writer].map(|side| {
-        let open_to_all = mode.is_none_or(|only| only == side);
-        implementation(facade, declared, side, open_to_all)
-    });
+    let structure = declared.marker.structure();
+    let sides = Side::BOTH.map(|side| implementation(facade, declared, side));
     quote!(#structure #(#sides)*)
 }
 
-fn implementation(
-    facade: &CratePath,
-    declared: &Collection,
-    side: Side,
-    open: bool,
-) -> TokenStream {
-    let Collection { attributes, name, generics, collection, id, settings, .. } = declared;
-    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-    let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let word = Ident::new(side.word(), Span::call_site());
+fn implementation(facade: &CratePath, declared: &Collection, side: Side) -> TokenStream {
+    let Collection { marker, collection, id, settings } = declared;
+    let open = marker.sides().any(|public| public == side);
+    let word = format_ident!("{}", side.word());
     let (online, opens) = (format_ident!("online_{word}"), format_ident!("open_{word}"));
     let (handle, contract) = match side {
         Side::Reader => (format_ident!("Reader"), format_ident!("CollectionReader")),
         Side::Writer => (format_ident!("Writer"), format_ident!("CollectionWriter")),
     };
-    let (config, store) = (config(), Ident::new("store", Span::mixed_site()));
+    let [config, store, network] = ["config", "store", "network"].map(local);
     let resolved = match id {
         Id::Text(text) => {
             let id = facade.unique_id(id_of(text));
@@ -156,8 +121,6 @@ fn implementation(
         }
         Id::Expr(expr) => quote!(#facade::__private::resolve(#config, #expr)),
     };
-    // The locals are hygienic: expressions of the caller cannot see them.
-    let network = Ident::new("network", Span::mixed_site());
     let factory = quote!(<#collection as #facade::collections::CollectionFromDef>);
     let (result, head, visibility) = if open {
         let head = quote!(#facade::collections::#contract for);
@@ -167,9 +130,9 @@ fn implementation(
     };
     let online = online_constructor(facade, &online, &quote!(Self::#word), &result);
     let handle = open.then(|| quote!(type #handle = #factory::#handle;));
+    let header = marker.impl_header(&head);
     quote! {
-        #(#conditions)*
-        impl #parameters #head #name #arguments #where_clause {
+        #header {
             #handle
 
             #visibility fn #word(#network: &#facade::__private::NetworkHandle) -> #result {

@@ -1,4 +1,4 @@
-//! The grammar of `stream!`, whose options `function!` shares.
+//! The grammar of `stream!`, which `function!` shares except for its types.
 //!
 //! ```text
 //! stream!( attr* vis? mode? Name generics? where? = DatumType [ , id ] [ , entry ]* [,] )
@@ -9,10 +9,12 @@
 
 use proc_macro2::Span;
 use syn::{
-    Attribute, Expr, ExprLit, Generics, Ident, Lit, Token, Type, Visibility,
+    Expr, ExprLit, Ident, Lit, Token, Type,
     ext::IdentExt,
     parse::{Parse, ParseStream},
 };
+
+use crate::marker::{Marker, Sides};
 
 /// One end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,35 +34,12 @@ impl Sides for Side {
     }
 }
 
-/// The two sides of a stream or a function.
-pub(crate) trait Sides: Copy {
-    const BOTH: [Self; 2];
-
-    /// Returns the keyword for this side, as used in the grammar and in errors.
-    fn word(self) -> &'static str;
-
-    /// Consumes the keyword of a side, but only if another identifier follows it.
-    fn parse_before_word(input: ParseStream<'_>) -> syn::Result<Option<Self>> {
-        let word = input.fork().parse::<Ident>().ok().filter(|_| input.peek2(Ident::peek_any));
-        let side = word.and_then(|word| Self::BOTH.into_iter().find(|side| word == side.word()));
-        if side.is_some() {
-            input.parse::<Ident>()?;
-        }
-        Ok(side)
-    }
-}
-
-/// A parsed `stream!`.
-pub(crate) struct Declaration {
-    pub(crate) attributes: Vec<Attribute>,
-    pub(crate) visibility: Visibility,
-    /// The only side to generate, if one was named.
-    pub(crate) mode: Option<Side>,
-    pub(crate) name: Ident,
-    pub(crate) generics: Generics,
-    pub(crate) datum: Type,
+/// A parsed `stream!` or `function!`.
+pub(crate) struct Declaration<S = Side, T = Type> {
+    pub(crate) marker: Marker<S>,
+    pub(crate) types: T,
     pub(crate) id: Option<Id>,
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry<S>>,
 }
 
 /// An explicit id in a declaration, which replaces the id derived from the types.
@@ -72,7 +51,7 @@ pub(crate) enum Id {
 }
 
 /// One option of a `stream!` or `function!`, such as `producer require: expression`.
-pub(crate) struct Entry<S = Side> {
+pub(crate) struct Entry<S> {
     pub(crate) prefix: Option<S>,
     pub(crate) key: Ident,
     pub(crate) value: Expr,
@@ -80,41 +59,27 @@ pub(crate) struct Entry<S = Side> {
     pub(crate) start: Span,
 }
 
-impl Parse for Declaration {
+impl<S: Sides, T: Parse> Parse for Declaration<S, T> {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let attributes = input.call(Attribute::parse_outer)?;
-        let visibility = input.parse()?;
-        let mode = Side::parse_before_word(input)?;
-        let name = input.parse()?;
-        let mut generics: Generics = input.parse()?;
-        generics.where_clause = input.parse()?;
-        input.parse::<Token![=]>()?;
-        let datum = input.parse()?;
-        let (id, entries) = id_and_entries(input)?;
-        Ok(Self { attributes, visibility, mode, name, generics, datum, id, entries })
-    }
-}
-
-/// Parses the end of a declaration: `[ , id ] [ , entry ]* [,]`.
-pub(crate) fn id_and_entries<S: Sides>(
-    input: ParseStream<'_>,
-) -> syn::Result<(Option<Id>, Vec<Entry<S>>)> {
-    let (mut id, mut entries) = (None, Vec::new());
-    while !input.is_empty() {
-        input.parse::<Token![,]>()?;
-        if input.is_empty() {
-            break;
+        let marker = input.parse()?;
+        let types = input.parse()?;
+        let (mut id, mut entries) = (None, Vec::new());
+        while !input.is_empty() {
+            input.parse::<Token![,]>()?;
+            if input.is_empty() {
+                break;
+            }
+            if Entry::<S>::begins(input)? {
+                entries.push(input.parse()?);
+            } else if id.is_none() && entries.is_empty() {
+                id = Some(input.parse()?);
+            } else {
+                let why = "expected `key: expression`; the id must come before all options";
+                return Err(input.error(why));
+            }
         }
-        if Entry::<S>::begins(input)? {
-            entries.push(input.parse()?);
-        } else if id.is_none() && entries.is_empty() {
-            id = Some(input.parse()?);
-        } else {
-            let why = "expected `key: expression`; the id must come before all options";
-            return Err(input.error(why));
-        }
+        Ok(Self { marker, types, id, entries })
     }
-    Ok((id, entries))
 }
 
 impl Parse for Id {
@@ -157,6 +122,7 @@ impl<S: Sides> Parse for Entry<S> {
 #[cfg(test)]
 mod tests {
     use quote::ToTokens;
+    use syn::Visibility;
 
     use super::*;
 
@@ -175,10 +141,10 @@ mod tests {
     #[test]
     fn a_minimal_declaration() {
         let least = parse("Ticks = u64");
-        assert_eq!(least.name, "Ticks");
-        assert!(matches!(least.visibility, Visibility::Inherited));
-        assert!(least.attributes.is_empty() && least.entries.is_empty());
-        assert!(least.mode.is_none() && least.id.is_none());
+        assert_eq!(least.marker.name, "Ticks");
+        assert!(matches!(least.marker.visibility, Visibility::Inherited));
+        assert!(least.marker.attributes.is_empty() && least.entries.is_empty());
+        assert!(least.marker.mode.is_none() && least.id.is_none());
     }
 
     #[test]
@@ -188,12 +154,12 @@ mod tests {
              where T: Copy = Quote<T>, names::ID, consumer require: |p| f::<u8>(p), \
              require_ticket: a, require_ticket: b, max_consumers: 3,",
         );
-        assert_eq!(most.attributes.len(), 2);
-        assert!(matches!(most.visibility, Visibility::Restricted(_)));
-        assert_eq!(most.mode, Some(Side::Producer));
-        assert_eq!(most.generics.params.len(), 3);
-        assert!(most.generics.where_clause.is_some());
-        assert_eq!(most.datum.to_token_stream().to_string(), "Quote < T >");
+        assert_eq!(most.marker.attributes.len(), 2);
+        assert!(matches!(most.marker.visibility, Visibility::Restricted(_)));
+        assert_eq!(most.marker.mode, Some(Side::Producer));
+        assert_eq!(most.marker.generics.params.len(), 3);
+        assert!(most.marker.generics.where_clause.is_some());
+        assert_eq!(most.types.to_token_stream().to_string(), "Quote < T >");
         assert!(matches!(most.id, Some(Id::Expr(_))));
         let expected = [
             (Some(Side::Consumer), "require"),
@@ -206,11 +172,11 @@ mod tests {
 
     #[test]
     fn mode_keywords_are_not_reserved() {
-        assert_eq!(parse("consumer X = u8").mode, Some(Side::Consumer));
-        assert_eq!(parse("pub producer X = u8").mode, Some(Side::Producer));
+        assert_eq!(parse("consumer X = u8").marker.mode, Some(Side::Consumer));
+        assert_eq!(parse("pub producer X = u8").marker.mode, Some(Side::Producer));
         let odd = parse("producer = u8, consumer, producer: 1, consumer consumer: 2");
-        assert!(odd.mode.is_none());
-        assert_eq!(odd.name, "producer");
+        assert!(odd.marker.mode.is_none());
+        assert_eq!(odd.marker.name, "producer");
         assert!(matches!(odd.id, Some(Id::Expr(Expr::Path(_)))));
         assert_eq!(
             keys(&odd),
@@ -231,7 +197,8 @@ mod tests {
     #[test]
     fn invalid_input_is_rejected() {
         assert_eq!(error("producer pub X = u8"), "expected identifier, found keyword `pub`");
-        assert_eq!(error("X u8"), "expected `=`");
+        assert_eq!(error("X u8"), "expected `producer`, `consumer` or the name alone before `=`");
+        assert_eq!(error("X: u8"), "expected `=`");
         assert_eq!(error("X = u8 \"a\""), "expected `,`");
         assert!(
             error("X = u8, require: |_| true, \"a\"")

@@ -1,130 +1,63 @@
 //! Generates the code for `stream!`: a marker struct and a trait impl for each side.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
-use syn::{Attribute, GenericParam, Generics, Ident, Visibility};
 
 use crate::{
     crate_path::CratePath,
-    declaration::{Declaration, Id, Side, Sides},
-    ignored,
-    options::{Calls, ignored_requirements},
+    declaration::{Declaration, Id, Side},
+    marker::{Sides, local, online_constructor},
+    options::Calls,
 };
 
 /// Expands a `stream!`. The items are generated even if an option is invalid, so that its error is
 /// not followed by another one for each use of the name.
-pub(crate) fn stream(facade: &CratePath, declaration: &Declaration) -> TokenStream {
-    let calls = Calls::of(declaration);
-    let errors = calls.errors();
-    let Declaration { attributes, visibility, name, generics, .. } = declaration;
-    let name = structure(attributes, visibility, name, generics);
-    let sides = Side::BOTH
-        .into_iter()
-        .filter(|side| declaration.mode.is_none_or(|only| only == *side))
-        .map(|side| implementation(facade, declaration, side, calls.on(side)));
-    quote!(#errors #name #(#sides)*)
-}
-
-/// Generates the marker struct: a unit struct, or one with a `PhantomData` field if it is generic.
-pub(crate) fn structure(
-    attributes: &[Attribute],
-    visibility: &Visibility,
-    name: &Ident,
-    generics: &Generics,
-) -> TokenStream {
-    let where_clause = &generics.where_clause;
-    let field = (!generics.params.is_empty()).then(|| {
-        let uses = generics.params.iter().filter_map(|param| match param {
-            GenericParam::Lifetime(param) => {
-                let lifetime = &param.lifetime;
-                Some(quote!(&#lifetime ()))
-            }
-            GenericParam::Type(param) => {
-                let ident = &param.ident;
-                Some(quote!(::core::marker::PhantomData<#ident>))
-            }
-            GenericParam::Const(_) => None,
-        });
-        quote!((::core::marker::PhantomData<fn() -> (#(#uses,)*)>))
-    });
-    quote! {
-        #(#attributes)*
-        #[allow(non_camel_case_types)]
-        #visibility struct #name #generics #field #where_clause;
-    }
-}
-
-/// Generates the constructor `name`, which calls `open` and resolves when that handle is online.
-pub(crate) fn online_constructor(
-    facade: &CratePath,
-    name: &Ident,
-    open: &TokenStream,
-    handle: &TokenStream,
-) -> TokenStream {
-    let [network, made, online] =
-        ["network", "made", "online"].map(|it| Ident::new(it, Span::mixed_site()));
-    quote! {
-        fn #name(
-            #network: &#facade::__private::NetworkHandle,
-        ) -> impl ::core::future::Future<Output = #handle>
-            + ::core::marker::Send + ::core::marker::Sync + 'static
-        {
-            let #made = #open(#network);
-            let #online = #made.when().online();
-            async move {
-                #online.await;
-                #made
-            }
-        }
-    }
+pub(crate) fn stream(facade: &CratePath, declared: &Declaration) -> TokenStream {
+    let sides = Vec::from_iter(declared.marker.sides());
+    let calls = Calls::of(&declared.entries, &sides);
+    let (errors, structure) = (calls.errors(), declared.marker.structure());
+    let sides = sides.iter().map(|side| implementation(facade, declared, *side, &calls.on(*side)));
+    quote!(#errors #structure #(#sides)*)
 }
 
 fn implementation(
     facade: &CratePath,
-    declaration: &Declaration,
+    declared: &Declaration,
     side: Side,
-    calls: &[TokenStream],
+    calls: &[&TokenStream],
 ) -> TokenStream {
-    let Declaration { attributes, name, generics, datum, .. } = declaration;
-    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-    let (parameters, arguments, where_clause) = generics.split_for_impl();
-
-    let open = Ident::new(side.word(), Span::call_site());
-    let open_online = format_ident!("online_{open}");
+    let datum = &declared.types;
+    let open = format_ident!("{}", side.word());
     let (handle, contract) = match side {
         Side::Producer => (format_ident!("Producer"), format_ident!("StreamProducer")),
         Side::Consumer => (format_ident!("Consumer"), format_ident!("StreamConsumer")),
     };
-    // The locals are hygienic: expressions of the caller cannot see them.
-    let network = Ident::new("network", Span::mixed_site());
-    let made = Ident::new("made", Span::mixed_site());
+    let header = declared.marker.impl_header(&quote!(#facade::streams::#contract for));
+    let [network, made] = ["network", "made"].map(local);
     let opens = quote!(<Self as #facade::streams::#contract>::#open);
-    let online = online_constructor(facade, &open_online, &opens, &quote!(Self::#handle));
-
-    let id = stream_id(declaration);
-    let errors =
-        ignored_requirements(declaration).map(|it| ignored::error(name, side.word(), &it.key));
+    let online =
+        online_constructor(facade, &format_ident!("online_{open}"), &opens, &quote!(Self::#handle));
+    let id = stream_id(declared);
+    let errors = declared.unchecked_requirements();
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
-    let build = quote!(#builder.build());
-    let worker = (side == Side::Consumer).then(|| worker(facade, declaration, &network, &builder));
+    let worker = (side == Side::Consumer).then(|| worker(facade, declared, &builder));
     let build = match side {
         Side::Producer => quote! {
-            match #build {
+            match #builder.build() {
                 ::core::result::Result::Ok(#made) => #made,
                 ::core::result::Result::Err(
                     #facade::streams::producer::BuilderError::AlreadyExists(#made)
                 ) => #made,
             }
         },
-        Side::Consumer => build,
+        Side::Consumer => quote!(#builder.build()),
     };
     quote! {
-        #(#conditions)*
-        impl #parameters #facade::streams::#contract for #name #arguments #where_clause {
+        #header {
             type #handle = #facade::streams::#handle<#datum>;
 
             fn #open(#network: &#facade::__private::NetworkHandle) -> Self::#handle {
-                #(#errors)*
+                #errors
                 #build
             }
 
@@ -136,19 +69,12 @@ fn implementation(
 }
 
 /// Generates the `StreamWorker` impl, which joins a consumer group.
-fn worker(
-    facade: &CratePath,
-    declaration: &Declaration,
-    network: &Ident,
-    builder: &TokenStream,
-) -> TokenStream {
-    let Declaration { attributes, name, generics, datum, .. } = declaration;
-    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-    let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let shared = Ident::new("name", Span::mixed_site());
+fn worker(facade: &CratePath, declared: &Declaration, builder: &TokenStream) -> TokenStream {
+    let datum = &declared.types;
+    let header = declared.marker.impl_header(&quote!(#facade::streams::StreamWorker for));
+    let [network, shared] = ["network", "name"].map(local);
     quote! {
-        #(#conditions)*
-        impl #parameters #facade::streams::StreamWorker for #name #arguments #where_clause {
+        #header {
             type Worker = #facade::streams::Worker<#datum>;
 
             fn worker(#network: &#facade::__private::NetworkHandle, #shared: &str) -> Self::Worker {
@@ -171,7 +97,7 @@ fn stream_id(declaration: &Declaration) -> Option<TokenStream> {
 mod tests {
     use std::str::FromStr;
 
-    use syn::{Fields, File, Item};
+    use syn::{Fields, File, Item, Visibility};
 
     use super::*;
     use crate::crate_path::Invocation;

@@ -20,24 +20,24 @@
 //!
 //! The prefix of a requirement names who must satisfy it, so the other side checks it.
 
-use proc_macro2::{Span, TokenStream};
-use quote::{quote, quote_spanned};
+use proc_macro2::TokenStream;
+use quote::quote;
 use syn::{
-    Attribute, GenericArgument, Generics, Ident, PathArguments, Token, Type, Visibility,
+    GenericArgument, PathArguments, Token, Type,
     parse::{Parse, ParseStream},
     parse_quote,
 };
 
 use crate::{
     crate_path::CratePath,
-    declaration::{Entry, Id, Sides, id_and_entries},
-    expand::{online_constructor, structure},
-    ignored,
+    declaration::{Declaration, Id},
+    marker::{Sides, local, online_constructor},
+    options::{Calls, Options, Scope},
 };
 
 /// The handler or the caller side of an RPC function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Side {
+pub(crate) enum Side {
     Handler,
     Caller,
 }
@@ -53,17 +53,19 @@ impl Sides for Side {
     }
 }
 
-/// Each option's key, its builder method, and the side that it applies to (`None` for both).
-const KEYS: [(&str, &str, Option<Side>); 8] = [
-    ("require", "require", None),
-    ("require_ticket", "require_ticket", None),
-    ("timeout", "with_call_timeout", Some(Side::Caller)),
-    ("online_when", "online_when", Some(Side::Caller)),
-    ("max_concurrent", "with_max_concurrent", Some(Side::Handler)),
-    ("own", "with_own", Some(Side::Caller)),
-    ("keyed_timeout", "with_keyed_timeout", Some(Side::Handler)),
-    ("idempotent", "with_idempotent", Some(Side::Caller)),
-];
+impl Options for Side {
+    const OF: &str = "function";
+    const KEYS: &[(&str, &str, Scope<Self>)] = &[
+        ("require", "require", Scope::Requirement),
+        ("require_ticket", "require_ticket", Scope::Requirement),
+        ("timeout", "with_call_timeout", Scope::Only(Self::Caller)),
+        ("online_when", "online_when", Scope::Only(Self::Caller)),
+        ("max_concurrent", "with_max_concurrent", Scope::Only(Self::Handler)),
+        ("own", "with_own", Scope::Only(Self::Caller)),
+        ("keyed_timeout", "with_keyed_timeout", Scope::Only(Self::Handler)),
+        ("idempotent", "with_idempotent", Scope::Only(Self::Caller)),
+    ];
+}
 
 /// The starts of error types, and of aliases of `Result`, that can never be decoded.
 const UNSENDABLE: [&str; 7] = [
@@ -77,39 +79,19 @@ const UNSENDABLE: [&str; 7] = [
 ];
 
 /// A parsed `function!`.
-pub(crate) struct Function {
-    attributes: Vec<Attribute>,
-    visibility: Visibility,
-    /// The only side to generate, if one was named.
-    mode: Option<Side>,
-    name: Ident,
-    generics: Generics,
+type Function = Declaration<Side, Signature>;
+
+/// The types of a function.
+pub(crate) struct Signature {
     request: Type,
     result: Type,
     error: Type,
-    id: Option<Id>,
-    calls: Vec<Call>,
     /// An error that is reported beside the generated code.
     mistake: Option<syn::Error>,
 }
 
-/// What one option does to the builder of one side.
-struct Call {
-    side: Side,
-    tokens: TokenStream,
-    /// The option's key, if it is a requirement that only this side checks.
-    sole_check: Option<Ident>,
-}
-
-impl Parse for Function {
+impl Parse for Signature {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let attributes = input.call(Attribute::parse_outer)?;
-        let visibility = input.parse()?;
-        let mode = Side::parse_before_word(input)?;
-        let name = input.parse()?;
-        let mut generics: Generics = input.parse()?;
-        generics.where_clause = input.parse()?;
-        input.parse::<Token![=]>()?;
         let request = input.parse()?;
         input.parse::<Token![->]>()?;
         let written = input.parse()?;
@@ -119,23 +101,7 @@ impl Parse for Function {
             Some((result, _)) => (result.clone(), parse_quote!(::std::string::String)),
             None => returned(written),
         };
-        let mistake = unsendable.map(|(_, mistake)| mistake);
-        let (id, entries) = id_and_entries(input)?;
-        let calls = entries.into_iter().map(calls_of).collect::<syn::Result<Vec<_>>>()?;
-        let calls = calls.into_iter().flatten().collect();
-        Ok(Self {
-            attributes,
-            visibility,
-            mode,
-            name,
-            generics,
-            request,
-            result,
-            error,
-            id,
-            calls,
-            mistake,
-        })
+        Ok(Self { request, result, error, mistake: unsendable.map(|(_, mistake)| mistake) })
     }
 }
 
@@ -177,49 +143,23 @@ fn unsendable(written: &Type) -> Option<(Type, syn::Error)> {
     })
 }
 
-/// Returns the builder call of an option for each side that it affects.
-fn calls_of(Entry { prefix, key, value, start }: Entry<Side>) -> syn::Result<Vec<Call>> {
-    let Some((name, method, owner)) = KEYS.into_iter().find(|(name, ..)| key == name) else {
-        let known = KEYS.map(|(name, ..)| name).join("`, `");
-        let why = format!("unknown function config key `{key}`; known: `{known}`");
-        return Err(syn::Error::new(key.span(), why));
-    };
-    let sides: Vec<Side> = match (owner, prefix) {
-        (Some(owner), Some(named)) if owner != named => {
-            let (owner, named) = (owner.word(), named.word());
-            let why = format!("`{name}` is a {owner} option and cannot be set on the {named}");
-            return Err(syn::Error::new(start, why));
-        }
-        (Some(owner), _) => vec![owner],
-        (None, Some(satisfier)) => {
-            Side::BOTH.into_iter().filter(|side| *side != satisfier).collect()
-        }
-        (None, None) => Side::BOTH.into(),
-    };
-    let method = Ident::new(method, key.span());
-    let call = quote_spanned!(key.span()=> .#method(#value));
-    let sole_check = (owner.is_none() && prefix.is_some()).then_some(key);
-    let on = |side| Call { side, tokens: call.clone(), sole_check: sole_check.clone() };
-    Ok(sides.into_iter().map(on).collect())
-}
-
 /// Generates the marker struct of a `function!` and a trait impl for each side.
 pub(crate) fn expand(facade: &CratePath, declared: &Function) -> TokenStream {
-    let Function { attributes, visibility, name, generics, mode, .. } = declared;
-    let structure = structure(attributes, visibility, name, generics);
-    let sides = Side::BOTH.into_iter().filter(|side| mode.is_none_or(|only| only == *side));
-    let sides = sides.map(|side| match side {
-        Side::Handler => handler(facade, declared),
-        Side::Caller => caller(facade, declared),
+    // An option for the wrong side is an error even if that side is not generated.
+    let calls = Calls::of(&declared.entries, &Side::BOTH);
+    let sides = declared.marker.sides().map(|side| match side {
+        Side::Handler => handler(facade, declared, &calls.on(side)),
+        Side::Caller => caller(facade, declared, &calls.on(side)),
     });
-    let mistake = declared.mistake.as_ref().map(syn::Error::to_compile_error);
-    quote!(#mistake #structure #(#sides)*)
+    let mistake = declared.types.mistake.as_ref().map(syn::Error::to_compile_error);
+    let (errors, structure) = (calls.errors(), declared.marker.structure());
+    quote!(#mistake #errors #structure #(#sides)*)
 }
 
 /// Generates the `FunctionDef` expression, including the function's id.
 fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
-    let Function { request, result, error, id, .. } = declared;
-    let id = match id {
+    let Signature { request, result, error, .. } = &declared.types;
+    let id = match &declared.id {
         Some(Id::Text(text)) => quote!(#facade::__private::declare(#text)),
         Some(Id::Expr(expr)) => quote!(#facade::__private::declare(#expr)),
         None => quote! {
@@ -233,29 +173,14 @@ fn definition(facade: &CratePath, declared: &Function) -> TokenStream {
     quote!(#facade::functions::FunctionDef::<#request, #result, #error>::with_function_id(#id))
 }
 
-/// Generates an error for each requirement that only the side which is not generated would check.
-fn unchecked(declared: &Function) -> TokenStream {
-    let Some(only) = declared.mode else { return TokenStream::new() };
-    let dropped = declared.calls.iter().filter(|call| call.side != only);
-    dropped
-        .filter_map(|call| call.sole_check.as_ref())
-        .map(|key| ignored::error(&declared.name, only.word(), key))
-        .collect()
-}
-
-fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
-    let Function { attributes, name, generics, request, result, error, .. } = declared;
-    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-    let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let calls = declared.calls.iter().filter(|call| call.side == Side::Handler);
-    let calls = calls.map(|call| &call.tokens);
-    let errors = unchecked(declared);
-    // The locals are hygienic: expressions of the caller cannot see them.
-    let network = Ident::new("network", Span::mixed_site());
+fn handler(facade: &CratePath, declared: &Function, calls: &[&TokenStream]) -> TokenStream {
+    let Signature { request, result, error, .. } = &declared.types;
+    let header = declared.marker.impl_header(&quote!(#facade::functions::FunctionHandler for));
+    let errors = declared.unchecked_requirements();
+    let network = local("network");
     let definition = definition(facade, declared);
     quote! {
-        #(#conditions)*
-        impl #parameters #facade::functions::FunctionHandler for #name #arguments #where_clause {
+        #header {
             type Req = #request;
             type Res = #result;
             type Err = #error;
@@ -270,21 +195,17 @@ fn handler(facade: &CratePath, declared: &Function) -> TokenStream {
     }
 }
 
-fn caller(facade: &CratePath, declared: &Function) -> TokenStream {
-    let Function { attributes, name, generics, request, result, error, .. } = declared;
-    let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-    let (parameters, arguments, where_clause) = generics.split_for_impl();
-    let calls = declared.calls.iter().filter(|call| call.side == Side::Caller);
-    let calls = calls.map(|call| &call.tokens);
-    let errors = unchecked(declared);
-    let network = Ident::new("network", Span::mixed_site());
+fn caller(facade: &CratePath, declared: &Function, calls: &[&TokenStream]) -> TokenStream {
+    let Signature { request, result, error, .. } = &declared.types;
+    let header = declared.marker.impl_header(&quote!(#facade::functions::FunctionCaller for));
+    let errors = declared.unchecked_requirements();
+    let network = local("network");
     let opens = quote!(<Self as #facade::functions::FunctionCaller>::caller);
     let online =
         online_constructor(facade, &parse_quote!(online_caller), &opens, &quote!(Self::Caller));
     let definition = definition(facade, declared);
     quote! {
-        #(#conditions)*
-        impl #parameters #facade::functions::FunctionCaller for #name #arguments #where_clause {
+        #header {
             type Caller = #facade::functions::Caller<#request, #result, #error>;
 
             fn caller(#network: &#facade::__private::NetworkHandle) -> Self::Caller {
@@ -346,14 +267,13 @@ mod tests {
         ] {
             for (prefix, lands) in [("", plain), ("handler", handler), ("caller", caller)] {
                 let input = format!("{prefix} {key}: value");
-                let calls = syn::parse_str(&input).and_then(calls_of);
-                let got: String = match calls {
-                    Ok(calls) => {
-                        assert!(calls.iter().all(|call| call.tokens.to_string().contains(method)));
-                        calls.iter().map(|call| &call.side.word()[..1]).collect()
-                    }
-                    Err(_) => "error".into(),
+                let calls = Calls::of(&[syn::parse_str(&input).expect(&input)], &Side::BOTH);
+                let makes_call = |side: &Side| {
+                    calls.on(*side).iter().any(|call| call.to_string().contains(method))
                 };
+                let sides = Side::BOTH.into_iter().filter(makes_call).map(|side| &side.word()[..1]);
+                let got: String =
+                    sides.chain((!calls.errors().is_empty()).then_some("error")).collect();
                 assert_eq!(got, lands, "{input}");
             }
         }

@@ -8,9 +8,9 @@
 //! stream!(pub Ticks = u64, "ticks")  →  __stream_impl! { @$crate; pub Ticks = u64, "ticks" }
 //! ```
 //!
-//! For `stream!`, `declaration` parses the input, `options` assigns each option to the producer or
-//! the consumer, and `expand` generates the struct and its impls. `collection` and `function` do
-//! all three steps for their macros. `unique_id` hashes a string to an id.
+//! Each declaration begins with a `marker` struct. For `stream!` and `function!`, `declaration` parses
+//! the rest, and `options` assigns each option to a side. `expand`, `function` and `collection`
+//! generate the impls of their macros. `unique_id` hashes a string to an id.
 //!
 //! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
 //! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
@@ -23,7 +23,7 @@ mod crate_path;
 mod declaration;
 mod expand;
 mod function;
-mod ignored;
+mod marker;
 mod options;
 mod unique_id;
 

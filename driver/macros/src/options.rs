@@ -1,4 +1,5 @@
-//! Maps each option of `stream!` to a call on the producer's or the consumer's builder.
+//! Maps each option of `stream!` or `function!` to a call on the builder of a side. Those of
+//! `stream!` are:
 //!
 //! | key | builder call | no prefix | `producer` | `consumer` |
 //! |---|---|---|---|---|
@@ -15,140 +16,129 @@
 //!
 //! The prefix of a requirement names who must satisfy it, so the other side checks it. With
 //! `producer` or `consumer` in front of the stream's name, calls for the side that is not
-//! generated are dropped, even if that builder has no such method. A dropped requirement warns.
+//! generated are dropped, even if that builder has no such method. A dropped requirement is an
+//! error.
 
 use proc_macro2::TokenStream;
 use quote::quote_spanned;
 
-use crate::declaration::{Declaration, Entry, Side, Sides};
+use crate::{
+    declaration::{Declaration, Entry, Side},
+    marker::Sides,
+};
 
-/// The sides of a stream that an option applies to.
-#[derive(Clone, Copy)]
-enum Scope {
+/// The options of one macro.
+pub(crate) trait Options: Sides + 'static {
+    /// The name of the macro.
+    const OF: &str;
+    /// Each option's key, its builder method, and the sides that it applies to.
+    const KEYS: &[(&str, &str, Scope<Self>)];
+}
+
+impl Options for Side {
+    const OF: &str = "stream";
+    const KEYS: &[(&str, &str, Scope<Self>)] = &[
+        ("require", "require", Scope::Requirement),
+        ("require_ticket", "require_ticket", Scope::Requirement),
+        ("online_when", "online_when", Scope::Both),
+        ("max_consumers", "with_max_consumers", Scope::Only(Self::Producer)),
+        ("buffer_size", "with_buffer_size", Scope::Only(Self::Producer)),
+        ("disconnect_lagging", "disconnect_lagging", Scope::Only(Self::Producer)),
+        ("criteria", "with_criteria", Scope::Only(Self::Consumer)),
+        ("backoff", "with_backoff", Scope::Only(Self::Consumer)),
+        ("kind", "with_kind", Scope::Only(Self::Producer)),
+        ("replay", "with_replay", Scope::Only(Self::Consumer)),
+    ];
+}
+
+/// The sides that an option applies to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope<S> {
     /// A requirement on the remote peer. The prefix names the side that must satisfy it.
     Requirement,
-    /// An option of both the producer and the consumer.
+    /// An option of both sides.
     Both,
     /// An option of only one side.
-    Only(Side),
+    Only(S),
 }
 
-struct Key {
-    name: &'static str,
-    method: &'static str,
-    scope: Scope,
-}
+impl<S: Options> Entry<S> {
+    /// Returns the builder method and the scope of a known key.
+    fn look_up(&self) -> Option<(&'static str, Scope<S>)> {
+        S::KEYS.iter().find(|(key, ..)| self.key == key).map(|&(_, method, scope)| (method, scope))
+    }
 
-const KEYS: [Key; 10] = [
-    key("require", "require", Scope::Requirement),
-    key("require_ticket", "require_ticket", Scope::Requirement),
-    key("online_when", "online_when", Scope::Both),
-    key("max_consumers", "with_max_consumers", Scope::Only(Side::Producer)),
-    key("buffer_size", "with_buffer_size", Scope::Only(Side::Producer)),
-    key("disconnect_lagging", "disconnect_lagging", Scope::Only(Side::Producer)),
-    key("criteria", "with_criteria", Scope::Only(Side::Consumer)),
-    key("backoff", "with_backoff", Scope::Only(Side::Consumer)),
-    key("kind", "with_kind", Scope::Only(Side::Producer)),
-    key("replay", "with_replay", Scope::Only(Side::Consumer)),
-];
-
-const fn key(name: &'static str, method: &'static str, scope: Scope) -> Key {
-    Key { name, method, scope }
-}
-
-impl Key {
-    /// True if an entry with this key and `prefix` makes a call on the builder of `side`.
-    fn applies_to(&self, side: Side, prefix: Option<Side>) -> bool {
-        match (self.scope, prefix) {
+    /// True if this entry makes a call on the builder of `side`.
+    fn applies_to(&self, scope: Scope<S>, side: S) -> bool {
+        match (scope, self.prefix) {
             (Scope::Requirement, Some(satisfier)) => satisfier != side,
             (Scope::Requirement | Scope::Both, None) => true,
             (Scope::Both | Scope::Only(_), Some(named)) => named == side,
             (Scope::Only(owner), None) => owner == side,
         }
     }
-
-    fn call(&self, entry: &Entry) -> TokenStream {
-        let method = syn::Ident::new(self.method, entry.key.span());
-        let value = &entry.value;
-        quote_spanned!(entry.key.span()=> .#method(#value))
-    }
 }
 
-/// Returns the requirements that only the side which is not generated would check.
-pub(crate) fn ignored_requirements(declaration: &Declaration) -> impl Iterator<Item = &Entry> {
-    declaration.entries.iter().filter(|entry| {
-        let key = KEYS.iter().find(|key| entry.key == key.name);
-        key.zip(declaration.mode).is_some_and(|(key, only)| {
-            matches!(key.scope, Scope::Requirement) && !key.applies_to(only, entry.prefix)
-        })
-    })
+impl<S: Options, T> Declaration<S, T> {
+    /// Generates an error for each requirement that only the side which is not generated would check.
+    pub(crate) fn unchecked_requirements(&self) -> TokenStream {
+        let Some(only) = self.marker.mode else { return TokenStream::new() };
+        let unchecked = self.entries.iter().filter(|entry| {
+            entry.prefix == Some(only) && matches!(entry.look_up(), Some((_, Scope::Requirement)))
+        });
+        let (name, side) = (&self.marker.name, only.word());
+        let error = |Entry { key, .. }: &Entry<S>| {
+            let text = format!(
+                "`{side} {key}` has no effect in `{name}`, which declares only the {side}: the prefix \
+                 names who must satisfy a requirement. To check the other side, remove the prefix"
+            );
+            syn::Error::new(key.span(), text).to_compile_error()
+        };
+        unchecked.map(error).collect()
+    }
 }
 
 /// The calls to make on the builder of each side, and the errors in the entries.
-#[derive(Default)]
-pub(crate) struct Calls {
-    producer: Vec<TokenStream>,
-    consumer: Vec<TokenStream>,
-    error: Option<syn::Error>,
+pub(crate) struct Calls<S> {
+    calls: Vec<(S, TokenStream)>,
+    errors: Vec<syn::Error>,
 }
 
-impl Calls {
-    /// Assigns each option of `declaration` to the producer's or the consumer's builder, in order.
-    pub(crate) fn of(declaration: &Declaration) -> Self {
-        let mut calls = Self::default();
-        for entry in &declaration.entries {
-            if let Some(key) = KEYS.iter().find(|key| entry.key == key.name) {
-                calls.route(key, entry, declaration.mode);
-            } else {
-                let known = KEYS.map(|key| key.name).join("`, `");
-                calls.refuse(syn::Error::new(
-                    entry.key.span(),
-                    format_args!("unknown stream config key `{}`; known: `{known}`", entry.key),
-                ));
+impl<S: Options> Calls<S> {
+    /// Assigns each entry to the builders of `sides`, in order.
+    pub(crate) fn of(entries: &[Entry<S>], sides: &[S]) -> Self {
+        let (mut calls, mut errors) = (Vec::new(), Vec::new());
+        for entry @ Entry { key, value, start, .. } in entries {
+            let Some((method, scope)) = entry.look_up() else {
+                let known = Vec::from_iter(S::KEYS.iter().map(|(key, ..)| *key)).join("`, `");
+                let why = format!("unknown {} config key `{key}`; known: `{known}`", S::OF);
+                errors.push(syn::Error::new(key.span(), why));
+                continue;
+            };
+            let method = syn::Ident::new(method, key.span());
+            for &side in sides.iter().filter(|side| entry.applies_to(scope, **side)) {
+                match scope {
+                    Scope::Only(owner) if owner != side => {
+                        let (owner, side) = (owner.word(), side.word());
+                        let why =
+                            format!("`{key}` is a {owner} option and cannot be set on the {side}");
+                        errors.push(syn::Error::new(*start, why));
+                    }
+                    _ => calls.push((side, quote_spanned!(key.span()=> .#method(#value)))),
+                }
             }
         }
-        calls
+        Self { calls, errors }
     }
 
     /// The calls to make on the builder of `side`.
-    pub(crate) fn on(&self, side: Side) -> &[TokenStream] {
-        match side {
-            Side::Producer => &self.producer,
-            Side::Consumer => &self.consumer,
-        }
+    pub(crate) fn on(&self, side: S) -> Vec<&TokenStream> {
+        self.calls.iter().filter(|(of, _)| *of == side).map(|(_, call)| call).collect()
     }
 
-    /// Returns a `compile_error!` for each invalid option, or `None` if all are valid.
-    pub(crate) fn errors(&self) -> Option<TokenStream> {
-        self.error.as_ref().map(syn::Error::to_compile_error)
-    }
-
-    fn route(&mut self, key: &Key, entry: &Entry, mode: Option<Side>) {
-        for side in Side::BOTH {
-            if mode.is_some_and(|only| only != side) || !key.applies_to(side, entry.prefix) {
-                continue;
-            }
-            match (key.scope, side) {
-                (Scope::Only(owner), _) if owner != side => {
-                    let (name, owner, side) = (key.name, owner.word(), side.word());
-                    self.refuse(syn::Error::new(
-                        entry.start,
-                        format_args!(
-                            "`{name}` is a {owner} option and cannot be set on the {side}"
-                        ),
-                    ));
-                }
-                (_, Side::Producer) => self.producer.push(key.call(entry)),
-                (_, Side::Consumer) => self.consumer.push(key.call(entry)),
-            }
-        }
-    }
-
-    fn refuse(&mut self, error: syn::Error) {
-        match &mut self.error {
-            Some(errors) => errors.combine(error),
-            none => *none = Some(error),
-        }
+    /// Returns a `compile_error!` for each invalid option.
+    pub(crate) fn errors(&self) -> TokenStream {
+        self.errors.iter().map(syn::Error::to_compile_error).collect()
     }
 }
 
@@ -156,16 +146,17 @@ impl Calls {
 mod tests {
     use super::*;
 
-    fn calls(input: &str) -> Calls {
-        Calls::of(&syn::parse_str(input).expect(input))
+    fn calls(input: &str) -> Calls<Side> {
+        let Declaration { marker, entries, .. }: Declaration = syn::parse_str(input).expect(input);
+        Calls::of(&entries, &Vec::from_iter(marker.sides()))
     }
 
-    fn text(calls: &[TokenStream]) -> String {
-        calls.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+    fn text(calls: Vec<&TokenStream>) -> String {
+        calls.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
     }
 
     fn errors(input: &str) -> Vec<String> {
-        calls(input).error.into_iter().flatten().map(|error| error.to_string()).collect()
+        calls(input).errors.iter().map(ToString::to_string).collect()
     }
 
     /// Each key, its method, and the builders that it reaches with no prefix, `producer` and
@@ -195,7 +186,7 @@ mod tests {
                 };
                 assert_eq!(text(calls.on(Side::Producer)), expected('p'), "{input}");
                 assert_eq!(text(calls.on(Side::Consumer)), expected('c'), "{input}");
-                assert_eq!(calls.errors().is_some(), lands == "error", "{input}");
+                assert_eq!(!calls.errors().is_empty(), lands == "error", "{input}");
             }
         }
     }
@@ -213,7 +204,7 @@ mod tests {
                     let kept = lands != "error" && lands.contains(&mode[..1]);
                     assert_eq!(calls.on(only).len(), usize::from(kept), "{input}");
                     let refused = lands == "error" && prefix != other;
-                    assert_eq!(calls.errors().is_some(), refused, "{input}");
+                    assert_eq!(!calls.errors().is_empty(), refused, "{input}");
                 }
             }
         }
