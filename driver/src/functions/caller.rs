@@ -29,7 +29,6 @@ use mosaik_proto::{
 use super::{
     caller_state::CallerState,
     definition::Origin,
-    metrics::CallerMetrics,
     payload,
     registry::Registry,
     wait_conditions::{HandlerConditions, When},
@@ -42,7 +41,6 @@ use crate::{
         rankings,
         requirements::{Requirements, Resolved},
     },
-    telemetry::trace::Tracer,
 };
 
 #[doc(hidden)]
@@ -533,18 +531,10 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let Self { ranking, own, online_when, timeout, hedge, is_idempotent, .. } = self;
         let config = CallerConfig { function, demands, ranking, own, layouts };
         let registry = Arc::clone(self.registry);
-        let state = registry.open(config, zone.as_ref(), |id| {
-            let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
-            CallerState::new(
-                id,
-                online_when,
-                CallerMetrics::new(&registry.shared.metrics, &function, type_path),
-                type_path.map(|path| (function, path)),
-                Tracer::new(registry.shared.me, function),
-            )
-        });
+        let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
+        let state = registry.open(config, online_when, type_path, zone.as_ref());
         let when = When::new(Arc::clone(&state.status), &registry.shared);
-        let open = Arc::new(Registration { id: state.id(), registry });
+        let open = Arc::new(Registration { id: state.id, registry });
         Caller {
             function,
             state,

@@ -9,12 +9,12 @@ use mosaik_proto::{
 };
 
 use super::{metrics::CallerMetrics, wait_conditions::Status};
-use crate::{sync::watch::Watched, telemetry::trace::Tracer};
+use crate::{shared::Shared, sync::watch::Watched, telemetry::trace::Tracer};
 
 /// The state of one caller, shared by its handle and the event loop.
 #[derive(Debug)]
 pub(crate) struct CallerState {
-    id: CallerId,
+    pub(super) id: CallerId,
     online_when: Condition,
     pub(super) status: Arc<Watched<Status>>,
     pub(super) metrics: Arc<CallerMetrics>,
@@ -26,26 +26,22 @@ pub(crate) struct CallerState {
 impl CallerState {
     pub(super) fn new(
         id: CallerId,
+        function: FunctionId,
         online_when: Condition,
-        metrics: CallerMetrics,
-        reported: Option<(FunctionId, &'static str)>,
-        tracer: Tracer,
+        type_path: Option<&'static str>,
+        shared: &Shared,
     ) -> Self {
         let state = Self {
             id,
             online_when,
             status: Arc::default(),
-            metrics: Arc::new(metrics),
-            reported,
-            tracer,
+            metrics: Arc::new(CallerMetrics::new(&shared.metrics, &function, type_path)),
+            reported: type_path.map(|path| (function, path)),
+            tracer: Tracer::new(shared.me, function),
         };
         // A condition may be met without any handler.
         state.set_handlers(Vec::new());
         state
-    }
-
-    pub(super) const fn id(&self) -> CallerId {
-        self.id
     }
 
     /// Publishes the list of available handlers and updates the caller's online status.

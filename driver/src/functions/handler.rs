@@ -3,10 +3,9 @@
 use std::{fmt, future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use mosaik_proto::{
     discovery::PeerInfo,
-    functions::{HandlerConfig, Returned},
+    functions::{Form, HandlerConfig, Returned},
     ids::FunctionId,
     limits,
     tickets::{TicketValidator, Zone},
@@ -14,13 +13,11 @@ use mosaik_proto::{
 };
 
 use super::{
-    byte_pipe::PipeEnd,
     caller::{self, Caller},
     definition::{CallContext, Function, FunctionDef},
     metrics::HandlerMetrics,
     payload,
-    registry::{ErasedFunction, Outcome, Registry},
-    stats::InFlightGuard,
+    registry::{Outcome, Registry, Run, Served},
 };
 use crate::{
     datum::Datum,
@@ -213,10 +210,11 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
-        let call = move |request, context| -> BoxFuture<'static, Result<Res, E>> {
-            Box::pin(function(request, context))
-        };
-        self.start(|stats| Arc::new(UnaryFunction { call: Box::new(call), stats }))
+        let run: Run = Box::new(move |bytes, context, _| {
+            let result = decode_request(&bytes, &context).map(|request| function(request, context));
+            Box::pin(async move { encode_result(result?.await) })
+        });
+        self.start(Form::PLAIN, run)
     }
 
     /// Like [`serve`](Self::serve), for a value that implements [`Function`] and can hold state.
@@ -229,17 +227,13 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     {
         self.function = Some(self.function.unwrap_or_else(F::signature));
         let function = Arc::new(function);
-        let call = move |request, context| -> BoxFuture<'static, Result<Res, E>> {
+        self.serve(move |request, context| {
             let function = Arc::clone(&function);
-            Box::pin(async move { function.call(request, context).await })
-        };
-        self.start(|stats| Arc::new(UnaryFunction { call: Box::new(call), stats }))
+            async move { function.call(request, context).await }
+        })
     }
 
-    pub(super) fn start(
-        self,
-        run: impl FnOnce(Arc<Stats>) -> Arc<dyn ErasedFunction>,
-    ) -> Result<Handler<Req, Res, E>, BuilderError> {
+    pub(super) fn start(self, form: Form, run: Run) -> Result<Handler<Req, Res, E>, BuilderError> {
         let declared = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
         let layouts = function_layouts::<Req, Res, E>(&declared);
         let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(declared);
@@ -247,13 +241,12 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let metrics = HandlerMetrics::new(&self.registry.shared.metrics, &function, reported);
         let clock = self.registry.shared.clock.clone();
         let stats = Arc::new(Stats::new(metrics, reported, Arc::clone(&layouts), clock));
-        let run = run(Arc::clone(&stats));
         let registry = Arc::clone(self.registry);
         let Self { max_concurrent, keyed_timeout, .. } = self;
-        let (form, layouts) = (run.form(), Some(layouts));
+        let layouts = Some(layouts);
         let config =
             HandlerConfig { function, form, demands, max_concurrent, keyed_timeout, layouts };
-        registry.serve(config, run, zone.as_ref())?;
+        registry.serve(config, Served { run, form, stats: Arc::clone(&stats) }, zone.as_ref())?;
         Ok(Handler { function, declared, zone, registry, stats, types: PhantomData })
     }
 }
@@ -261,44 +254,6 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
 impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder").field("function", &self.function).finish_non_exhaustive()
-    }
-}
-
-type Call<Req, Res, E> =
-    Box<dyn Fn(Req, CallContext) -> BoxFuture<'static, Result<Res, E>> + Send + Sync>;
-
-/// Adapts a typed function to `ErasedFunction` by decoding its request and encoding its response.
-struct UnaryFunction<Req, Res, E> {
-    call: Call<Req, Res, E>,
-    stats: Arc<Stats>,
-}
-
-impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for UnaryFunction<Req, Res, E> {
-    fn stats(&self) -> &Arc<Stats> {
-        &self.stats
-    }
-
-    fn run(
-        &self,
-        bytes: Bytes,
-        context: CallContext,
-        _: Option<PipeEnd>,
-    ) -> BoxFuture<'static, Outcome> {
-        let in_flight = InFlightGuard::begin(&self.stats);
-        let request = match decode_request(&bytes, &context) {
-            Ok(request) => request,
-            Err(code) => return Box::pin(async move { Err(code) }),
-        };
-        let result = (self.call)(request, context);
-        Box::pin(async move {
-            let mut in_flight = in_flight;
-            let returned = match result.await {
-                Ok(value) => encode(&value).map(Returned::Ok),
-                Err(error) => encode(&error).map(Returned::Err),
-            };
-            in_flight.on_outcome(&returned);
-            returned
-        })
     }
 }
 
@@ -314,6 +269,14 @@ pub(super) fn decode_request<T: Datum>(
         );
         CloseCode::FUNCTION_BAD_ARGUMENT
     })
+}
+
+/// Encodes what a function has returned.
+pub(super) fn encode_result<Res: Datum, E: Datum>(result: Result<Res, E>) -> Outcome {
+    match result {
+        Ok(value) => encode(&value).map(Returned::Ok),
+        Err(error) => encode(&error).map(Returned::Err),
+    }
 }
 
 pub(super) fn encode<T: Datum>(value: &T) -> Result<Bytes, CloseCode> {

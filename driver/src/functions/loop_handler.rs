@@ -77,9 +77,9 @@ impl LoopHandler {
             self.registry.forget_origin(*call);
         } else if let Request::Serve(HandlerConfig { function, layouts: Some(layouts), .. }) =
             &request
-            && let Some(run) = self.registry.served(function)
+            && let Some(served) = self.registry.served(function)
         {
-            run.stats().on_registered(layouts);
+            served.stats.on_registered(layouts);
         }
         Some(Event::Functions(request))
     }
@@ -104,17 +104,14 @@ impl LoopHandler {
     pub(crate) fn report(&mut self, report: Report, node: &NodeCore) {
         match report {
             Report::Invoke { invocation, function, peer, argument, left, span } => {
-                let run = self.registry.served(&function);
-                let Some(run) =
-                    run.filter(|run| run.stats().is_registered() && !run.stats().is_suspended())
-                else {
+                let served = self.registry.served(&function);
+                let Some(served) = served.filter(|it| it.stats.takes_calls()) else {
                     let outcome = Err(CloseCode::FUNCTION_NOT_FOUND);
                     return self.registry.outbox.post(Request::Answer { invocation, outcome });
                 };
-                let stats = Arc::clone(run.stats());
-                let streams = run.form() != Form::PLAIN;
+                let stats = Arc::clone(&served.stats);
                 // The core's next report may be about its stream.
-                let end = streams
+                let end = (served.form != Form::PLAIN)
                     .then(|| PipeEnd::new(&self.registry.pipes, Flow::Invocation(invocation)));
                 let me = self.registry.shared.me;
                 let call = (peer.id() == me).then(|| node.own_call(invocation)).flatten();
@@ -123,8 +120,7 @@ impl LoopHandler {
                 // Even the request is decoded outside the event loop.
                 let run = async move {
                     let span = Tracer::new(me, function).follow(Operation::Serve, span);
-                    let outcome =
-                        span.around(async { run.run(argument, context, end).await }).await;
+                    let outcome = span.around(served.invoke(argument, context, end)).await;
                     span.end(error_of(&outcome));
                     outcome
                 };

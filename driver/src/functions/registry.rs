@@ -19,6 +19,7 @@ use mosaik_proto::{
     ids::{CallId, CallerId, FunctionId},
     inspect::{FUNCTION, LOCAL_FUNCTION},
     internal::sorted::SortedMap,
+    streams::Condition,
     tickets::Zone,
     wire::CloseCode,
 };
@@ -30,7 +31,7 @@ use super::{
     error::BuilderError,
     metrics::CallerMetrics,
     outbox::Outbox,
-    stats::Stats,
+    stats::{InFlightGuard, Stats},
 };
 use crate::{
     shared::{Shared, zones::ZoneResource},
@@ -53,23 +54,30 @@ pub(super) fn error_of(result: &Result<Returned, impl fmt::Debug>) -> Option<&dy
     }
 }
 
-/// A type-erased function that takes and returns encoded bytes.
-pub(super) trait ErasedFunction: Send + Sync {
-    /// Runs the function, in a task of its own.
-    fn run(
+/// A type-erased function that takes and returns encoded bytes. It runs in a task of its own, and
+/// gets a pipe end unless its form is plain.
+pub(super) type Run =
+    Box<dyn Fn(Bytes, CallContext, Option<PipeEnd>) -> BoxFuture<'static, Outcome> + Send + Sync>;
+
+/// A function that this node serves.
+pub(super) struct Served {
+    pub(super) run: Run,
+    pub(super) form: Form,
+    pub(super) stats: Arc<Stats>,
+}
+
+impl Served {
+    /// Runs the function, and counts the call.
+    pub(super) async fn invoke(
         &self,
         argument: Bytes,
         context: CallContext,
         end: Option<PipeEnd>,
-    ) -> BoxFuture<'static, Outcome>;
-
-    /// Returns the statistics of the function's handler.
-    fn stats(&self) -> &Arc<Stats>;
-
-    /// Returns whether the request and the response are streams. If either is, `run` receives a
-    /// pipe end.
-    fn form(&self) -> Form {
-        Form::PLAIN
+    ) -> Outcome {
+        let mut in_flight = InFlightGuard::begin(&self.stats);
+        let outcome = (self.run)(argument, context, end).await;
+        in_flight.on_outcome(&outcome);
+        outcome
     }
 }
 
@@ -77,7 +85,7 @@ pub(super) trait ErasedFunction: Send + Sync {
 pub(crate) struct Registry {
     pub(super) shared: Arc<Shared>,
     pub(super) outbox: Arc<Outbox>,
-    served: Mutex<SortedMap<FunctionId, Arc<dyn ErasedFunction>>>,
+    served: Mutex<SortedMap<FunctionId, Arc<Served>>>,
     callers: Mutex<SortedMap<CallerId, Arc<CallerState>>>,
     calls: Mutex<SortedMap<CallId, Arc<Pending>>>,
     /// Kept until the core has ended the call. One that its caller has just dropped can still start.
@@ -169,7 +177,7 @@ impl Registry {
     pub(super) fn serve(
         &self,
         config: HandlerConfig,
-        run: Arc<dyn ErasedFunction>,
+        handler: Served,
         zone: Option<&Zone>,
     ) -> Result<(), BuilderError> {
         let function = config.function;
@@ -180,7 +188,7 @@ impl Registry {
         if is_programs_own(&function) {
             self.shared.start_search();
         }
-        served.insert(function, run);
+        served.insert(function, Arc::new(handler));
         self.outbox.post(Request::Serve(config));
         // INS-10: peers must not see a difference from a node without inspection.
         if function == LOCAL_FUNCTION {
@@ -233,10 +241,10 @@ impl Registry {
     pub(super) fn handlers(&self) -> Vec<(FunctionId, Arc<Stats>)> {
         let served = lock(&self.served);
         let own = served.iter().filter(|(id, _)| is_programs_own(id));
-        own.map(|(id, run)| (*id, Arc::clone(run.stats()))).collect()
+        own.map(|(id, served)| (*id, Arc::clone(&served.stats))).collect()
     }
 
-    pub(super) fn served(&self, function: &FunctionId) -> Option<Arc<dyn ErasedFunction>> {
+    pub(super) fn served(&self, function: &FunctionId) -> Option<Arc<Served>> {
         lock(&self.served).get(function).cloned()
     }
 
@@ -245,11 +253,13 @@ impl Registry {
     pub(super) fn open(
         &self,
         config: CallerConfig,
+        online_when: Condition,
+        type_path: Option<&'static str>,
         zone: Option<&Zone>,
-        state: impl FnOnce(CallerId) -> CallerState,
     ) -> Arc<CallerState> {
         let caller = CallerId(self.next());
-        let state = Arc::new(state(caller));
+        let state = CallerState::new(caller, config.function, online_when, type_path, &self.shared);
+        let state = Arc::new(state);
         lock(&self.callers).insert(caller, Arc::clone(&state));
         if let Some(zone) = zone {
             self.shared.enter_zone(zone, ZoneResource::Caller(caller));
@@ -295,7 +305,7 @@ impl Registry {
         argument: Bytes,
         terms: Terms,
     ) -> Arc<Pending> {
-        let (caller, pending) = (state.id(), Arc::new(Pending::new(state)));
+        let (caller, pending) = (state.id, Arc::new(Pending::new(state)));
         let terms = Terms { span: pending.span.id(), ..terms };
         self.submit(call, pending, Request::Call { call, caller, argument, terms })
     }

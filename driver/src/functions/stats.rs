@@ -80,13 +80,10 @@ impl Stats {
         self.registered.store(Arc::ptr_eq(&self.layouts, layouts), Ordering::Relaxed);
     }
 
-    /// Returns `false` while the core may admit calls with the types of a replaced handler.
-    pub(super) fn is_registered(&self) -> bool {
-        self.registered.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn is_suspended(&self) -> bool {
-        self.suspensions.load(Ordering::Relaxed) > 0
+    /// Returns `false` while the handler is suspended, or the core may admit calls with the types of a
+    /// replaced one.
+    pub(super) fn takes_calls(&self) -> bool {
+        self.registered.load(Ordering::Relaxed) && self.suspensions.load(Ordering::Relaxed) == 0
     }
 
     /// INS-07: returns the number of application errors in a row, if they are a problem.
@@ -128,16 +125,16 @@ impl Stats {
 
 /// A guard that counts a call as running. On drop it counts the call as failed unless it has
 /// [returned](Self::on_outcome).
-pub(super) struct InFlightGuard {
-    stats: Arc<Stats>,
+pub(super) struct InFlightGuard<'a> {
+    stats: &'a Stats,
     served: bool,
 }
 
-impl InFlightGuard {
-    pub(super) fn begin(stats: &Arc<Stats>) -> Self {
+impl<'a> InFlightGuard<'a> {
+    pub(super) fn begin(stats: &'a Stats) -> Self {
         stats.inflight.fetch_add(1, Ordering::Relaxed);
         stats.metrics.active.increment(1.0);
-        Self { stats: Arc::clone(stats), served: false }
+        Self { stats, served: false }
     }
 
     pub(super) fn on_outcome(&mut self, outcome: &Result<Returned, CloseCode>) {
@@ -158,9 +155,9 @@ impl InFlightGuard {
     }
 }
 
-impl Drop for InFlightGuard {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        let Stats { served, failed, metrics, .. } = &*self.stats;
+        let Stats { served, failed, metrics, .. } = self.stats;
         metrics.active.decrement(1.0);
         let (count, metric) =
             if self.served { (served, &metrics.served) } else { (failed, &metrics.failed) };

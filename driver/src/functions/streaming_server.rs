@@ -5,8 +5,7 @@ use std::{future::Future, sync::Arc};
 use bytes::Bytes;
 use futures_util::{
     Stream,
-    future::{AbortHandle, Abortable, BoxFuture},
-    stream::BoxStream,
+    future::{AbortHandle, Abortable},
 };
 use mosaik_proto::{
     functions::{Form, Returned},
@@ -14,11 +13,10 @@ use mosaik_proto::{
 };
 
 use super::{
-    byte_pipe::{PipeEnd, Reader},
+    byte_pipe::Reader,
     definition::CallContext,
-    handler::{Builder, BuilderError, Handler, decode_request, encode},
-    registry::{ErasedFunction, Outcome},
-    stats::{InFlightGuard, Stats},
+    handler::{Builder, BuilderError, Handler, decode_request, encode, encode_result},
+    registry::Run,
     upload_stream::Requests,
 };
 use crate::datum::Datum;
@@ -37,10 +35,21 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
         F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
         S: Stream<Item = Result<Res, E>> + Send + 'static,
     {
-        let call = move |request, context| -> BoxStream<'static, Result<Res, E>> {
-            Box::pin(function(request, context))
-        };
-        self.start(|stats| Arc::new(StreamingFunction { call: Box::new(call), stats }))
+        let run: Run = Box::new(move |bytes, context, end| {
+            let items = decode_request(&bytes, &context).map(|request| function(request, context));
+            Box::pin(async move {
+                let items = items?;
+                match end.ok_or(CloseCode::FUNCTION_OTHER_FORM)?.send_all(items).await {
+                    Ok(Ok(())) => Ok(Returned::Ok(Bytes::new())),
+                    Ok(Err(error)) => encode(&error).map(Returned::Err),
+                    Err(error) => {
+                        tracing::error!(%error, "aborted a response stream; the caller gets an error");
+                        Err(CloseCode::FUNCTION_FAILED)
+                    }
+                }
+            })
+        });
+        self.start(Form { streamed: true, ..Form::PLAIN }, run)
     }
 
     /// Serves a closure that reads a stream of requests and returns one result, for callers that
@@ -56,100 +65,23 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
         F: Fn(Requests<Req>, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
-        let call = move |requests, context| -> BoxFuture<'static, Result<Res, E>> {
-            Box::pin(function(requests, context))
-        };
-        self.start(|stats| Arc::new(UploadFunction { call: Box::new(call), stats }))
-    }
-}
-
-type StreamedCall<Req, Res, E> =
-    Box<dyn Fn(Req, CallContext) -> BoxStream<'static, Result<Res, E>> + Send + Sync>;
-
-/// Adapts a typed function that returns a response stream to `ErasedFunction`.
-struct StreamingFunction<Req, Res, E> {
-    call: StreamedCall<Req, Res, E>,
-    stats: Arc<Stats>,
-}
-
-impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for StreamingFunction<Req, Res, E> {
-    fn stats(&self) -> &Arc<Stats> {
-        &self.stats
-    }
-
-    fn form(&self) -> Form {
-        Form { streamed: true, ..Form::PLAIN }
-    }
-
-    fn run(
-        &self,
-        bytes: Bytes,
-        context: CallContext,
-        end: Option<PipeEnd>,
-    ) -> BoxFuture<'static, Outcome> {
-        let in_flight = InFlightGuard::begin(&self.stats);
-        let (items, end) = match (decode_request(&bytes, &context), end) {
-            (Ok(request), Some(end)) => ((self.call)(request, context), end),
-            (Err(code), _) => return Box::pin(async move { Err(code) }),
-            (Ok(_), None) => return Box::pin(async { Err(CloseCode::FUNCTION_OTHER_FORM) }),
-        };
-        Box::pin(async move {
-            let mut in_flight = in_flight;
-            let outcome = match end.send_all(items).await {
-                Ok(Ok(())) => Ok(Returned::Ok(Bytes::new())),
-                Ok(Err(error)) => encode(&error).map(Returned::Err),
-                Err(error) => {
-                    tracing::error!(%error, "aborted a response stream; the caller gets an error");
-                    Err(CloseCode::FUNCTION_FAILED)
+        let run: Run = Box::new(move |_, context, end| {
+            let Some(end) = end else {
+                return Box::pin(async { Err(CloseCode::FUNCTION_OTHER_FORM) });
+            };
+            let guard = end.guard();
+            let (abort, registration) = AbortHandle::new_pair();
+            let result =
+                function(Requests::new(Reader::new(Arc::new(end)), abort.clone()), context);
+            Box::pin(async move {
+                let _guard = guard;
+                // An undecodable item fails the call, even if the function ignores the error.
+                match Abortable::new(result, registration).await {
+                    Ok(result) if result.is_err() || !abort.is_aborted() => encode_result(result),
+                    _ => Err(CloseCode::FUNCTION_BAD_ARGUMENT),
                 }
-            };
-            in_flight.on_outcome(&outcome);
-            outcome
-        })
-    }
-}
-
-type UploadCall<Req, Res, E> =
-    Box<dyn Fn(Requests<Req>, CallContext) -> BoxFuture<'static, Result<Res, E>> + Send + Sync>;
-
-/// Adapts a typed function that reads a request stream (an upload) to `ErasedFunction`.
-struct UploadFunction<Req, Res, E> {
-    call: UploadCall<Req, Res, E>,
-    stats: Arc<Stats>,
-}
-
-impl<Req: Datum, Res: Datum, E: Datum> ErasedFunction for UploadFunction<Req, Res, E> {
-    fn stats(&self) -> &Arc<Stats> {
-        &self.stats
-    }
-
-    fn form(&self) -> Form {
-        Form { fed: true, ..Form::PLAIN }
-    }
-
-    fn run(
-        &self,
-        _: Bytes,
-        context: CallContext,
-        end: Option<PipeEnd>,
-    ) -> BoxFuture<'static, Outcome> {
-        let in_flight = InFlightGuard::begin(&self.stats);
-        let Some(end) = end else {
-            return Box::pin(async { Err(CloseCode::FUNCTION_OTHER_FORM) });
-        };
-        let guard = end.guard();
-        let (abort, registration) = AbortHandle::new_pair();
-        let result = (self.call)(Requests::new(Reader::new(Arc::new(end)), abort.clone()), context);
-        Box::pin(async move {
-            let (mut in_flight, _guard) = (in_flight, guard);
-            // An undecodable item fails the call, even if the function ignores the error.
-            let returned = match Abortable::new(result, registration).await {
-                Ok(Ok(value)) if !abort.is_aborted() => encode(&value).map(Returned::Ok),
-                Ok(Err(error)) => encode(&error).map(Returned::Err),
-                _ => Err(CloseCode::FUNCTION_BAD_ARGUMENT),
-            };
-            in_flight.on_outcome(&returned);
-            returned
-        })
+            })
+        });
+        self.start(Form { fed: true, ..Form::PLAIN }, run)
     }
 }

@@ -43,7 +43,7 @@ impl Suspension {
     /// since one of them may be the request to retire.
     pub(crate) fn keep(mut self) {
         for (function, stats) in std::mem::take(&mut self.handlers) {
-            if self.registry.served(&function).is_some_and(|it| Arc::ptr_eq(it.stats(), &stats)) {
+            if self.registry.served(&function).is_some_and(|it| Arc::ptr_eq(&it.stats, &stats)) {
                 self.registry.unlist(&function);
             }
         }
