@@ -7,7 +7,7 @@ pub use crate::telemetry::prometheus::serve as serve_metrics;
 pub use crate::{
     data_dir::schema::{Versioned, name_conflict},
     datum::{Canonical, nth_placeholder, placeholder_count, tuple_elements},
-    functions::streaming_client::{CallerStreaming, Offer},
+    functions::streaming_client::Offer,
     groups::{
         client::{
             call::GroupCalls,

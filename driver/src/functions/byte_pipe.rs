@@ -316,14 +316,11 @@ impl Reader {
     pub(super) fn poll(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Bytes, ReadError>>> {
         ready!(self.budget.poll(cx));
         loop {
-            match split_item(&mut self.buffer) {
-                Ok(Some(item)) => return Poll::Ready(Some(Ok(item))),
-                Ok(None) => {}
-                Err(malformed) => return Poll::Ready(Some(Err(malformed))),
+            if let Some(item) = split_item(&mut self.buffer)? {
+                return Poll::Ready(Some(Ok(item)));
             }
-            match self.end.pipe.poll(cx) {
-                Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
-                Poll::Ready(Some(Ok(bytes))) => {
+            match self.end.pipe.poll(cx)? {
+                Poll::Ready(Some(bytes)) => {
                     self.unreported += bytes.len() as u64;
                     self.buffer.extend_from_slice(&bytes);
                     if self.unreported >= CREDIT_REPORT_BYTES {

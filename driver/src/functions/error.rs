@@ -47,6 +47,7 @@ impl fmt::Display for Rejection {
 }
 
 /// The error returned when a call fails.
+#[derive(derive_more::Debug)]
 pub enum CallError<E> {
     /// The function returned this application error.
     Application(E),
@@ -59,6 +60,8 @@ pub enum CallError<E> {
     /// response: it panicked, one side lost access, an upload was aborted, a keyed call was stopped, or its response is
     /// [no longer cached](Self::already_executed). [`may_have_run`](Self::may_have_run)
     /// distinguishes these cases.
+    // `unwrap` and `main` print this, and a close code alone explains nothing.
+    #[debug("Rejected({_0})")]
     Rejected(Rejection),
     /// The handler stopped or disconnected, an upload could not be sent, or this node shut down before the
     /// response arrived. The function may have run.
@@ -99,33 +102,23 @@ struct HandlerLost;
 
 impl<E> From<Failure> for CallError<E> {
     fn from(failure: Failure) -> Self {
-        let rejected = |error_code, may_have_run| {
-            Self::Rejected(Rejection { error_code, by: By::Them, may_have_run, difference: None })
+        let rejected = |Refusal { by, code }, may_have_run, difference| {
+            Self::Rejected(Rejection { error_code: code, by, may_have_run, difference })
         };
+        let theirs = |code| Refusal { by: By::Them, code };
         match failure {
             Failure::Unavailable => Self::Unavailable,
-            Failure::Rejected(code) => rejected(code, code == CloseCode::FUNCTION_FAILED),
-            Failure::NotAdmitted(Refusal { by, code }) => Self::Rejected(Rejection {
-                error_code: code,
-                by,
-                may_have_run: false,
-                difference: None,
-            }),
-            Failure::Denied(Refusal { by, code }) => Self::Rejected(Rejection {
-                error_code: code,
-                by,
-                may_have_run: true,
-                difference: None,
-            }),
-            Failure::OtherType(difference) => Self::Rejected(Rejection {
-                error_code: CloseCode::FUNCTION_OTHER_TYPE,
-                by: By::Them,
-                may_have_run: false,
-                difference: Some(difference),
-            }),
-            Failure::Aborted(code) => rejected(code, true),
+            Failure::Rejected(code) => {
+                rejected(theirs(code), code == CloseCode::FUNCTION_FAILED, None)
+            }
+            Failure::NotAdmitted(refusal) => rejected(refusal, false, None),
+            Failure::Denied(refusal) => rejected(refusal, true, None),
+            Failure::OtherType(difference) => {
+                rejected(theirs(CloseCode::FUNCTION_OTHER_TYPE), false, Some(difference))
+            }
+            Failure::Aborted(code) => rejected(theirs(code), true, None),
             Failure::Timeout => Self::Timeout,
-            Failure::Busy => rejected(CloseCode::BUSY, false),
+            Failure::Busy => rejected(theirs(CloseCode::BUSY), false, None),
             _ => Self::Transport(Box::new(HandlerLost)),
         }
     }
@@ -158,21 +151,6 @@ impl<E: fmt::Debug> fmt::Display for CallError<E> {
                  {error}"
                 )
             }
-        }
-    }
-}
-
-impl<E: fmt::Debug> fmt::Debug for CallError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Application(error) => f.debug_tuple("Application").field(error).finish(),
-            Self::Timeout => f.write_str("Timeout"),
-            Self::Unavailable => f.write_str("Unavailable"),
-            // `unwrap` and `main` print this, and a close code alone explains nothing.
-            Self::Rejected(reason) => write!(f, "Rejected({reason})"),
-            Self::Transport(error) => f.debug_tuple("Transport").field(error).finish(),
-            Self::Encode(error) => f.debug_tuple("Encode").field(error).finish(),
-            Self::Decode(error) => f.debug_tuple("Decode").field(error).finish(),
         }
     }
 }

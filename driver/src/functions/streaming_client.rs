@@ -103,31 +103,19 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         let pending = registry.call(call, &self.state, argument, self.terms(form));
         StreamingCall { call, pending, end, open }
     }
-}
 
-/// The internal methods of [`Caller`] for streaming calls.
-pub trait CallerStreaming<Req: Datum, Res: Datum, E: Datum> {
     /// Sends the only item of an upload, and resolves once a handler has started the call. The
     /// function cannot see a complete upload before [`Offer::complete`], even if this fails.
     ///
     /// `request` is called once a node has accepted the upload.
-    fn offer(
+    ///
+    /// # Errors
+    /// As for [`upload`](Self::upload).
+    #[doc(hidden)]
+    pub async fn offer(
         &self,
         request: impl FnOnce() -> Req,
-    ) -> impl Future<Output = Result<Offer<Res, E>, CallError<E>>>;
-
-    /// Makes a streaming call fail if its node falls silent before it has started the call, and
-    /// another handler is available (FUN-22).
-    #[must_use]
-    fn probing_until_start(self) -> Self;
-
-    /// Like [`probing_until_start`](Self::probing_until_start), until the response begins.
-    #[must_use]
-    fn probing_until_response(self) -> Self;
-}
-
-impl<Req: Datum, Res: Datum, E: Datum> CallerStreaming<Req, Res, E> for Caller<Req, Res, E> {
-    async fn offer(&self, request: impl FnOnce() -> Req) -> Result<Offer<Res, E>, CallError<E>> {
+    ) -> Result<Offer<Res, E>, CallError<E>> {
         self.open.registry.shared.budget.proceed_if_stopping().await;
         let call = self.start_streaming_call(Bytes::new(), Form { fed: true, ..Form::PLAIN });
         let answer = poll_fn(|cx| call.pending.poll(cx));
@@ -148,13 +136,12 @@ impl<Req: Datum, Res: Datum, E: Datum> CallerStreaming<Req, Res, E> for Caller<R
         Ok(Offer { call, types: PhantomData })
     }
 
-    fn probing_until_start(mut self) -> Self {
-        self.probed_until = Progress::Started;
-        self
-    }
-
-    fn probing_until_response(mut self) -> Self {
-        self.probed_until = Progress::Responding;
+    /// Makes a streaming call fail if its node falls silent before the call has made this progress,
+    /// and another handler is available (FUN-22).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn probing_until(mut self, progress: Progress) -> Self {
+        self.probed_until = progress;
         self
     }
 }

@@ -12,8 +12,8 @@ use futures::{
     future::{self, Either, select},
     stream::{self, BoxStream, Fuse},
 };
-use mosaik_driver::{LocalNode, functions::Answers, internal::CallerStreaming};
-use mosaik_proto::PeerId;
+use mosaik_driver::{LocalNode, functions::Answers};
+use mosaik_proto::{PeerId, internal::Progress};
 
 use super::{
     Client, denials, new_request,
@@ -249,7 +249,7 @@ impl Response {
         request: &Request,
         run: &mut Run<'_>,
     ) -> Result<Result<Self, Setback>> {
-        let frames = route.caller().probing_until_response().stream(request.clone());
+        let frames = route.caller().probing_until(Progress::Responding).stream(request.clone());
         let mut this = Self::new(frames, route, &client.router.clock);
         // A wait takes a client's turn, and a tail subscribes to the producers.
         let mut may_hedge = !request.operation.is_empty() && request.operation != Verb::Tail.name();

@@ -2,11 +2,8 @@
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
-use mosaik_driver::{
-    functions::{CallError, Caller},
-    internal::CallerStreaming,
-};
-use mosaik_proto::{PeerId, wire::CloseCode};
+use mosaik_driver::functions::{CallError, Caller};
+use mosaik_proto::{PeerId, internal::Progress, wire::CloseCode};
 
 use super::{
     Client, denials, publish,
@@ -227,11 +224,8 @@ impl<'a> Write<'a> {
     }
 
     fn caller(&self, route: &Route) -> Caller<Request, Frame, Failure> {
-        if self.is_patient {
-            route.caller().probing_until_start()
-        } else {
-            route.caller().probing_until_response()
-        }
+        let progress = if self.is_patient { Progress::Started } else { Progress::Responding };
+        route.caller().probing_until(progress)
     }
 }
 
