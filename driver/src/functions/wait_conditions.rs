@@ -7,7 +7,7 @@ use std::{
 };
 
 use event_listener::EventListener;
-use mosaik_proto::{discovery::PeerEntry, streams::Condition};
+use mosaik_proto::discovery::PeerEntry;
 
 pub use crate::streams::ChannelConditions as HandlerConditions;
 use crate::{
@@ -89,8 +89,7 @@ impl When {
     #[must_use]
     pub fn available(&self) -> HandlerConditions {
         self.search.start();
-        HandlerConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
-            .with_budget(&self.budget)
+        HandlerConditions::any_of(Arc::clone(&self.status) as _, &self.budget)
     }
 
     /// Returns a future that resolves when no handler is [available](super::Caller::handlers).

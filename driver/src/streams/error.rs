@@ -1,23 +1,35 @@
 //! Errors of producers.
 
-use std::fmt;
-
 use mosaik_proto::limits;
 
 use crate::datum::Datum;
 
 /// The error returned when a producer does not accept an item. Nothing was sent, and the error
 /// contains the item.
+#[derive(Clone, derive_more::Debug, thiserror::Error)]
 pub enum Error<D: Datum> {
     /// The producer is closed: its network has shut down, or this handle was closed.
+    #[debug("Closed")]
+    #[error("the producer is closed")]
     Closed(Option<D>),
     /// The buffer is full. Try again, or use [`Producer::send`](crate::streams::producer::Producer::send), which waits.
+    #[debug("Full")]
+    #[error("the producer's buffer is full; try again")]
     Full(D),
     /// The producer is offline: its `online_when` condition is not met. Try again later.
+    #[debug("Offline")]
+    #[error(
+        "the producer is offline because its `online_when` condition is not met; retry later, or use \
+         `send`, which waits"
+    )]
     Offline(D),
     /// The item could not be encoded, or its encoding cannot be decoded.
+    #[debug("Encoding({_1:?})")]
+    #[error("the item could not be encoded: {1}{advice}", advice = .0.encoding_advice())]
     Encoding(D, D::EncodeError),
     /// The encoded item has this many bytes, which exceeds [`limits::ITEM_BYTES`].
+    #[debug("TooLarge({_1})")]
+    #[error("the item's size of {1} bytes exceeds the limit of {max} bytes", max = limits::ITEM_BYTES)]
     TooLarge(D, usize),
 }
 
@@ -34,43 +46,6 @@ impl<D: Datum> Error<D> {
     }
 }
 
-impl<D: Datum> fmt::Display for Error<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed(_) => f.write_str("the producer is closed"),
-            Self::Full(_) => f.write_str("the producer's buffer is full; try again"),
-            Self::Offline(_) => f.write_str(
-                "the producer is offline because its `online_when` condition is not met; retry \
-             later, or use `send`, which waits",
-            ),
-            Self::Encoding(item, error) => {
-                write!(f, "the item could not be encoded: {error}{}", item.encoding_advice())
-            }
-            Self::TooLarge(_, bytes) => {
-                write!(
-                    f,
-                    "the item's size of {bytes} bytes exceeds the limit of {} bytes",
-                    limits::ITEM_BYTES
-                )
-            }
-        }
-    }
-}
-
-impl<D: Datum> fmt::Debug for Error<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed(_) => f.write_str("Closed"),
-            Self::Full(_) => f.write_str("Full"),
-            Self::Offline(_) => f.write_str("Offline"),
-            Self::Encoding(_, error) => f.debug_tuple("Encoding").field(error).finish(),
-            Self::TooLarge(_, bytes) => f.debug_tuple("TooLarge").field(bytes).finish(),
-        }
-    }
-}
-
-impl<D: Datum> std::error::Error for Error<D> {}
-
 /// Encoding errors have no equality, so two of them never count as equal.
 impl<D: Datum + PartialEq> PartialEq for Error<D> {
     fn eq(&self, other: &Self) -> bool {
@@ -79,21 +54,6 @@ impl<D: Datum + PartialEq> PartialEq for Error<D> {
             (Self::Full(a), Self::Full(b)) | (Self::Offline(a), Self::Offline(b)) => a == b,
             (Self::TooLarge(a, n), Self::TooLarge(b, m)) => a == b && n == m,
             _ => false,
-        }
-    }
-}
-
-impl<D: Datum + Clone> Clone for Error<D>
-where
-    D::EncodeError: Clone,
-{
-    fn clone(&self) -> Self {
-        match self {
-            Self::Closed(item) => Self::Closed(item.clone()),
-            Self::Full(item) => Self::Full(item.clone()),
-            Self::Offline(item) => Self::Offline(item.clone()),
-            Self::Encoding(item, error) => Self::Encoding(item.clone(), error.clone()),
-            Self::TooLarge(item, bytes) => Self::TooLarge(item.clone(), *bytes),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `network.streams()`: opening producers and consumers.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{marker::PhantomData, sync::Arc};
 
 use mosaik_proto::ids::StreamId;
 
@@ -16,9 +16,11 @@ use super::{
 use crate::{datum::Datum, shared::Shared};
 
 /// Defines a stream by its item type, and optionally an explicit id.
+#[derive(derive_more::Debug)]
 pub struct StreamDef<D> {
     /// The id, or `None` for [`Datum::derived_stream_id`].
     pub stream_id: Option<StreamId>,
+    #[debug(skip)]
     datum: PhantomData<fn() -> D>,
 }
 
@@ -49,12 +51,6 @@ impl<D> Clone for StreamDef<D> {
 }
 
 impl<D> Copy for StreamDef<D> {}
-
-impl<D> fmt::Debug for StreamDef<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StreamDef").field("stream_id", &self.stream_id).finish_non_exhaustive()
-    }
-}
 
 /// Opens producers and consumers. Get it from `network.streams()`.
 #[derive(Clone, Debug)]

@@ -175,25 +175,28 @@ impl LoopHandler {
             state.notify_loop();
             return None;
         }
-        let taken = state.take();
-        // A partial batch has emptied the send queue, and the next item wakes the loop again.
-        // Reading again now would contend with the sender and produce tiny batches.
-        let more = match &taken {
+        let producer = state.id;
+        let (event, more) = match state.take() {
             Dequeued::Open => {
-                self.producers.insert(state.id, Arc::clone(state));
+                self.producers.insert(producer, Arc::clone(state));
                 self.sending.insert(state.subscriptions.stream, Arc::clone(state));
-                let (producer, total) = (state.id, state.accepted());
-                turn.accepted = Some(Request::Accepted { producer, total });
+                turn.accepted = Some(Request::Accepted { producer, total: state.accepted() });
                 turn.is_open = true;
-                true
+                (Some(Event::OpenProducer { producer, config: state.config.clone() }), true)
             }
-            // The end of a producer comes after its last batch.
-            Dequeued::Batch { data, .. } => data.len() >= BATCH_BYTES as usize || state.has_ended(),
+            Dequeued::Batch { items, payload, data } => {
+                // A partial batch has emptied the send queue, and the next item wakes the loop again.
+                // Reading again now would contend with the sender and produce tiny batches. But the
+                // end of a producer comes after its last batch.
+                let more = data.len() >= BATCH_BYTES as usize || state.has_ended();
+                (Some(Event::Offer { producer, items, payload, data }), more)
+            }
             // The core reports when it is done with the producer.
-            Dequeued::Close | Dequeued::Nothing => false,
+            Dequeued::Close => (Some(Event::CloseProducer(producer)), false),
+            Dequeued::Nothing => (None, false),
         };
         turn.reads_left = more.then(|| reads_left - 1);
-        state.event(taken)
+        event
     }
 
     /// Starts the turn of a consumer that was opened, read items or was closed.
@@ -400,17 +403,14 @@ impl LoopHandler {
         while let Some((owner, changes)) = self.changes.pop_first() {
             self.corridors.wake(owner);
             match owner {
-                Owner::Producer(id) => {
-                    if let Some(state) = self.producers.get(&id) {
-                        state.apply(changes);
-                        self.queues.on_change(id);
-                    }
+                Owner::Producer(id) if let Some(state) = self.producers.get(&id) => {
+                    state.apply(changes);
+                    self.queues.on_change(id);
                 }
-                Owner::Consumer(id) => {
-                    if let Some(state) = self.consumers.get(&id) {
-                        state.apply(changes);
-                    }
+                Owner::Consumer(id) if let Some(state) = self.consumers.get(&id) => {
+                    state.apply(changes)
                 }
+                Owner::Producer(_) | Owner::Consumer(_) => {}
             }
         }
         for (consumer, event) in std::mem::take(&mut self.later_events) {

@@ -25,11 +25,10 @@ use super::{
     job_queue::WorkerConfig,
     producer::shared_state::{Options, ProducerState},
     subscriptions::Subscriptions,
-    undelivered::Sinks,
 };
 use crate::{
     shared::{CredentialsObserver, Lifecycle, Shared, zones::ZoneResource},
-    sync::{send_queue::SendQueue, watch::lock},
+    sync::watch::lock,
     telemetry::id_names,
 };
 
@@ -44,9 +43,6 @@ pub(crate) struct Registry {
     consumers: Mutex<SortedMap<ConsumerId, Weak<ConsumerState>>>,
     /// Producers and consumers that are open, and that the loop has not seen yet.
     opened: Mutex<Opened>,
-    /// The item type names for inspection reports, by producer or consumer id. Streams in zones are
-    /// omitted.
-    types: Mutex<SortedMap<u64, &'static str>>,
     last: AtomicU64,
 }
 
@@ -64,7 +60,6 @@ impl Registry {
             lingering: Mutex::default(),
             consumers: Mutex::default(),
             opened: Mutex::default(),
-            types: Mutex::default(),
             last: AtomicU64::new(0),
         }
     }
@@ -86,8 +81,6 @@ impl Registry {
         item: ItemType,
         config: ProducerConfig,
         options: Options,
-        buffer: usize,
-        sinks: Sinks,
         zone: Option<&Zone>,
     ) -> (Arc<ProducerState>, bool) {
         let shared = &self.shared;
@@ -107,16 +100,10 @@ impl Registry {
         }
         assert!(is_refused || producers.len() < limits::STREAMS, "too many producers on one node");
         let stream = config.stream;
-        let item_type = zone.is_none().then(item.path);
-        let metrics = shared.metrics.stream(&stream, item_type, true);
-        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
-        let subscriptions = Subscriptions::new(stream, shared.me, true, clock, budget, metrics);
+        let subscriptions = self.subscriptions(stream, item, zone, true);
         let id = ProducerId(self.last.fetch_add(1, Ordering::Relaxed));
-        lock(&self.types).extend(item_type.map(|path| (id.0, path)));
-        let inbox = Arc::clone(&shared.inbox);
-        let queue = SendQueue::new(buffer, shared.send_memory.for_queue());
-        let state = ProducerState::new(id, item.id, config, queue, subscriptions, sinks, inbox);
-        let state = Arc::new(state.with_options(options));
+        let state =
+            Arc::new(ProducerState::new(id, item.id, config, options, subscriptions, shared));
         state
             .subscriptions
             .begin(Arc::<ProducerState>::downgrade(&state), &state.config.online_when);
@@ -137,6 +124,27 @@ impl Registry {
             self.advertise(&state, zone, mark);
         }
         (state, true)
+    }
+
+    fn subscriptions(
+        &self,
+        stream: StreamId,
+        item: ItemType,
+        zone: Option<&Zone>,
+        produces: bool,
+    ) -> Subscriptions {
+        let Shared { me, clock, budget, metrics, .. } = &*self.shared;
+        let type_path = zone.is_none().then(item.path);
+        let metrics = metrics.stream(&stream, type_path, produces);
+        Subscriptions::new(
+            stream,
+            type_path,
+            *me,
+            produces,
+            clock.clone(),
+            Arc::clone(budget),
+            metrics,
+        )
     }
 
     /// Lists the stream of a new producer, or closes the producer if the node's record is full.
@@ -164,9 +172,6 @@ impl Registry {
     pub(crate) fn forget_producer(&self, state: &Arc<ProducerState>) {
         let mut producers = lock(&self.producers);
         let stream = state.subscriptions.stream;
-        if state.has_ended() {
-            lock(&self.types).remove(&state.id.0);
-        }
         let ours = producers.get(&stream).is_some_and(|known| Arc::ptr_eq(known, state));
         if ours && state.has_ended() {
             producers.remove(&stream);
@@ -206,17 +211,11 @@ impl Registry {
         zone: Option<&Zone>,
     ) -> Arc<ConsumerState> {
         let shared = &self.shared;
-        let item_type = zone.is_none().then(item.path);
-        let metrics = shared.metrics.stream(&config.stream, item_type, false);
-        metrics.consumers_active.increment(1.0);
-        let (clock, budget) = (shared.clock.clone(), Arc::clone(&shared.budget));
-        let subscriptions =
-            Subscriptions::new(config.stream, shared.me, false, clock, budget, metrics);
+        let subscriptions = self.subscriptions(config.stream, item, zone, false);
+        subscriptions.metrics.consumers_active.increment(1.0);
         let id = ConsumerId(self.last.fetch_add(1, Ordering::Relaxed));
-        lock(&self.types).extend(item_type.map(|path| (id.0, path)));
         let inbox = Arc::clone(&shared.inbox);
-        let state = ConsumerState::new(id, config, subscriptions, inbox);
-        let state = Arc::new(state.with_worker(worker));
+        let state = Arc::new(ConsumerState::new(id, config, worker, subscriptions, inbox));
         let this: Weak<ConsumerState> = Arc::downgrade(&state);
         state.subscriptions.begin(this, &state.config.online_when);
         {
@@ -240,7 +239,6 @@ impl Registry {
     /// Forgets a consumer whose handle is gone.
     pub(crate) fn forget_consumer(&self, state: &ConsumerState) {
         lock(&self.consumers).remove(&state.id);
-        lock(&self.types).remove(&state.id.0);
         self.shared.leave_zone(&ZoneResource::Consumer(state.id));
         state.subscriptions.metrics.consumers_active.decrement(1.0);
     }

@@ -16,6 +16,7 @@ use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,
     ids::{StreamId, SubscriptionId},
+    inspect::{Role, Topic},
     internal::sorted::SortedMap,
     streams::{Change, Condition, Criteria, EndReason, State, StreamKind, Terms},
     time::Instant,
@@ -41,7 +42,7 @@ pub struct Stats {
 }
 
 /// The counts of [`Stats`], on a cache line of their own: a consumer writes them with every item.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Counters {
     datums: AtomicU64,
@@ -74,28 +75,9 @@ pub(crate) trait LagSource: fmt::Debug + Send + Sync {
     fn lag(&self, subscription: SubscriptionId, stats: &Stats) -> Lag;
 }
 
-/// A placeholder that reports zero lag when the producer or consumer is not available.
-#[derive(Debug)]
-pub(crate) struct NoLag;
-
-impl LagSource for NoLag {
-    fn lag(&self, _: SubscriptionId, _: &Stats) -> Lag {
-        Lag::default()
-    }
-}
-
 impl Stats {
     pub(crate) fn new(since: Option<Instant>, clock: Clock) -> Self {
-        let zero = || AtomicU64::new(0);
-        let counters = Counters {
-            datums: zero(),
-            bytes: zero(),
-            gaps: zero(),
-            next: zero(),
-            before: zero(),
-            since,
-        };
-        Self { counters: Arc::new(counters), clock }
+        Self { counters: Arc::new(Counters { since, ..Counters::default() }), clock }
     }
 
     /// Returns the number of items transferred so far. A producer with an undelivered sink counts a
@@ -212,7 +194,7 @@ pub struct ChannelInfo {
     pub(crate) stats: Stats,
     terms: Option<Terms>,
     live: Arc<LiveState>,
-    lag_source: Weak<dyn LagSource>,
+    lag_source: Option<Weak<dyn LagSource>>,
     pub(crate) status: Arc<Watched<Status>>,
     budget: Arc<Budget>,
 }
@@ -291,7 +273,8 @@ impl ChannelInfo {
     /// application.
     #[must_use]
     pub fn lag(&self) -> Lag {
-        let lag_source = self.lag_source.upgrade().filter(|_| self.ended().is_none());
+        let lag_source = self.lag_source.as_ref().and_then(Weak::upgrade);
+        let lag_source = lag_source.filter(|_| self.ended().is_none());
         lag_source.map_or_else(Lag::default, |source| source.lag(self.subscription, &self.stats))
     }
 
@@ -334,6 +317,8 @@ impl Status {
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     pub(crate) stream: StreamId,
+    /// The item type for inspection reports; `None` in a zone.
+    type_path: Option<&'static str>,
     pub(crate) status: Arc<Watched<Status>>,
     /// A copy of `status.online` that can be read without the lock.
     online: AtomicBool,
@@ -366,19 +351,19 @@ struct Losses {
 impl Subscriptions {
     pub(crate) fn new(
         stream: StreamId,
+        type_path: Option<&'static str>,
         local: PeerId,
         local_produces: bool,
         clock: Clock,
         budget: Arc<Budget>,
         metrics: StreamMetrics,
     ) -> Self {
-        let status = Arc::new(Watched::new(Status::default()));
-        let online = AtomicBool::new(false);
         Self {
             tracer: Tracer::new(local, stream),
             stream,
-            status,
-            online,
+            type_path,
+            status: Arc::default(),
+            online: AtomicBool::new(false),
             local,
             local_produces,
             clock,
@@ -401,6 +386,11 @@ impl Subscriptions {
             self.status.change(|status| status.online = true);
             self.online.store(true, Ordering::Release);
         }
+    }
+
+    /// Starts an entry of an inspection report, unless the stream is in a zone.
+    pub(crate) fn topic(&self, role: Role) -> Option<Topic> {
+        Some(Topic::new(role, self.stream, self.type_path?))
     }
 
     /// Creates counters at zero, whose uptime starts now.
@@ -572,7 +562,7 @@ impl Subscriptions {
             stats,
             terms,
             live,
-            lag_source: self.lag_source.get().cloned().unwrap_or_else(|| Weak::<NoLag>::new()),
+            lag_source: self.lag_source.get().cloned(),
             status: Arc::clone(&self.status),
             budget: Arc::clone(&self.budget),
         };

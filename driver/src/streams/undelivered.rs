@@ -1,9 +1,6 @@
 //! The sinks for items that reached no consumer, and for dead letters.
 
-use std::{
-    fmt,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use metrics::Counter;
@@ -17,6 +14,8 @@ type TakeJob = dyn Fn(DeadJob) + Send + Sync;
 
 /// The application's callbacks for undelivered items and dead letters. A panic loses only that
 /// item.
+#[derive(derive_more::Debug)]
+#[debug("Sinks {{ .. }}")]
 pub(crate) struct Sinks {
     undelivered: Option<Box<TakeItem>>,
     dead_letters: Option<Box<TakeJob>>,
@@ -69,11 +68,5 @@ impl Sinks {
             tracing::error!("the sink of undelivered items or dead letters panicked");
             self.panics.increment(1);
         }
-    }
-}
-
-impl fmt::Debug for Sinks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sinks").finish_non_exhaustive()
     }
 }

@@ -72,8 +72,7 @@ impl When {
     /// crashed or is unreachable therefore counts until its connection times out, after about 5 s.
     #[must_use]
     pub fn subscribed(&self) -> ChannelConditions {
-        ChannelConditions::new(Condition::at_least(1), Some(Arc::clone(&self.status) as _))
-            .with_budget(&self.budget)
+        ChannelConditions::any_of(Arc::clone(&self.status) as _, &self.budget)
     }
 
     /// The opposite of [`subscribed`](Self::subscribed).
@@ -116,19 +115,20 @@ impl ChannelConditions {
     /// Passes the default condition, at least one peer, to the application's closure and returns
     /// the result.
     pub(crate) fn evaluate(make: impl FnOnce(Self) -> Self) -> Condition {
-        make(Self::new(Condition::at_least(1), None)).into_condition()
+        make(Self::new(Condition::at_least(1), None, None)).condition
     }
 
-    pub(crate) fn new(condition: Condition, peers: Option<Arc<dyn Peers>>) -> Self {
-        Self { condition, peers, met: ConditionWaiter::default(), budget: None, resumed: None }
+    /// Returns the condition that there is at least one of these peers.
+    pub(crate) fn any_of(peers: Arc<dyn Peers>, budget: &Arc<Budget>) -> Self {
+        Self::new(Condition::at_least(1), Some(peers), Some(Arc::clone(budget)))
     }
 
-    pub(crate) fn with_budget(self, budget: &Arc<Budget>) -> Self {
-        Self { budget: Some(Arc::clone(budget)), ..self }
-    }
-
-    pub(crate) fn into_condition(self) -> Condition {
-        self.condition
+    fn new(
+        condition: Condition,
+        peers: Option<Arc<dyn Peers>>,
+        budget: Option<Arc<Budget>>,
+    ) -> Self {
+        Self { condition, peers, met: ConditionWaiter::default(), budget, resumed: None }
     }
 
     fn refine(self, refine: impl FnOnce(Condition) -> Condition) -> Self {
@@ -192,8 +192,7 @@ impl Future for ChannelConditions {
 
 impl Clone for ChannelConditions {
     fn clone(&self) -> Self {
-        let new = Self::new(self.condition.clone(), self.peers.clone());
-        Self { budget: self.budget.clone(), ..new }
+        Self::new(self.condition.clone(), self.peers.clone(), self.budget.clone())
     }
 }
 

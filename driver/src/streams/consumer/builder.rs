@@ -1,6 +1,6 @@
 //! The builder that configures a consumer.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+use std::{marker::PhantomData, sync::Arc};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -29,6 +29,8 @@ type OnOpen = Box<dyn FnOnce(&Arc<ConsumerState>) + Send + Sync>;
 
 /// Configures a consumer; [`build`](Self::build) creates it.
 #[must_use = "the consumer is not created until `build()` is called"]
+#[derive(derive_more::Debug)]
+#[debug("ConsumerBuilder {{ config: {:?}, .. }}", settings.config)]
 pub struct ConsumerBuilder<'a, D: Datum> {
     settings: Settings<'a>,
     datum: PhantomData<fn() -> D>,
@@ -274,13 +276,5 @@ impl<'a> Settings<'a> {
             on_open(&state);
         }
         state
-    }
-}
-
-impl<D: Datum> fmt::Debug for ConsumerBuilder<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerBuilder")
-            .field("config", &self.settings.config)
-            .finish_non_exhaustive()
     }
 }

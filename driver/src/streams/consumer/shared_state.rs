@@ -128,6 +128,7 @@ impl ConsumerState {
     pub(crate) fn new(
         id: ConsumerId,
         mut config: ConsumerConfig,
+        worker: Option<WorkerConfig>,
         subscriptions: Subscriptions,
         inbox: Arc<Inbox>,
     ) -> Self {
@@ -142,16 +143,10 @@ impl ConsumerState {
             subscriptions,
             taken,
             queue,
-            job_queue: None,
+            job_queue: worker.map(JobQueue::new),
             queued,
             inbox,
         }
-    }
-
-    /// Makes the consumer a worker of a consumer group, if `worker` is set.
-    pub(crate) fn with_worker(mut self, worker: Option<WorkerConfig>) -> Self {
-        self.job_queue = worker.map(JobQueue::new);
-        self
     }
 
     /// Returns the worker's job queue.
@@ -535,9 +530,10 @@ mod tests {
         let monitor =
             LoopMonitor::new(Box::new(Clock::frozen()), false, ::metrics::Counter::noop());
         let budget = Budget::shared(&Arc::new(monitor));
-        let subscriptions = Subscriptions::new(stream, me, false, Clock::frozen(), budget, metrics);
+        let subscriptions =
+            Subscriptions::new(stream, None, me, false, Clock::frozen(), budget, metrics);
         let config = ConsumerConfig::new(stream);
-        ConsumerState::new(ConsumerId(1), config, subscriptions, Arc::default())
+        ConsumerState::new(ConsumerId(1), config, None, subscriptions, Arc::default())
     }
 
     /// Totals survive a reconnect. The core counts cumulatively, so a reset would lose credit

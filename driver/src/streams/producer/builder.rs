@@ -1,6 +1,6 @@
 //! The builder that configures a producer.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_proto::{
     discovery::PeerInfo,
@@ -19,48 +19,26 @@ use crate::{
     datum::Datum,
     shared::requirements::{Requirements, Resolved},
     streams::{
-        dead_letter::DeadLetter, item_type::ItemType, registry::Registry, undelivered::Sinks,
+        dead_letter::DeadLetter, item_type::ItemType, registry::Registry,
         wait_conditions::ChannelConditions,
     },
 };
 
 /// The error returned when a producer cannot be created.
+#[derive(derive_more::Debug, thiserror::Error)]
 pub enum BuilderError<D: Datum> {
     /// This node already produces the stream. Contains a handle of the existing producer, whose
     /// configuration is unchanged. If that lacks a requirement of this builder, the handle is closed.
+    #[error("this node already has a producer for the stream {}", .0.stream_id())]
     AlreadyExists(Producer<D>),
 }
-
-impl<D: Datum> fmt::Display for BuilderError<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AlreadyExists(producer) => {
-                write!(
-                    f,
-                    "this node already has a producer for the stream {}",
-                    producer.stream_id()
-                )
-            }
-        }
-    }
-}
-
-impl<D: Datum> fmt::Debug for BuilderError<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AlreadyExists(producer) => {
-                f.debug_tuple("AlreadyExists").field(producer).finish()
-            }
-        }
-    }
-}
-
-impl<D: Datum> std::error::Error for BuilderError<D> {}
 
 type OnOpen = Box<dyn FnOnce(&Arc<ProducerState>) + Send + Sync>;
 
 /// Configures a producer; [`build`](Self::build) creates it.
 #[must_use = "the producer is not created until `build()` is called"]
+#[derive(derive_more::Debug)]
+#[debug("ProducerBuilder {{ config: {:?}, .. }}", settings.config)]
 pub struct ProducerBuilder<'a, D: Datum> {
     settings: Settings<'a>,
     datum: PhantomData<fn() -> D>,
@@ -71,9 +49,7 @@ struct Settings<'a> {
     registry: &'a Arc<Registry>,
     config: ProducerConfig,
     online_when: Option<Condition>,
-    buffer: usize,
     options: Options,
-    sinks: Sinks,
     requirements: Requirements<'a>,
     name: Option<String>,
     on_open: Option<OnOpen>,
@@ -163,7 +139,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// must be fast and must not block. If it panics, that item is lost and the panic is counted.
     pub fn with_undelivered_sink(mut self, sink: impl Fn(D) + Send + Sync + 'static) -> Self {
         self.settings.config.undelivered = true;
-        self.settings.sinks.set_undelivered(sink);
+        self.settings.options.sinks.set_undelivered(sink);
         self
     }
 
@@ -221,7 +197,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         mut self,
         sink: impl Fn(DeadLetter<D>) + Send + Sync + 'static,
     ) -> Self {
-        self.settings.sinks.set_dead_letters(sink);
+        self.settings.options.sinks.set_dead_letters(sink);
         self.settings.config.max_deliveries.get_or_insert(limits::JOB_DELIVERIES);
         self
     }
@@ -243,7 +219,7 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
     /// [`limits::BUFFER_ITEMS`]. The queue is also full at 512 KiB, or from 16 KiB if the node's
     /// memory budget is short.
     pub const fn with_buffer_size(mut self, items: usize) -> Self {
-        self.settings.buffer = if items == 0 { 1 } else { items };
+        self.settings.options.buffer = if items == 0 { 1 } else { items };
         self
     }
 
@@ -305,9 +281,7 @@ impl<'a> Settings<'a> {
             registry,
             config: ProducerConfig::new(stream),
             online_when: None,
-            buffer: limits::BUFFER_ITEMS,
-            options: Options::default(),
-            sinks: Sinks::new(registry.shared.metrics.panics.clone()),
+            options: Options::new(&registry.shared),
             requirements: Requirements::new(&registry.shared),
             name: None,
             on_open: None,
@@ -316,28 +290,18 @@ impl<'a> Settings<'a> {
 
     /// Returns the producer of the stream, and whether it is new.
     fn open(self, item: ItemType) -> (Arc<ProducerState>, bool) {
-        let Self {
-            registry,
-            mut config,
-            online_when,
-            buffer,
-            mut options,
-            sinks,
-            requirements,
-            name,
-            on_open,
-        } = self;
-        config.layouts = Some(item.layouts(&config.stream, name));
-        let Resolved { id, demands, checks, zone } = requirements.resolve(config.stream);
+        let Self { registry, mut config, mut options, .. } = self;
+        config.layouts = Some(item.layouts(&config.stream, self.name));
+        let Resolved { id, demands, checks, zone } = self.requirements.resolve(config.stream);
         let is_typed_in_zone = zone.is_some() && config.stream == (item.derived_stream_id)();
         config.stream = id;
         config.require = demands.require;
         config.validators = demands.validators;
         let least = usize::from(config.kind == StreamKind::Lossless);
-        config.online_when = online_when.unwrap_or_else(|| Condition::at_least(least));
+        config.online_when = self.online_when.unwrap_or_else(|| Condition::at_least(least));
         options.checks = checks.clone();
         let validators = config.validators.clone();
-        let (state, fresh) = registry.producer(item, config, options, buffer, sinks, zone.as_ref());
+        let (state, fresh) = registry.producer(item, config, options, zone.as_ref());
         let is_applied = fresh
             || applies_all(&state.config.validators, &validators)
                 && state.options.checks.adopt(&checks, &registry.shared);
@@ -349,23 +313,15 @@ impl<'a> Settings<'a> {
             );
             // `stream!` and most programs use the handle in the error, so it must not send.
             drop(Producer::<()>::of(state, Arc::clone(registry)));
-            let options = Options { is_refused: true, ..Options::default() };
+            let options = Options { is_refused: true, ..Options::new(&registry.shared) };
             return Self { options, ..Self::new(registry, id) }.open(item);
         }
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());
         }
-        if let Some(on_open) = on_open.filter(|_| fresh) {
+        if let Some(on_open) = self.on_open.filter(|_| fresh) {
             on_open(&state);
         }
         (state, fresh)
-    }
-}
-
-impl<D: Datum> fmt::Debug for ProducerBuilder<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProducerBuilder")
-            .field("config", &self.settings.config)
-            .finish_non_exhaustive()
     }
 }

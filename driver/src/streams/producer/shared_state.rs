@@ -15,14 +15,14 @@ use event_listener::EventListener;
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
-    limits, node,
+    limits,
     streams::{Change, DeadJob, Milestone, ProducerConfig, Request, Work},
 };
 
 use super::waiter_queue::WaiterQueue;
 use crate::{
     datum::Datum,
-    shared::guards::Checks,
+    shared::{Shared, guards::Checks},
     streams::{
         error::Error,
         subscriptions::{Lag, LagSource, Stats, Subscriptions},
@@ -48,7 +48,6 @@ pub(crate) struct ProducerState {
     pub(crate) datum: TypeId,
     pub(crate) config: ProducerConfig,
     pub(crate) subscriptions: Subscriptions,
-    sinks: Sinks,
     pub(super) options: Options,
     pub(super) queue: SendQueue,
     pub(super) waiters: WaiterQueue,
@@ -72,11 +71,21 @@ pub(crate) struct ProducerState {
 }
 
 /// The settings of a producer that the core does not need.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Options {
+    /// The capacity of the send queue in items.
+    pub(super) buffer: usize,
+    pub(super) sinks: Sinks,
     pub(super) checks: Checks,
     /// True for a closed producer that stands in for one with other requirements (TKT-24).
     pub(crate) is_refused: bool,
+}
+
+impl Options {
+    pub(super) fn new(shared: &Shared) -> Self {
+        let sinks = Sinks::new(shared.metrics.panics.clone());
+        Self { buffer: limits::BUFFER_ITEMS, sinks, checks: Checks::default(), is_refused: false }
+    }
 }
 
 /// The lag counts all accepted items, including those still in the send queue.
@@ -91,39 +100,29 @@ impl ProducerState {
         id: ProducerId,
         datum: TypeId,
         config: ProducerConfig,
-        queue: SendQueue,
+        options: Options,
         subscriptions: Subscriptions,
-        sinks: Sinks,
-        inbox: Arc<Inbox>,
+        shared: &Shared,
     ) -> Self {
-        let (receipts, blocked_senders) = (Receipts::default(), BlockedSenders::default());
-        let round_trip_checked = AtomicBool::new(false);
-        let work = Mutex::default();
         Self {
             id,
             datum,
             config,
             subscriptions,
-            sinks,
-            options: Options::default(),
-            queue,
+            queue: SendQueue::new(options.buffer, shared.send_memory.for_queue()),
+            options,
             waiters: WaiterQueue::default(),
-            receipts,
-            blocked_senders,
-            work,
-            round_trip_checked,
+            receipts: Receipts::default(),
+            blocked_senders: BlockedSenders::default(),
+            work: Mutex::default(),
+            round_trip_checked: AtomicBool::new(false),
             seal_due: AtomicBool::new(false),
             has_items: AtomicBool::new(false),
             beginnings: Mutex::default(),
             beginnings_due: AtomicBool::new(false),
             lingers: AtomicBool::new(false),
-            inbox,
+            inbox: Arc::clone(&shared.inbox),
         }
-    }
-
-    pub(crate) fn with_options(mut self, options: Options) -> Self {
-        self.options = options;
-        self
     }
 
     /// Returns the total number of items that the producer has accepted.
@@ -160,21 +159,6 @@ impl ProducerState {
     /// Makes the producer's next turn announce its end to the consumers.
     pub(super) fn seal(&self) {
         self.seal_due.store(true, Ordering::Release);
-    }
-
-    /// Converts an entry of the send queue into an event for the core.
-    pub(crate) fn event(&self, taken: Dequeued) -> Option<node::Event> {
-        let producer = self.id;
-        match taken {
-            Dequeued::Open => {
-                Some(node::Event::OpenProducer { producer, config: self.config.clone() })
-            }
-            Dequeued::Batch { items, payload, data } => {
-                Some(node::Event::Offer { producer, items, payload, data })
-            }
-            Dequeued::Close => Some(node::Event::CloseProducer(producer)),
-            Dequeued::Nothing => None,
-        }
     }
 
     /// Publishes all subscription changes from one event to the handles atomically.
@@ -245,13 +229,13 @@ impl ProducerState {
 
     /// Passes a batch that reached no consumer to the undelivered sink.
     pub(crate) fn undelivered(&self, data: Bytes) {
-        self.sinks.undelivered(&data);
+        self.options.sinks.undelivered(&data);
     }
 
     /// Reports a dead-lettered job and passes it to its sink.
     pub(crate) fn dead_letter(&self, job: DeadJob) {
         self.subscriptions.dead_letter(&job);
-        self.sinks.dead_letter(job);
+        self.options.sinks.dead_letter(job);
     }
 
     /// Skips a waiting `send` that could proceed but is not being polled, so that later ones can

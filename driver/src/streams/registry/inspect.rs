@@ -1,7 +1,5 @@
 //! Lists a node's streams for inspection reports.
 
-use std::sync::Weak;
-
 use mosaik_proto::inspect::{Cause, Obstacle, Role, Topic};
 
 use super::Registry;
@@ -10,11 +8,8 @@ use crate::sync::watch::lock;
 impl Registry {
     /// Returns a report entry for each producer and consumer.
     pub(crate) fn topics(&self) -> Vec<Topic> {
-        let types = lock(&self.types).clone();
-        let consumers: Vec<_> = lock(&self.consumers).values().filter_map(Weak::upgrade).collect();
-        let consumed = consumers.iter().filter_map(|state| {
-            let mut topic =
-                Topic::new(Role::Consumer, state.subscriptions.stream, types.get(&state.id.0)?);
+        let consumed = self.open_consumers().into_iter().filter_map(|state| {
+            let mut topic = state.subscriptions.topic(Role::Consumer)?;
             (topic.count, topic.bytes, topic.backlog) = state.counts();
             (topic.instance, topic.failed) = (state.id.0, state.subscriptions.missed());
             topic.problem = state.never_confirms().then(|| {
@@ -30,8 +25,7 @@ impl Registry {
             Some(topic)
         });
         let produced = self.open_producers().into_iter().filter_map(|state| {
-            let mut topic =
-                Topic::new(Role::Producer, state.subscriptions.stream, types.get(&state.id.0)?);
+            let mut topic = state.subscriptions.topic(Role::Producer)?;
             topic.backlog = state.unoffered();
             Some(topic)
         });

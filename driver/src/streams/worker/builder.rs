@@ -1,6 +1,6 @@
 //! The builder that turns a consumer into a worker of a consumer group.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use mosaik_proto::{Digest, limits};
 
@@ -13,6 +13,7 @@ use crate::{
 /// Configures a worker; [`build`](Self::build) creates it. Returned by
 /// [`shared`](ConsumerBuilder::shared).
 #[must_use = "the worker is not created until `build()` is called"]
+#[derive(derive_more::Debug)]
 pub struct WorkerBuilder<'a, D: Datum> {
     consumer: ConsumerBuilder<'a, D>,
     config: WorkerConfig,
@@ -64,14 +65,5 @@ impl<D: Datum> WorkerBuilder<'_, D> {
     #[must_use]
     pub fn build(self) -> Worker<D> {
         Worker::of(self.consumer.open(Some(self.config)))
-    }
-}
-
-impl<D: Datum> fmt::Debug for WorkerBuilder<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WorkerBuilder")
-            .field("consumer", &self.consumer)
-            .field("config", &self.config)
-            .finish()
     }
 }
