@@ -305,7 +305,6 @@ impl LoopHandler {
 impl Running {
     fn start(member: Arc<Member>, registry: &Registry) -> Self {
         member.watch_memory();
-        member.charge_tail();
         member.start_store(&registry.shared.repairs);
         Self {
             phase: if member.settings.config.durable { Phase::Loading } else { Phase::Open },

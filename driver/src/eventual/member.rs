@@ -211,24 +211,23 @@ impl Member {
         lock(&self.leases).usage.on_dispensable();
     }
 
-    /// Passes the memory that this node has left to the core.
+    /// Passes the memory that this node has left, and the evictions of the tail, to the core.
     pub(super) fn watch_memory(&self) {
-        // The queue holds the subscription, which must not keep it alive.
-        let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
-        self.writes.space.watch_memory(move |own| {
-            lock(&events).push(Event::Input(Input::Memory(own.map(NodeRoom::announcement))));
-            writes.upgrade().inspect(|writes| writes.notify());
-        });
+        let space = &self.writes.space;
+        space.watch_memory(
+            self.subscriber(|own: Option<_>| Input::Memory(own.map(NodeRoom::announcement))),
+        );
+        space.charge_tail(self.subscriber(Input::EvictTail));
     }
 
-    /// Passes the evictions of the tail to the core.
-    pub(super) fn charge_tail(&self) {
-        let writes = Arc::downgrade(&self.writes);
-        let events = Arc::clone(&self.events);
-        self.writes.space.charge_tail(move |keep| {
-            lock(&events).push(Event::Input(Input::EvictTail(keep)));
+    /// Returns a callback that passes each value to the core.
+    fn subscriber<T>(&self, input: fn(T) -> Input) -> impl Fn(T) + use<T> {
+        // The queue holds the subscription, which must not keep it alive.
+        let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
+        move |value| {
+            lock(&events).push(Event::Input(input(value)));
             writes.upgrade().inspect(|writes| writes.notify());
-        });
+        }
     }
 
     /// MEM-09: returns true if the room is less than another copy of the tree of `content`.
@@ -241,12 +240,7 @@ impl Member {
     /// Starts loading the store, if the member has one.
     pub(super) fn start_store(&self, repairs: &Arc<Repairs>) {
         let Some(log) = lock(&self.log).take() else { return };
-        // The queue holds the subscription, which must not keep it alive.
-        let (writes, events) = (Arc::downgrade(&self.writes), Arc::clone(&self.events));
-        self.writes.space.subscribe(move |bytes| {
-            lock(&events).push(Event::Input(Input::Room(bytes)));
-            writes.upgrade().inspect(|writes| writes.notify());
-        });
+        self.writes.space.subscribe(self.subscriber(Input::Room));
         let (writes, events) = (Arc::clone(&self.writes), Arc::clone(&self.events));
         let report = move |event| {
             match event {

@@ -46,6 +46,8 @@ use crate::{
 
 /// The settings of [`Registry::open`]. If the collection is already open, the handle is refused unless
 /// its requirements apply (TKT-24), and the other settings are ignored.
+#[derive(derive_more::Debug)]
+#[debug("Options {{ name: {name:?}, .. }}")]
 pub struct Options {
     /// The shared secret of the members.
     pub key: GroupKey,
@@ -65,25 +67,14 @@ pub struct Options {
     pub is_writer: bool,
 }
 
-impl std::fmt::Debug for Options {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
 /// The eventual collections that this node has open.
 #[derive(Debug)]
 pub struct Registry {
     pub(super) shared: Arc<Shared>,
     /// The registry of groups, which has the label cache and the simulated stores.
     groups: Arc<groups::registry::Registry>,
-    open: Mutex<SortedMap<GroupId, Slot>>,
-}
-
-/// The members of one collection. One that is opened while another closes waits behind it.
-#[derive(Debug, Default)]
-struct Slot {
-    members: VecDeque<Arc<Member>>,
+    /// The members of each collection. One that is opened while another closes waits behind it.
+    open: Mutex<SortedMap<GroupId, VecDeque<Arc<Member>>>>,
 }
 
 impl Registry {
@@ -99,7 +90,7 @@ impl Registry {
         let (id, shared) = (settings.id, &self.shared);
         let mut open = lock(&self.open);
         let mut mismatch = None;
-        let last = open.get(&id).and_then(|slot| slot.members.back());
+        let last = open.get(&id).and_then(VecDeque::back);
         let place = if last.is_some_and(|member| member.is_released()) {
             "in the replica that this node keeps until it is cleared"
         } else {
@@ -136,8 +127,7 @@ impl Registry {
         } else {
             member.on_handle(is_writer);
             member.writes.notify();
-            let slot = open.entry(id).or_default();
-            slot.members.push_back(member);
+            open.entry(id).or_default().push_back(member);
             shared.start_search();
         }
         Replica::new(lease)
@@ -209,14 +199,14 @@ impl Registry {
     /// Returns the oldest member of a collection. Only that one runs; a member that was opened later
     /// waits until it has closed.
     pub(super) fn first(&self, id: &GroupId) -> Option<Arc<Member>> {
-        lock(&self.open).get(id)?.members.front().cloned()
+        lock(&self.open).get(id)?.front().cloned()
     }
 
     /// Removes the first member of a collection, which has closed, and lets the next one start.
     pub(super) fn remove_first(&self, id: &GroupId) {
         let mut open = lock(&self.open);
-        let Some(slot) = open.get_mut(id) else { return };
-        let removed = slot.members.pop_front();
+        let Some(members) = open.get_mut(id) else { return };
+        let removed = members.pop_front();
         if let Some(member) = &removed
             && member.settings.config.durable
             && member.settings.zone.is_none()
@@ -224,7 +214,7 @@ impl Registry {
         {
             self.groups.change_stored(|stored| stored.on_eventual_closed(*id, key(member)));
         }
-        if let Some(next) = slot.members.front() {
+        if let Some(next) = members.front() {
             let _ = self.advertise(&next.settings);
             self.shared.inbox.push(Source::Eventual(*id));
         } else {
@@ -237,11 +227,11 @@ impl Registry {
     }
 
     pub(super) fn members(&self) -> Vec<Arc<Member>> {
-        lock(&self.open).values().flat_map(|slot| &slot.members).cloned().collect()
+        lock(&self.open).values().flatten().cloned().collect()
     }
 
     fn running(&self) -> Vec<Arc<Member>> {
-        lock(&self.open).values().filter_map(|slot| slot.members.front()).cloned().collect()
+        lock(&self.open).values().filter_map(VecDeque::front).cloned().collect()
     }
 
     /// Returns a function for each replica that tells whether the application still holds it.

@@ -69,9 +69,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         Err(Unordered)
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
-        Err(Unordered)
-    }
+    serde::forward_to_deserialize_any! { map identifier ignored_any }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         visitor.visit_bool(self.flag()?)
@@ -143,10 +141,6 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
 
     deserializer_defaults!();
 
-    fn deserialize_map<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
-        Err(Unordered)
-    }
-
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
@@ -163,10 +157,6 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         visitor: V,
     ) -> Result<V::Value> {
         visitor.visit_enum(self)
-    }
-
-    fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
-        Err(Unordered)
     }
 }
 
