@@ -49,7 +49,6 @@ async fn main() -> anyhow::Result<()> {
         .with_key(GroupKey::from_secret("only members know this"))
         .with_name("count") // for logs, metrics and the CLI, which never show the key
         .with_state_machine(Counter::default())
-        .with_founders(1) // on several hosts, give all nodes the same list of seeds
         .join();
     let timeout = std::time::Duration::from_secs(8);
     if mosaik::groups::with_deadline(timeout, || group.execute(5)).await.is_err() {
