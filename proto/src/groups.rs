@@ -309,7 +309,7 @@ impl GroupsCore {
             NodeInput::ProcessEnded { peer, process } => {
                 self.with_all(env, out, |group, cx| group.on_process_ended(peer, process, cx));
             }
-            NodeInput::RepeatsSearch => _ = self.shared.repeated.get_or_insert_default(),
+
             NodeInput::Tombstones(tombstones) => self.on_tombstones(env, &tombstones, out),
             NodeInput::IndexFloors(floors) => self.on_stored_floors(&floors),
             NodeInput::DeletedLeases(leases) => self.on_own_leases(env, &leases, out),

@@ -17,7 +17,7 @@ use mosaik_proto::{
     core::Core as _,
     crypto::SecretKey,
     discovery::Draft,
-    groups::Output::Barrier,
+    groups::{NodeOutput, Output::Barrier},
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
     internal::{invariants::Invariants, sorted::SortedMap},
     limits,
@@ -375,6 +375,9 @@ impl World {
             }
             if let Output::KeepAlive { link, mode } = output {
                 self.net.set_keep_alive(self.now, process.host, link, mode);
+            }
+            if let Output::Groups(NodeOutput::RepeatSearch) = output {
+                self.end_search(process);
             }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);

@@ -32,9 +32,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use mosaik_proto::{
-    NetworkId, PeerId, discovery::SignedPeerEntry, groups::NodeInput, internal::sorted::SortedMap,
-};
+use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry, internal::sorted::SortedMap};
 
 use super::{
     address_book::{AddressBook, Admits, Books, Departures, Look, Looked, Publication, Record},
@@ -71,8 +69,6 @@ impl Handler {
     /// Publishes the node unlisted, so only peers that know its id can find it.
     pub(crate) fn new(shared: &Arc<Shared>, mut books: Books, is_tcp_only: bool) -> Self {
         books.set_member_ids(member_ids(shared));
-        // Promises that `reread` is called on request, so that automatic recoveries wait for it.
-        shared.tell_groups(NodeInput::RepeatsSearch);
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
         let local = books.clone().without_lan();

@@ -102,8 +102,7 @@ pub(super) struct Shared {
     pub(super) is_rolled_back: bool,
     /// The id of this run of the node, if the driver can prove the end of others.
     pub(super) process: Option<ProcessId>,
-    /// `None` unless the driver can repeat its search.
-    pub(super) repeated: Option<RepeatedSearches>,
+    pub(super) repeated: RepeatedSearches,
     /// `None` unless a bootstrap needs a confirmation of the seeds.
     pub(super) confirmations: Option<SeedConfirmations>,
     /// The end of the node's shutdown, once that has begun.
@@ -142,7 +141,7 @@ impl Shared {
             is_founded: false,
             is_rolled_back: false,
             process: None,
-            repeated: None,
+            repeated: RepeatedSearches { finished: 0, is_running: false },
             confirmations: None,
             leave_by: None,
             led: BTreeSet::new(),

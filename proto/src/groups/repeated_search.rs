@@ -16,12 +16,11 @@ pub(super) struct NeededSearch(Option<u64>);
 impl Shared {
     /// Records the state of the search. A repeated one holds back only those that need it.
     pub(super) const fn on_looking(&mut self, is_looking: bool) {
-        match &mut self.repeated {
-            Some(searches) if searches.is_running => {
-                searches.is_running = is_looking;
-                searches.finished += !is_looking as u64;
-            }
-            _ => self.search = if is_looking { Search::Running } else { Search::Done },
+        if self.repeated.is_running {
+            self.repeated.is_running = is_looking;
+            self.repeated.finished += !is_looking as u64;
+        } else {
+            self.search = if is_looking { Search::Running } else { Search::Done };
         }
     }
 }
@@ -29,13 +28,13 @@ impl Shared {
 impl NeededSearch {
     /// Returns true if the node can search, and has finished no search that is recent enough.
     pub(super) fn is_lacking(self, shared: &Shared) -> bool {
-        let searches = shared.repeated.filter(|_| shared.search != Search::Unknown);
-        searches.is_some_and(|it| self.0.is_none_or(|needed| it.finished < needed))
+        shared.search != Search::Unknown
+            && self.0.is_none_or(|needed| shared.repeated.finished < needed)
     }
 
     /// Requests the search that a decision waits for.
     pub(super) fn follow(&mut self, decision: &Decision, shared: &mut Shared) {
-        let Some(searches) = &mut shared.repeated else { return };
+        let searches = &mut shared.repeated;
         let next = searches.finished + 1;
         if decision.waits_for(Blocker::FreshSearch) {
             self.0.get_or_insert_with(|| next + u64::from(searches.is_running));

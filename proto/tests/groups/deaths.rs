@@ -250,7 +250,6 @@ fn grp_140_a_new_replica_id_is_no_proof_for_others_or_for_later() {
 }
 
 fn can_search(cluster: &mut Cluster, at: usize) {
-    cluster.learn(at, NodeInput::RepeatsSearch);
     cluster.learn(at, SearchInput::Looking(false));
 }
 

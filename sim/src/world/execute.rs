@@ -106,6 +106,12 @@ impl World {
         }
     }
 
+    /// Tells a node that it has read the address source, once that has had time to respond.
+    pub(super) fn end_search(&mut self, process: Process) {
+        let event = Event::Search(SearchEvent::Reading(false));
+        self.queue.push(self.now + BOOK_DELAY, Task::Feed(process, event));
+    }
+
     /// Registers a host in the address source, and introduces it to the hosts already listed.
     fn seek(&mut self, process: Process) {
         let network = self.hosts[process.host.0].spec.network;
@@ -116,7 +122,7 @@ impl World {
         let at = self.now + BOOK_DELAY;
         self.queue.push(at, Task::Feed(process, Event::Found(found)));
         if self.hosts[process.host.0].reports_search() {
-            self.queue.push(at, Task::Feed(process, Event::Search(SearchEvent::Reading(false))));
+            self.end_search(process);
         }
         let address = self.hosts[process.host.0].address();
         for other in others {

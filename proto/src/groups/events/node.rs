@@ -47,9 +47,6 @@ pub enum NodeInput {
         /// The run that has ended.
         process: ProcessId,
     },
-    /// The driver responds to [`NodeOutput::RepeatSearch`], so automatic recoveries wait for that
-    /// (GRP-172).
-    RepeatsSearch,
     /// Tombstones that the driver has stored. Report them before joining any group, and again
     /// whenever the driver has deleted a store that was not open (GRP-116).
     Tombstones(Vec<Tombstone>),
@@ -71,7 +68,8 @@ pub enum NodeInput {
 
 /// An output of all groups to the driver.
 ///
-/// A driver that passes no [`NodeInput`] and does not support deletion may ignore them all.
+/// A driver that passes no [`NodeInput`], reports no search and does not support deletion may ignore
+/// them all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeOutput {
     /// Asks whether a run of another node has ended on this host. Needs [`NodeInput::Process`]. Each group
@@ -83,7 +81,8 @@ pub enum NodeOutput {
         process: ProcessId,
     },
     /// Asks the driver to read its address sources again, and then to report the end of the search with
-    /// [`SearchEvent::Reading`](crate::discovery::SearchEvent::Reading). Needs [`NodeInput::RepeatsSearch`].
+    /// [`SearchEvent::Reading`](crate::discovery::SearchEvent::Reading). Only a driver that has
+    /// reported a search gets this. An automatic recovery waits for the response (GRP-172).
     RepeatSearch,
     /// Asks for a sync with the seeds, and then for [`SearchInput::SeedsConfirmed`]. A node
     /// handles this itself.
