@@ -180,7 +180,7 @@ pub struct GroupsCore {
 impl GroupsCore {
     /// Creates the core with no groups.
     #[must_use]
-    pub const fn new(me: PeerId, rng: Rng) -> Self {
+    pub fn new(me: PeerId, rng: Rng) -> Self {
         Self {
             me,
             groups: SortedMap::new(),

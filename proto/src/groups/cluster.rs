@@ -117,8 +117,8 @@ impl ClusterState {
             rng,
             store: LocalStorage { replica, life: BootId { boot: 0, start }, copied: false },
             phase,
-            boots: BootNumbers::new(),
-            guard: BootstrapGuard::new(),
+            boots: BootNumbers::default(),
+            guard: BootstrapGuard::default(),
             known_members: KnownMembers::default(),
             roster: Roster::default(),
             timer: DelayTimer::default(),
@@ -127,7 +127,7 @@ impl ClusterState {
             forced: false,
             replaces_history: false,
             conflict: None,
-            conflicts: Conflicts::new(),
+            conflicts: Conflicts::default(),
             tenure: 0,
         }
     }
@@ -223,7 +223,7 @@ impl ClusterState {
 
     /// Forgets all boot numbers, because the cluster was restored to an earlier state.
     pub(super) fn forget_boots(&mut self) {
-        self.boots = BootNumbers::new();
+        self.boots = BootNumbers::default();
     }
 
     /// Forgets the last split-brain message sent to a member, so that it is sent again.

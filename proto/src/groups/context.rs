@@ -127,7 +127,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) const fn new(rng: Rng) -> Self {
+    pub(super) fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
             channels: ChannelTable::new(limits::BOND_TIMEOUT),
@@ -141,16 +141,16 @@ impl Shared {
             is_founded: false,
             is_rolled_back: false,
             process: None,
-            repeated: RepeatedSearches { finished: 0, is_running: false },
+            repeated: RepeatedSearches::default(),
             confirmations: None,
             leave_by: None,
             led: BTreeSet::new(),
             next_transfer: Instant::ZERO,
-            probes: Probes::new(),
-            tombstones: Tombstones::new(),
-            existing: ExistingNetwork::new(),
-            known_stores: KnownStores::new(),
-            reported_stores: ReportedStores::new(),
+            probes: Probes::default(),
+            tombstones: Tombstones::default(),
+            existing: ExistingNetwork::default(),
+            known_stores: KnownStores::default(),
+            reported_stores: ReportedStores::default(),
             refusals: Refusals::new(),
             scratch: Vec::new(),
             concerned: ByPeer::new(),

@@ -113,7 +113,7 @@ struct Kept {
 }
 
 /// The leases that this node honours, and those whose senders no group has admitted yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DeletedLeases {
     own: Reported,
     unadmitted: SortedMap<PeerId, Sender>,
@@ -129,10 +129,6 @@ struct Sender {
 }
 
 impl DeletedLeases {
-    pub(super) const fn new() -> Self {
-        Self { own: Reported(SortedMap::new()), unadmitted: SortedMap::new(), version: 1 }
-    }
-
     /// Keeps leases of this node, and returns those that release a running one.
     pub(super) fn add_own(&mut self, leases: &[DeletedLease], now: Instant) -> Vec<DeletedLease> {
         let releases = |it: &&DeletedLease| self.own.0.contains_key(&it.id) && self.own.is_news(it);
@@ -271,7 +267,7 @@ mod tests {
 
     #[test]
     fn grp_151_a_lease_runs_until_its_time_or_a_release_by_an_admitted_node() {
-        let mut leases = DeletedLeases::new();
+        let mut leases = DeletedLeases::default();
         let tag = DeletionClaim::tag_of(&KEY);
         leases.add(PEERS[1], &[lease(1).released()], Instant::ZERO);
         leases.add(PEERS[0], &[lease(1), lease(2)], Instant::ZERO);
@@ -288,7 +284,7 @@ mod tests {
 
     #[test]
     fn grp_149_leases_beyond_the_limit_cover_all_locks_of_their_group() {
-        let mut leases = DeletedLeases::new();
+        let mut leases = DeletedLeases::default();
         let count = 3 * limits::DELETED_LEASES;
         leases.add_own(&(1..=count).map(lease).collect::<Vec<_>>(), Instant::ZERO);
         let kept = leases.to_send(Instant::ZERO);

@@ -11,7 +11,7 @@ use crate::{
 ///
 /// A peer counts only while it is in the catalog. Otherwise nodes that restart in turn beyond a
 /// partition would each have seen data, although none is left on their side.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ExistingNetwork {
     /// True once a member of this node has had commands.
     has_commands: bool,
@@ -22,10 +22,6 @@ pub(super) struct ExistingNetwork {
 }
 
 impl ExistingNetwork {
-    pub(super) const fn new() -> Self {
-        Self { has_commands: false, nodes: SortedSet::new(), from: Instant::ZERO }
-    }
-
     pub(super) fn is_found(&self, now: Instant) -> bool {
         (self.has_commands || !self.nodes.is_empty()) && self.from <= now
     }

@@ -34,19 +34,6 @@ enum Boot {
 }
 
 impl Faults {
-    /// Creates the fault-free state.
-    pub(super) const fn new() -> Self {
-        Self {
-            machine: None,
-            halt: None,
-            store: None,
-            stalled: false,
-            lacks_room: false,
-            probes: 0,
-            boot: Boot::Durable,
-        }
-    }
-
     /// Marks the state machine as failed. Only the first reason is kept.
     pub(super) fn fence(&mut self, what: impl Into<String>) {
         self.machine.get_or_insert_with(|| what.into());

@@ -132,7 +132,7 @@ impl Group {
             log_on_disk: LogOnDisk::default(),
             log_tail: LogTail::default(),
             repair: Repair::default(),
-            readiness: Readiness::new(),
+            readiness: Readiness::default(),
             sessions: Sessions::default(),
             session_ends: SessionEnds::default(),
             steadiness: Steadiness::Changed,

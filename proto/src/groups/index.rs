@@ -1,6 +1,6 @@
 //! Command indexes: positions in a group's log that count only user commands.
 
-use core::{cmp::Ordering, fmt};
+use core::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,22 @@ use crate::raft::Term;
 /// The position of a command among all commands of a group, starting at 1. No-op, membership and
 /// client registration entries are not counted.
 #[doc(alias = "log index")]
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Debug,
+    derive_more::Display,
+)]
+#[debug("{_0}")]
+#[display("{_0}")]
 pub struct Index(pub u64);
 
 /// An inclusive range of command indexes.
@@ -41,18 +56,6 @@ impl Index {
     #[must_use]
     pub const fn distance(self, other: Self) -> u64 {
         self.0.saturating_sub(other.0)
-    }
-}
-
-impl fmt::Debug for Index {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
-}
-
-impl fmt::Display for Index {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -134,7 +137,22 @@ impl PartialOrd<i32> for Index {
 
 /// A command index together with the term in which the command was appended. Ordered by term, then
 /// index.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Debug,
+    derive_more::Display,
+)]
+#[debug("{self}")]
+#[display("{term:?}#{index}")]
 pub struct Cursor {
     term: Term,
     index: Index,
@@ -188,18 +206,6 @@ impl PartialEq<u64> for Cursor {
 impl PartialEq<i32> for Cursor {
     fn eq(&self, other: &i32) -> bool {
         self.index == *other
-    }
-}
-
-impl fmt::Debug for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}#{}", self.term, self.index)
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
     }
 }
 

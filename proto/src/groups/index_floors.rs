@@ -19,7 +19,7 @@ use crate::{
 const UNCHECKED_MAX: u64 = limits::RESTORE_INDEX / 4 * 3;
 
 /// The floors of the latest [`limits::TOMBSTONES`] keys, by their [tags](DeletionClaim::tag).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct IndexFloors(SortedMap<[u8; 8], Floor>);
 
 #[derive(Debug, Default)]
@@ -33,10 +33,6 @@ struct Floor {
 }
 
 impl IndexFloors {
-    pub(super) const fn new() -> Self {
-        Self(SortedMap::new())
-    }
-
     pub(super) fn last(&self, tag: [u8; 8]) -> Option<u64> {
         self.0.get(&tag).map(|floor| floor.last)
     }
@@ -118,7 +114,7 @@ mod tests {
 
     #[test]
     fn grp_131_a_peer_can_neither_lower_a_floor_nor_exhaust_the_indexes_or_the_memory() {
-        let mut floors = IndexFloors::new();
+        let mut floors = IndexFloors::default();
         let mut hear = |number: u64, last| {
             let claim = DeletionClaim::of_floor(number.to_be_bytes(), last, UnixMillis(u64::MAX));
             let risen = floors.on_claim(PeerId::from_bytes([1; 32]), &claim, UnixMillis(number));

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The stores that are known to exist.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct KnownStores {
     /// The nodes in the catalog that list tags, and this one if it does.
     holders: SortedMap<PeerId, Holder>,
@@ -46,10 +46,6 @@ pub(super) struct Evidence<'a> {
 }
 
 impl KnownStores {
-    pub(super) const fn new() -> Self {
-        Self { holders: SortedMap::new(), held: SortedMap::new(), departed: SortedMap::new() }
-    }
-
     pub(super) const fn is_empty(&self) -> bool {
         self.held.is_empty() && self.departed.is_empty()
     }
@@ -170,18 +166,12 @@ impl KnownStores {
 }
 
 /// What the driver was last told about the stores of peers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ReportedStores {
     pub(super) listed: Vec<KnownStore>,
     /// The saved stores, with the time of each one's last deletion as `listed`. The time of a record only
     /// matters in comparison with that, so a peer that signs a new one causes no write.
     pub(super) saved: Vec<KnownStore>,
-}
-
-impl ReportedStores {
-    pub(super) const fn new() -> Self {
-        Self { listed: Vec::new(), saved: Vec::new() }
-    }
 }
 
 impl Evidence<'_> {
@@ -238,9 +228,9 @@ mod tests {
     #[test]
     fn grp_167_departed_stores_are_bounded_and_do_not_expire() {
         let catalog = Catalog::new(NetworkId::from("n"), peer(9));
-        let floors = IndexFloors::new();
+        let floors = IndexFloors::default();
         let at = |ms| Evidence { catalog: &catalog, floors: &floors, now: UnixMillis(ms) };
-        let mut first = KnownStores::new();
+        let mut first = KnownStores::default();
         for key in 0..5 {
             let numbers = usize::from(key) * 300..usize::from(key + 1) * 300;
             let holder = record(key, &numbers.map(tag).collect::<Vec<_>>(), &[]);
@@ -252,7 +242,7 @@ mod tests {
 
         let stores = &first.all_missing()[..limits::STORED_GROUPS];
         let witness = record(7, &[], stores);
-        let mut second = KnownStores::new();
+        let mut second = KnownStores::default();
         second.on_record(witness.id(), Some(&witness), at(2 * YEAR_MS));
         second.forget_obsolete(at(3 * YEAR_MS));
         assert_eq!(second.all_missing(), stores);

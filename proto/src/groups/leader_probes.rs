@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The probes of this node, by peer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Probes(SortedMap<PeerId, Probe>);
 
 #[derive(Debug, Default)]
@@ -40,10 +40,6 @@ pub(super) enum ProbeAction {
 }
 
 impl Probes {
-    pub(super) const fn new() -> Self {
-        Self(SortedMap::new())
-    }
-
     /// Watches the leader of a group. True if the peer's timer has to be started.
     pub(super) fn watch(&mut self, peer: PeerId, group: GroupId, now: Instant) -> bool {
         let probe = self.0.entry(peer).or_default();
@@ -110,7 +106,7 @@ mod tests {
     const PEER: PeerId = PeerId::from_bytes([1; 32]);
 
     fn watching() -> Probes {
-        let mut probes = Probes::new();
+        let mut probes = Probes::default();
         assert!(probes.watch(PEER, "one".into(), Instant::ZERO));
         assert!(!probes.watch(PEER, "two".into(), Instant::ZERO), "groups share the timer");
         probes

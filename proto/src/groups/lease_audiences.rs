@@ -1,7 +1,6 @@
 //! Decides which peers may learn the leases of a deleted group in a zone (GRP-176).
 
 use alloc::{sync::Arc, vec::Vec};
-use core::fmt;
 
 use super::config::GroupConfig;
 use crate::{
@@ -15,6 +14,8 @@ use crate::{
 };
 
 /// The validators of the groups that have such leases here, by their [tags](super::DeletionClaim::tag) and ids.
+#[derive(Default, derive_more::Debug)]
+#[debug("{:?}", _0.keys())]
 pub(super) struct LeaseAudiences(SortedMap<([u8; 8], GroupId), Audience>);
 
 struct Audience {
@@ -24,10 +25,6 @@ struct Audience {
 }
 
 impl LeaseAudiences {
-    pub(super) const fn new() -> Self {
-        Self(SortedMap::new())
-    }
-
     pub(super) fn insert(&mut self, tag: [u8; 8], config: &GroupConfig, now: Instant) {
         let awaits_until = now + limits::DELETED_LEASE_SEARCH;
         let audience = Audience { validators: config.validators.clone(), awaits_until };
@@ -64,11 +61,5 @@ impl LeaseAudiences {
             let required = Requirements { predicate: &predicate, validators };
             required.check(Subject::of_record(entry), resources, now).outcome.is_ok()
         })
-    }
-}
-
-impl fmt::Debug for LeaseAudiences {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
     }
 }

@@ -109,7 +109,7 @@ impl LocalMember {
             cluster: ClusterState::new(replica, rng.next_u64(), rng, cx),
             commands,
             snapshots: Snapshots::new(&config),
-            faults: Faults::new(),
+            faults: Faults::default(),
             memory: MemberMemory::new(config.durable),
             has_worker: false,
             leaving: Leaving::No,

@@ -49,7 +49,7 @@ use crate::{
 };
 
 /// One member's snapshot and state comparison logic. See the module's documentation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Snapshots {
     local: LocalSnapshots,
     retention: Retention,
@@ -74,15 +74,9 @@ impl Snapshots {
     pub(super) fn new(config: &GroupConfig) -> Self {
         Self {
             local: LocalSnapshots::new(config),
-            retention: Retention::default(),
-            compacted: LogIndex(0),
             restores: config.snapshots,
-            fetch: Fetch::default(),
             compares: config.digests,
-            digests: Digests::default(),
-            asked: VecDeque::new(),
-            compared: 0,
-            effects: Outbox::new(),
+            ..Self::default()
         }
     }
 

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The status that was published last, and when the next is due.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Published {
     status: Option<Status>,
     progress: Progress,
@@ -39,7 +39,7 @@ pub(super) struct Published {
 }
 
 /// The positions of a member's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     end: Cursor,
     /// The log indexes known to be committed, committed here, durable and dispatched.
@@ -47,11 +47,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    const NONE: Self = Self { end: Cursor::new(Term(0), Index::ZERO), indexes: [LogIndex(0); 4] };
-
     #[inline]
     pub(super) fn new(cluster: &ClusterState, dispatched: LogIndex) -> Self {
-        let Some(replica) = cluster.replica() else { return Self::NONE };
+        let Some(replica) = cluster.replica() else { return Self::default() };
         let raft = replica.raft();
         let log = raft.log();
         let term = if log.commands() == 0 { Term(0) } else { log.last().term };
@@ -89,19 +87,6 @@ pub(super) struct View<'a> {
 }
 
 impl Published {
-    /// Creates the state before any status is published.
-    pub(super) const fn new() -> Self {
-        Self {
-            status: None,
-            progress: Progress::NONE,
-            voters: None,
-            health: (0, 0),
-            founders: (false, false),
-            is_changing_voters: false,
-            due: None,
-        }
-    }
-
     /// Returns when the next rate-limited update of the log positions is due.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.due

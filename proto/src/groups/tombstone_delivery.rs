@@ -118,8 +118,9 @@ impl Cx<'_> {
     fn send_leases(&mut self, peer: PeerId) {
         let tombstones = &self.shared.tombstones;
         let mut delivery = tombstones.deliveries.get(&peer).copied().unwrap_or_default();
+        let version = Some(tombstones.leases.version);
         if tombstones.leases.is_empty()
-            || delivery.leases == tombstones.leases.version && delivery.hidden_leases.is_none()
+            || delivery.leases == version && delivery.hidden_leases.is_none()
             || delivery.channel.is_some()
             || !self.supports_deletion(&peer)
         {
@@ -128,7 +129,6 @@ impl Cx<'_> {
         let Some(link) = self.shared.links.get(&peer).copied() else {
             return;
         };
-        let version = tombstones.leases.version;
         let mut leases = tombstones.leases.to_send(self.now());
         let hidden = self.remove_hidden(&mut leases, &peer);
         if delivery.leases == version && delivery.hidden_leases == hidden {
@@ -160,7 +160,7 @@ impl Cx<'_> {
     pub(super) fn reset_tombstone_delivery(&mut self, peer: PeerId) {
         let Some(delivery) = self.shared.tombstones.deliveries.get_mut(&peer) else { return };
         delivery.sent = 0;
-        delivery.leases = 0;
+        delivery.leases = None;
         delivery.has_floors = false;
         if let Some(channel) = delivery.channel.take() {
             delivery.named = None;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The latest [`limits::TOMBSTONES`] tombstones, and what each peer has been sent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tombstones {
     held: SortedMap<(UniqueId, Lineage), Held>,
     /// The number of tombstones that were ever added.
@@ -47,7 +47,7 @@ pub(super) struct Delivery {
     /// True once the index floors were passed on, on the current connection.
     pub(super) has_floors: bool,
     /// The version of this node's leases that was sent on the current connection.
-    pub(super) leases: u64,
+    pub(super) leases: Option<u64>,
     /// A hash of the tags of the groups whose leases were left out then (GRP-176).
     pub(super) hidden_leases: Option<Digest>,
     /// The channel of a delivery that the peer has not acknowledged.
@@ -55,17 +55,6 @@ pub(super) struct Delivery {
 }
 
 impl Tombstones {
-    pub(super) const fn new() -> Self {
-        Self {
-            held: SortedMap::new(),
-            added: 0,
-            deliveries: SortedMap::new(),
-            floors: IndexFloors::new(),
-            leases: DeletedLeases::new(),
-            audiences: LeaseAudiences::new(),
-        }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.held.is_empty() && self.floors.to_pass_on().next().is_none()
     }
@@ -138,7 +127,7 @@ mod tests {
 
     #[test]
     fn grp_116_the_oldest_tombstone_makes_room() {
-        let (mut tombstones, lineage) = (Tombstones::new(), Lineage([1; 16]));
+        let (mut tombstones, lineage) = (Tombstones::default(), Lineage([1; 16]));
         for number in 0..=limits::TOMBSTONES {
             let (key, at) = (UniqueId::from_usize(number), UnixMillis(number as u64));
             tombstones.insert(Tombstone::new(key, [key; 2], lineage, at));

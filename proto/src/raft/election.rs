@@ -9,7 +9,7 @@ use super::{
 use crate::{core::Outbox, limits, support::sorted::SortedSet, time::Instant};
 
 /// The votes that this member has collected in an election.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct VoteTally {
     granted: SortedSet<ReplicaId>,
     refused: SortedSet<ReplicaId>,
@@ -21,8 +21,7 @@ pub(super) struct VoteTally {
 
 impl VoteTally {
     fn of(me: ReplicaId) -> Self {
-        let (refused, rivals) = (SortedSet::new(), SortedSet::new());
-        Self { granted: SortedSet::from([me]), refused, rivals, votes_requested: false }
+        Self { granted: SortedSet::from([me]), ..Self::default() }
     }
 
     fn wins(&self, membership: &Membership, superseded: impl Fn(&ReplicaId) -> bool) -> bool {

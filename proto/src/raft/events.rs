@@ -1,7 +1,7 @@
 //! Events and actions of a Raft member, and the messages between members.
 
 use alloc::{boxed::Box, vec::Vec};
-use core::{fmt, time::Duration};
+use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,20 @@ use super::{Lineage, Membership, ReplicaId, Voters};
 use crate::{ids::PeerId, streams::item};
 
 /// A Raft term. Each term has at most one leader.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Debug,
+)]
+#[debug("t{_0}")]
 pub struct Term(pub u64);
 
 impl Term {
@@ -21,14 +34,21 @@ impl Term {
     }
 }
 
-impl fmt::Debug for Term {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "t{}", self.0)
-    }
-}
-
 /// The index of a log entry. The first entry has index 1, and 0 precedes it.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Debug,
+)]
+#[debug("#{_0}")]
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
@@ -46,25 +66,26 @@ impl LogIndex {
     }
 }
 
-impl fmt::Debug for LogIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
-
 /// The term and index of an entry. Logs are compared by term first, then by index (§5.4.1).
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    derive_more::Debug,
+)]
+#[debug("{term:?}{index:?}")]
 pub struct Position {
     /// The entry's term.
     pub term: Term,
     /// The entry's index.
     pub index: LogIndex,
-}
-
-impl fmt::Debug for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}{:?}", self.term, self.index)
-    }
 }
 
 /// The kind of content that an entry has.
@@ -93,7 +114,8 @@ pub struct Origin {
 }
 
 /// Contiguous log entries with the same term and kind.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{kind:?}({term:?}{first:?}+{count}, {} B)", data.len())]
 pub struct Run {
     /// The term of the entries.
     pub term: Term,
@@ -107,13 +129,6 @@ pub struct Run {
     pub origin: Origin,
     /// The content of the entries.
     pub data: Bytes,
-}
-
-impl fmt::Debug for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { term, first, count, kind, data, origin: _ } = self;
-        write!(f, "{kind:?}({term:?}{first:?}+{count}, {} B)", data.len())
-    }
 }
 
 /// State that must survive a crash besides the log.

@@ -36,7 +36,7 @@ struct Pending {
 }
 
 /// Tracks this member's pending and completed writes to storage.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Store {
     /// The changes of the current step that have not been sent to storage yet.
     pub(super) write: Write,
@@ -58,19 +58,7 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new(durable: LogIndex) -> Self {
-        Self {
-            write: Write::default(),
-            pending: VecDeque::new(),
-            deferred: VecDeque::new(),
-            fresh: VecDeque::new(),
-            last_ticket: Ticket(0),
-            durable,
-            unwritten: 0,
-            throttle: None,
-            acknowledged_base: LogIndex(0),
-            budget: None,
-            postponed: None,
-        }
+        Self { durable, ..Self::default() }
     }
 
     pub(super) const fn durable(&self) -> LogIndex {

@@ -13,7 +13,10 @@ use crate::{
 
 /// A replica id, which identifies one store of one peer. An empty store gets a new id, so a peer
 /// that lost its disk is never mistaken for the voter that it was.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Debug,
+)]
+#[debug("{peer:?}/{id:?}")]
 pub struct ReplicaId {
     /// The peer that owns the store.
     pub peer: PeerId,
@@ -28,12 +31,6 @@ pub struct StorageId(pub [u8; 16]);
 impl fmt::Debug for StorageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[..3].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for ReplicaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}/{:?}", self.peer, self.id)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Admission control: decides which peers may be members of a group.
 
 use alloc::{sync::Arc, vec::Vec};
-use core::fmt;
 
 use crate::{
     authorization::{Decision, Predicate, Requirements, Stage, Subject},
@@ -17,6 +16,8 @@ use crate::{
 };
 
 /// Checks peers against the group's predicate and ticket validators.
+#[derive(derive_more::Debug)]
+#[debug("Admission({} validators)", validators.len())]
 pub(super) struct Admission {
     group: GroupId,
     require: Predicate,
@@ -97,11 +98,5 @@ impl Admission {
         {
             cx.shared.refused(self.group, peer, By::Them, why.code(), cx.now());
         }
-    }
-}
-
-impl fmt::Debug for Admission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Gate({} validators)", self.validators.len())
     }
 }

@@ -24,7 +24,8 @@ const PROOF: &str = "mosaik 2026-11-22 group bond proof v1";
 ///
 /// A key derived from public data (a guessable [`from_secret`](Self::from_secret) argument, or a
 /// validator's signature) identifies a group but does not restrict access to it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Debug)]
+#[debug("GroupKey({self})")]
 pub struct GroupKey(Digest);
 
 impl GroupKey {
@@ -121,18 +122,11 @@ impl<V: TicketValidator> From<&V> for GroupKey {
     }
 }
 
-/// Prints only the first and last byte of the secret.
+/// Prints only the first and last byte of the secret, as `Debug` does.
 impl fmt::Display for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [first, .., last] = self.0.as_bytes();
         write!(f, "{first:02x}..{last:02x}")
-    }
-}
-
-/// Prints the same redacted form as [`Display`](fmt::Display).
-impl fmt::Debug for GroupKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GroupKey({self})")
     }
 }
 
@@ -163,7 +157,8 @@ impl fmt::Debug for GroupTerms<'_> {
 }
 
 /// Computes the proofs of knowledge of the group secret, for one group id.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("Prover(of {group:?})")]
 pub(in crate::groups) struct Prover {
     pub(in crate::groups) group: GroupId,
     key: [u8; 32],
@@ -209,12 +204,6 @@ impl Prover {
         hasher.update(&[end as u8]);
         hasher.update(announcement);
         hasher.finalize()
-    }
-}
-
-impl fmt::Debug for Prover {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Prover(of {:?})", self.group)
     }
 }
 

@@ -28,21 +28,16 @@ pub(in crate::groups) enum BootCheck {
 }
 
 /// The highest boot number seen from each replica.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::groups) struct BootNumbers {
     seen: SortedMap<ReplicaId, LastBoot>,
     changes: u64,
 }
 
 impl BootNumbers {
-    /// Creates an empty table.
-    pub(super) const fn new() -> Self {
-        Self { seen: SortedMap::new(), changes: 0 }
-    }
-
     /// Creates the table from the boot numbers in storage.
     pub(super) fn stored(stored: Vec<(ReplicaId, u64)>) -> Self {
-        let mut boots = Self::new();
+        let mut boots = Self::default();
         for (replica, boot) in stored {
             boots.remember(replica, boot, None);
         }
@@ -110,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_boot_table_is_bounded() {
-        let mut boots = BootNumbers::new();
+        let mut boots = BootNumbers::default();
         for at in 0..limits::REMEMBERED_BOOTS as u32 + 9 {
             let mut id = [0; 16];
             id[..4].copy_from_slice(&at.to_be_bytes());

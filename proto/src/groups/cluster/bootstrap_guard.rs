@@ -4,7 +4,7 @@
 use crate::groups::{Index, SetAside, store_marks::Loss};
 
 /// What a member knows about an existing cluster that forbids it to bootstrap (GRP-10).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BootstrapGuard {
     /// True if this member's storage replaced storage that was, or may have been, lost.
     lost: bool,
@@ -19,11 +19,6 @@ pub(super) struct BootstrapGuard {
 }
 
 impl BootstrapGuard {
-    /// Creates the state of a member that knows of no cluster.
-    pub(super) const fn new() -> Self {
-        Self { lost: false, reached: None, aside: None, met: false, has_seen_commands: false }
-    }
-
     /// Returns true if storage was lost. It may have been refilled since.
     pub(super) const fn has_lost(&self) -> bool {
         self.lost

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A leader's negotiation state with conflicting lineages. It is reset on every leader change.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Conflicts {
     /// This lineage's weight against each other lineage, set when their leaders first exchange
     /// messages. It never decreases.
@@ -55,17 +55,6 @@ pub(in crate::groups) struct SplitBrainStates {
 }
 
 impl Conflicts {
-    /// Creates the state with no known conflicts.
-    pub(super) const fn new() -> Self {
-        Self {
-            weighs: SortedMap::new(),
-            sent: SortedMap::new(),
-            received: SortedMap::new(),
-            skipped: SortedMap::new(),
-            again: false,
-        }
-    }
-
     /// Forgets the last message sent to a leader, which may have been lost, so that it is sent
     /// again.
     pub(super) fn forget(&mut self, peer: &PeerId) {
@@ -98,7 +87,7 @@ impl Conflicts {
 impl ClusterState {
     /// Resets the split-brain negotiation after a leader change.
     pub(in crate::groups) fn reset_conflicts(&mut self) {
-        self.conflicts = Conflicts::new();
+        self.conflicts = Conflicts::default();
     }
 
     /// Records that Raft refused a split-brain decision, so that it is retried.

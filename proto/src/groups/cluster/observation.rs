@@ -25,7 +25,7 @@ impl ClusterState {
         let shows_cluster =
             |it: &Announcement| it.established && it.lineage.is_some() && (it.can_vote || it.holds);
         if self.holds() {
-            self.guard = BootstrapGuard::new();
+            self.guard = BootstrapGuard::default();
         } else if bonds.peers().any(|(_, it)| shows_cluster(it)) {
             self.guard.meet();
         }

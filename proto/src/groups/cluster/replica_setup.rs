@@ -187,7 +187,7 @@ impl ClusterState {
 
     /// Forgets that the group exists and who was in it, because its lineage was deleted.
     pub(in crate::groups) fn forget_history(&mut self) {
-        self.guard = BootstrapGuard::new();
+        self.guard = BootstrapGuard::default();
         self.known_members = KnownMembers::default();
         self.roster = Roster::default();
         self.forced = false;

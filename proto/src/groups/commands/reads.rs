@@ -7,7 +7,7 @@ use crate::{core::Outbox, groups::Output, limits, raft::LogIndex, time::Instant}
 
 /// Pending reads in arrival order: first those that wait for the state machine, then those covered
 /// by the read-index request in flight, then newer ones.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Reads {
     timeout: Duration,
     waiting: VecDeque<(u64, Instant)>,
@@ -22,15 +22,8 @@ pub(super) struct Reads {
 
 impl Reads {
     /// Creates an empty queue whose reads fail after `timeout`.
-    pub(super) const fn new(timeout: Duration) -> Self {
-        Self {
-            timeout,
-            waiting: VecDeque::new(),
-            ready: VecDeque::new(),
-            asked: 0,
-            request_id: 0,
-            open: false,
-        }
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { timeout, ..Self::default() }
     }
 
     /// Queues a read, or fails it if the queue is full.

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// What this member last said about itself.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Readiness {
     /// GRP-72: true if this member was usable as a voter at the end of the last step.
     usable: bool,
@@ -26,10 +26,6 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    pub(super) const fn new() -> Self {
-        Self { usable: false, published: Published::new() }
-    }
-
     pub(super) const fn was_usable(&self) -> bool {
         self.usable
     }

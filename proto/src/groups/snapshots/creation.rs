@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// A member's current snapshot, and the one being taken.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LocalSnapshots {
     /// True if the state machine supports snapshots.
     enabled: bool,
@@ -53,12 +53,7 @@ impl LocalSnapshots {
             enabled: config.snapshots,
             after: config.snapshot_after,
             tail: config.log_tail,
-            held: None,
-            floor: LogIndex(0),
-            in_progress: None,
-            marked: None,
-            failures: 0,
-            serving: Serving::default(),
+            ..Self::default()
         }
     }
 

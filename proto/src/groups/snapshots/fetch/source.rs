@@ -20,7 +20,7 @@ pub(super) struct PendingChunk {
 }
 
 /// A member that a snapshot is fetched from, until its channel closes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Source {
     /// The snapshot that the member offers.
     pub(super) offer: Option<Manifest>,
@@ -34,14 +34,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self {
-            offer: None,
-            asked_manifest: false,
-            max_pending: limits::FETCH_ASKS,
-            asked: VecDeque::new(),
-            heard: now,
-        }
+    pub(super) fn new(now: Instant) -> Self {
+        Self { max_pending: limits::FETCH_ASKS, heard: now, ..Self::default() }
     }
 
     /// Returns when the member times out, if it has outstanding requests.
