@@ -291,11 +291,13 @@ impl GroupsCore {
                 self.rejoin.remove(&group);
                 self.with_group(env, group, out, |group, cx| group.on_input(Input::Leave, cx));
             }
-            Input::Commands(CommandInput::Deadlines { deadlines }) => {
-                self.annotate(group, |it| it.announce_deadlines(deadlines));
-            }
-            Input::Commands(CommandInput::Spans { spans }) => {
-                self.annotate(group, |it| it.spans.on_own(spans));
+            // These only describe the commands that the group gets next, so they need no step.
+            Input::Commands(
+                input @ (CommandInput::Deadlines { .. } | CommandInput::Spans { .. }),
+            ) => {
+                if let Some(group) = self.groups.get_mut(&group) {
+                    group.member.commands.on_input(input);
+                }
             }
             input => {
                 self.step_group(env, group, out, |group, cx| group.on_input(input, cx));
@@ -336,13 +338,6 @@ impl GroupsCore {
             SearchInput::SeedsConfirmed(count) => return self.on_seeds_confirmed(env, count, out),
         }
         self.with_all(env, out, |group, _| group.on_search());
-    }
-
-    /// Records something about the commands that a group gets next, which needs no step.
-    fn annotate(&mut self, group: GroupId, record: impl FnOnce(&mut commands::Commands)) {
-        if let Some(group) = self.groups.get_mut(&group) {
-            record(&mut group.member.commands);
-        }
     }
 
     fn on_seeds_confirmed(&mut self, env: Env<'_>, count: u64, out: &mut Outbox<CoreOutput>) {

@@ -66,8 +66,7 @@ use self::{
     session_ends::SessionEnds, session_state::Sessions, steady::Steadiness,
 };
 use super::{
-    AdminInput, CommandInput, GroupConfig, Input, LimitsInput, MachineInput, ProcessId, Rejection,
-    StorageInput,
+    AdminInput, GroupConfig, Input, LimitsInput, MachineInput, ProcessId, Rejection, StorageInput,
     context::{Cx, Timer},
     dirty_flags::Changes,
     member::LocalMember,
@@ -204,7 +203,7 @@ impl Group {
                 member.commands.execute(first, count, data, cx.now())
             }
             Input::Read(id) => member.commands.read(id, member.serves(), cx.now()),
-            Input::Applied(through) => member.commands.on_applied(through),
+            Input::Applied(through) => member.commands.apply_queue.on_applied(through),
             Input::BarrierReached(barrier) => {
                 self.credit.on_barrier(member, barrier);
                 Readiness::on_barrier(member, barrier, cx);
@@ -224,13 +223,7 @@ impl Group {
                 member.snapshots.on_snapshot_failed(at);
                 self.recovery.on_snapshot_failed(member, at, cx);
             }
-            Input::Commands(CommandInput::Abandoned { command }) => {
-                member.commands.abandon(command)
-            }
-            Input::Commands(CommandInput::Dropped { commands }) => {
-                member.commands.on_dropped(commands)
-            }
-            Input::Commands(CommandInput::Hold(hold)) => member.commands.on_hold(hold),
+            Input::Commands(input) => member.commands.on_input(input),
             Input::Storage(input) => self.on_storage(input, cx),
             Input::Machine(input) => self.on_machine(input, cx),
             Input::Limits(input) => self.on_limits(input, cx),

@@ -103,7 +103,7 @@ impl LocalMember {
         let replica = (!idle).then(|| new_replica_id(cx.me, cx.shared.process, &mut rng));
         let nonce = rng.next_u64();
         let mut commands = Commands::new(cx.me, nonce, &config.timing);
-        commands.set_entry_counter(config.options.entry_counter);
+        commands.client.entry_counter = config.options.entry_counter;
         let mut member = Self {
             bonds: Bonds::new(&config),
             cluster: ClusterState::new(replica, rng.next_u64(), rng, cx),
@@ -319,7 +319,7 @@ impl LocalMember {
     /// Passes a read index to the caller, probe or check that requested it.
     fn on_read_index(&mut self, id: u64, index: LogIndex) {
         if id & OWN_READ == 0 {
-            return self.commands.on_read_ready(id, index);
+            return self.commands.reads.on_answer(id, index);
         }
         self.on_check_read_index(id, index);
         self.with_freshness(|freshness| {
@@ -375,7 +375,7 @@ impl LocalMember {
         let placement = |it: &MemberOptions| (it.autopilot, it.failure_domain);
         self.changes |= Changes::BONDS.when(placement(&self.config.options) != placement(&options));
         self.config.options = options;
-        self.commands.set_entry_counter(options.entry_counter);
+        self.commands.client.entry_counter = options.entry_counter;
         self.update_rejection();
         for peer in self.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
             self.declare_writes(&peer, cx);
@@ -406,7 +406,7 @@ impl LocalMember {
         } else {
             (self.faults.halt() == Some(Halt::Failure)).then_some(Rejection::Closed)
         };
-        self.commands.refuse(rejection);
+        self.commands.client.refuse(rejection);
     }
 
     /// Ends all pending commands and reads, because this member applies no more entries.

@@ -12,7 +12,7 @@ use crate::{
 /// Tracks how much of the log has been dispatched to the state machine. Later committed entries
 /// wait in the log itself, which GRP-142 bounds.
 #[derive(Debug, Default)]
-pub(super) struct ApplyQueue {
+pub(in crate::groups) struct ApplyQueue {
     dispatched: LogIndex,
     /// The index of the last dispatched command.
     index: Index,
@@ -59,7 +59,7 @@ impl ApplyQueue {
     }
 
     /// Records that the state machine has applied the log up to `through`.
-    pub(super) fn on_applied(&mut self, through: LogIndex) {
+    pub(in crate::groups) fn on_applied(&mut self, through: LogIndex) {
         while let Some((last, cost)) = self.in_flight.front().copied()
             && last <= through
         {

@@ -103,7 +103,7 @@ struct SendProgress {
 
 /// Proposes this node's commands and tracks their outcomes. See the module's documentation.
 #[derive(Debug)]
-pub(super) struct Client {
+pub(in crate::groups) struct Client {
     me: PeerId,
     command_timeout: Duration,
     forward_timeout: Duration,
@@ -129,7 +129,7 @@ pub(super) struct Client {
     pub(super) deadlines: Deadlines,
     dropped: DroppedCommands,
     held: HeldCommands,
-    pub(super) entry_counter: Option<EntryCounter>,
+    pub(in crate::groups) entry_counter: Option<EntryCounter>,
 }
 
 impl Client {
@@ -165,7 +165,7 @@ impl Client {
     }
 
     /// The session of this node's commands.
-    pub(super) const fn session(&self) -> Option<u64> {
+    pub(in crate::groups) const fn session(&self) -> Option<u64> {
         match self.session {
             Session::Open { id, .. } | Session::Ending(id) => Some(id),
             Session::None | Session::Opening { .. } => None,
@@ -173,7 +173,7 @@ impl Client {
     }
 
     /// True if no command waits for its outcome.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(in crate::groups) fn is_idle(&self) -> bool {
         self.batches.iter().all(|batch| batch.reported)
     }
 
@@ -236,7 +236,7 @@ impl Client {
     }
 
     /// Rejects new commands from now on, or accepts them again; a closed client stays closed.
-    pub(super) fn refuse(&mut self, rejection: Option<Rejection>) {
+    pub(in crate::groups) fn refuse(&mut self, rejection: Option<Rejection>) {
         if self.refusing != Some(Rejection::Closed) {
             self.refusing = rejection;
         }

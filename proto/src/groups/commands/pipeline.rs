@@ -4,20 +4,14 @@
 use bytes::Bytes;
 
 use super::{
-    client::Client,
-    control::Control,
-    deduplication::{Deduplicator, ProposalHeader},
-    reads::Reads,
-    sequence_ranges::SequenceRange,
-    sessions::Sessions,
+    Commands, apply_queue::ApplyQueue, control::Control, deduplication::ProposalHeader,
+    sequence_ranges::SequenceRange, sessions::Sessions,
 };
 use crate::{
-    core::Outbox,
-    groups::{Cursor, Index, Output, bonds::frames::RefusalReason, config::ConsensusConfig},
-    ids::PeerId,
-    raft::{Kind, Log, LogIndex, Origin, Run, Snapshot, Term},
+    groups::{Cursor, Index, bonds::frames::RefusalReason},
+    raft::{Kind, Origin, RaftCore, ReplicaId, Role, Run, Snapshot},
     streams::item,
-    time::{Instant, earliest},
+    time::Instant,
 };
 
 /// Describes the entries that the leader is about to append to the Raft log.
@@ -39,7 +33,7 @@ pub(in crate::groups) struct PendingAppend {
 pub(in crate::groups) enum Admission {
     /// All commands are already in the log. Holds the index of the first, if still known.
     Known(Option<Index>),
-    /// The commands must be appended, followed by a call to [`Pipeline::appended`].
+    /// The commands must be appended, followed by a call to [`Commands::appended`].
     Propose(PendingAppend, Bytes),
 }
 
@@ -50,58 +44,31 @@ impl PendingAppend {
     }
 }
 
-/// The state of the pending commands and reads of one group member.
-#[derive(Debug)]
-pub(super) struct Pipeline {
-    pub(super) sessions: Sessions,
-    pub(super) dedup: Deduplicator,
-    pub(super) client: Client,
-    pub(super) reads: Reads,
-    /// Outputs for the driver.
-    pub(super) out: Outbox<Output>,
-}
-
-impl Pipeline {
-    /// Creates the state with no pending commands. `nonce` must be random.
-    pub(super) fn new(me: PeerId, nonce: u64, timing: &ConsensusConfig) -> Self {
-        let (command, forward) = (timing.command_timeout, timing.forward_timeout);
-        Self {
-            sessions: Sessions::default(),
-            dedup: Deduplicator::default(),
-            client: Client::new(me, nonce, command, forward),
-            reads: Reads::new(timing.query_timeout),
-            out: Outbox::new(),
-        }
-    }
-
+impl Commands {
     // --- leading ---------------------------------------------------------------------------
 
-    /// Handles a change of leader or term. The session table reflects the log up to `dispatched`, which
-    /// contains `commands` commands.
-    pub(super) fn on_leader(
+    /// Handles a change of role, term or leader.
+    pub(in crate::groups) fn on_leader(
         &mut self,
-        leader: Option<(PeerId, Term)>,
-        leads: bool,
-        log: &Log,
-        dispatched: LogIndex,
-        commands: Index,
+        role: Role,
+        leader: Option<ReplicaId>,
+        raft: &RaftCore,
     ) {
-        if leads {
-            self.dedup.rebuild(&self.sessions, log, dispatched, commands);
+        if role == Role::Leader {
+            self.dedup.rebuild(&self.sessions, raft.log(), self.dispatched(), self.index());
         } else {
             self.dedup.clear();
         }
-        self.client.on_leader(leader);
+        self.client.on_leader(leader.map(|leader| (leader.peer, raft.term())));
     }
 
     /// Deduplicates proposed commands. Empty `data` asks for their sequence numbers to be skipped.
-    pub(super) fn admit(
+    pub(in crate::groups) fn admit(
         &mut self,
         header: &ProposalHeader,
         data: Bytes,
-        dispatched: LogIndex,
     ) -> Result<Admission, RefusalReason> {
-        let admitted = self.dedup.admit(&self.sessions, dispatched, header)?;
+        let admitted = self.dedup.admit(&self.sessions, self.dispatched(), header)?;
         if admitted.known == header.count {
             return Ok(Admission::Known(admitted.index));
         }
@@ -116,35 +83,43 @@ impl Pipeline {
         } else {
             (Kind::Commands, numbers, data)
         };
+        if kind == Kind::Commands && self.logged_split_brain().is_stopped() {
+            return Err(RefusalReason::Conflict);
+        }
         Ok(Admission::Propose(PendingAppend { kind, count, origin, numbers, known }, data))
     }
 
     /// Returns true if [`admit`](Self::admit) would append any of these commands.
-    pub(super) fn has_new(&mut self, header: &ProposalHeader, dispatched: LogIndex) -> bool {
-        self.dedup.admit(&self.sessions, dispatched, header).is_ok_and(|it| it.known < header.count)
+    pub(super) fn has_new(&mut self, header: &ProposalHeader) -> bool {
+        self.dedup
+            .admit(&self.sessions, self.dispatched(), header)
+            .is_ok_and(|it| it.known < header.count)
     }
 
     /// Records that entries were appended, after which the log has `commands` commands. Returns the
     /// index of the first proposed command.
-    pub(super) fn appended(&mut self, append: &PendingAppend, commands: u64) -> Option<Index> {
+    pub(in crate::groups) fn appended(
+        &mut self,
+        append: &PendingAppend,
+        commands: u64,
+    ) -> Option<Index> {
         let PendingAppend { kind, count, origin, numbers, known } = *append;
         let index = (kind == Kind::Commands).then(|| Index(commands + 1 - u64::from(count)));
         self.dedup.appended(origin.session, numbers, index);
         known.unwrap_or(index)
     }
 
-    /// Handles a refusal from the leader; see [`Client::on_refused`].
+    /// Handles a refusal from the leader; see [`Client::on_refused`](super::Client::on_refused).
     pub(super) fn on_refused(
         &mut self,
         attempt: u64,
         number: u64,
         why: RefusalReason,
-        dispatched: LogIndex,
         now: Instant,
     ) {
         self.client.on_refused(attempt, number, why, now, &mut self.out);
         if self.client.is_ending() {
-            self.client.check_session(&self.sessions, dispatched);
+            self.client.check_session(&self.sessions, self.dispatched());
         }
     }
 
@@ -152,7 +127,7 @@ impl Pipeline {
 
     /// Updates the session table for commands about to be applied from index `first`. Returns false
     /// if they must be skipped. Outcomes in `out` must be emitted after the commands.
-    pub(super) fn dispatch(&mut self, run: &Run, first: Index) -> bool {
+    pub(super) fn apply_commands(&mut self, run: &Run, first: Index) -> bool {
         let applied = self.sessions.apply(run.origin, run.count, run.first, Some(first));
         let last = Index(first.0 + u64::from(run.count) - 1);
         self.sessions.last_command = Cursor::new(run.term, last);
@@ -199,40 +174,32 @@ impl Pipeline {
     }
 
     /// Restores the session table from a snapshot. Returns false if the bytes are malformed.
-    pub(super) fn install(&mut self, table: &[u8], snapshot: &Snapshot) -> bool {
+    pub(in crate::groups) fn restore_sessions(
+        &mut self,
+        table: &[u8],
+        snapshot: &Snapshot,
+    ) -> bool {
         let Some(sessions) = Sessions::restore(table, snapshot) else { return false };
         self.sessions = sessions;
         self.client.on_installed(&self.sessions, snapshot.last.index, &mut self.out);
         true
     }
 
-    /// Resets the state on leaving a lineage; see [`Client::on_lineage_left`].
-    pub(super) fn on_lineage_left(&mut self, superseded: bool) {
+    /// Resets the state on leaving a lineage. `superseded` means that no other member can have its log.
+    pub(in crate::groups) fn on_lineage_left(&mut self, superseded: bool) {
         self.sessions = Sessions::default();
         self.dedup.clear();
         self.client.on_lineage_left(superseded, &mut self.out);
         self.reads.restart();
+        self.spans.on_lineage_left();
+        self.apply_queue = ApplyQueue::default();
     }
 
     /// Continues with the same log under a new lineage. The fork entry ends all sessions.
-    pub(super) fn on_fork(&mut self) {
+    pub(in crate::groups) fn on_fork(&mut self) {
         self.dedup.clear();
         self.client.on_lineage_left(false, &mut self.out);
         self.reads.restart();
-    }
-
-    // --- time ------------------------------------------------------------------------------
-
-    /// Handles the deadlines that have passed.
-    pub(super) fn on_timeout(&mut self, now: Instant) {
-        self.client.on_timeout(now, &mut self.out);
-        self.reads.on_timeout(now, &mut self.out);
-    }
-
-    /// The next deadline.
-    #[inline]
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest([self.client.deadline(), self.reads.deadline()])
     }
 }
 
@@ -261,7 +228,12 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::{super::client::Request, *};
-    use crate::{groups::Outcome, limits, raft::Lineage};
+    use crate::{
+        groups::{ConsensusConfig, Outcome, Output},
+        ids::PeerId,
+        limits,
+        raft::{Lineage, LogIndex, Term},
+    };
 
     const ME: PeerId = PeerId::from_bytes([1; 32]);
 
@@ -269,36 +241,37 @@ mod tests {
         Run { origin, data, ..Run::empty(Term(1), LogIndex(at), kind) }
     }
 
-    fn control(calls: &mut Pipeline, at: u64, control: Control) {
+    fn control(calls: &mut Commands, at: u64, control: Control) {
         let run = entry(at, Kind::Control, Origin::default(), control.encode());
+        calls.start_after(&Snapshot { last: run.end(), ..Snapshot::default() });
         calls.apply_control(&run, &control);
     }
 
     #[test]
     fn a_fork_knows_no_session_of_the_old_lineage() {
         // GRP-37: two forks of one lineage must not both apply a client's command.
-        let mut calls = Pipeline::new(ME, 0, &ConsensusConfig::default());
+        let mut calls = Commands::new(ME, 0, &ConsensusConfig::default());
         control(&mut calls, 2, Control::OpenSession { peer: ME, nonce: 7 });
         let command = |at, number| {
             let data = Bytes::from_static(&[0, 1, 9]);
             entry(at, Kind::Commands, Origin { session: 2, number }, data)
         };
-        assert!(calls.dispatch(&command(3, 0), Index(1)), "what the old lineage had");
+        assert!(calls.apply_commands(&command(3, 0), Index(1)), "what the old lineage had");
         control(&mut calls, 4, Control::Fork { from: Lineage([1; 16]) });
-        assert!(!calls.dispatch(&command(5, 1), Index(2)), "void");
+        assert!(!calls.apply_commands(&command(5, 1), Index(2)), "void");
         let header = ProposalHeader { peer: ME, session: 2, number: 1, count: 1, attempt: 0 };
         let data = Bytes::from_static(&[0, 1, 9]);
-        assert_eq!(calls.admit(&header, data, LogIndex(5)), Err(RefusalReason::NoSession));
+        assert_eq!(calls.admit(&header, data), Err(RefusalReason::NoSession));
     }
 
     /// The leader knows that the session has expired before this member does.
     #[test]
     fn grp_31_commands_of_an_expired_session_move_to_the_next() {
         let (now, data) = (Instant::ZERO, Bytes::from_static(&[0, 1, 9]));
-        let mut calls = Pipeline::new(ME, 0, &ConsensusConfig::default());
+        let mut calls = Commands::new(ME, 0, &ConsensusConfig::default());
         let leader = (PeerId::from_bytes([2; 32]), Term(1));
-        calls.on_leader(Some(leader), false, &Log::default(), LogIndex(1), Index(0));
-        let next = |calls: &mut Pipeline| calls.client.next(now + limits::COMMAND_RETRY);
+        calls.client.on_leader(Some(leader));
+        let next = |calls: &mut Commands| calls.client.next(now + limits::COMMAND_RETRY);
         (0..2).for_each(|n| calls.client.execute(n, 1, data.clone(), now, &mut calls.out));
         assert_eq!(next(&mut calls), Some(Request::Open { nonce: 1, attempt: 1 }));
         control(&mut calls, 2, Control::OpenSession { peer: ME, nonce: 1 });
@@ -307,10 +280,10 @@ mod tests {
         };
         assert_eq!(next(&mut calls), header(2, 0, 1));
         assert_eq!(next(&mut calls), header(2, 1, 1));
-        calls.on_refused(1, 1, RefusalReason::NoSession, LogIndex(2), now);
+        calls.on_refused(1, 1, RefusalReason::NoSession, now);
         assert_eq!(next(&mut calls), None, "the log may have both");
         let origin = Origin { session: 2, number: 0 };
-        assert!(calls.dispatch(&entry(3, Kind::Commands, origin, data.clone()), Index(1)));
+        assert!(calls.apply_commands(&entry(3, Kind::Commands, origin, data.clone()), Index(1)));
         let told: Vec<_> = calls.out.drain().collect();
         let committed = Outcome::Committed { index: Index(1) };
         let is_told = |it: &Output| matches!(it, Output::Outcome { first: 0, count: 1, outcome } if *outcome == committed);
@@ -332,11 +305,11 @@ mod tests {
 
     #[test]
     fn grp_32_a_known_part_is_not_appended_again() {
-        let mut calls = Pipeline::new(ME, 0, &ConsensusConfig::default());
+        let mut calls = Commands::new(ME, 0, &ConsensusConfig::default());
         control(&mut calls, 2, Control::OpenSession { peer: ME, nonce: 7 });
         let mut admit = |number, count: u32, data: &'static [u8]| {
             let header = ProposalHeader { peer: ME, session: 2, number, count, attempt: 0 };
-            let verdict = calls.admit(&header, Bytes::from_static(data), LogIndex(2));
+            let verdict = calls.admit(&header, Bytes::from_static(data));
             if let Ok(Admission::Propose(append, _)) = &verdict {
                 let commands = append.origin.number + u64::from(append.count);
                 calls.appended(append, commands);

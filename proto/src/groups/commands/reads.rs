@@ -8,7 +8,7 @@ use crate::{core::Outbox, groups::Output, limits, raft::LogIndex, time::Instant}
 /// Pending reads in arrival order: first those that wait for the state machine, then those covered
 /// by the read-index request in flight, then newer ones.
 #[derive(Debug, Default)]
-pub(super) struct Reads {
+pub(in crate::groups) struct Reads {
     timeout: Duration,
     waiting: VecDeque<(u64, Instant)>,
     /// Groups of reads at the front of `waiting`: the size of each group, and the log index that
@@ -36,7 +36,7 @@ impl Reads {
 
     /// Returns the id of the read-index request to send now, if any. GRP-38: the request covers
     /// only the reads that arrived before it.
-    pub(super) fn next(&mut self) -> Option<u64> {
+    pub(in crate::groups) fn next(&mut self) -> Option<u64> {
         let fresh = self.unasked();
         if self.open || fresh == 0 {
             return None;
@@ -59,7 +59,7 @@ impl Reads {
     }
 
     /// Handles Raft's read index: the reads are served once the log is applied up to `index`.
-    pub(super) fn on_answer(&mut self, request_id: u64, index: LogIndex) {
+    pub(in crate::groups) fn on_answer(&mut self, request_id: u64, index: LogIndex) {
         if self.open && request_id == self.request_id {
             self.open = false;
             let count = core::mem::take(&mut self.asked);

@@ -38,7 +38,7 @@ struct Session {
 /// The session table, plus the other state that snapshots must preserve. See the module
 /// documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sessions {
+pub(in crate::groups) struct Sessions {
     table: SortedMap<u64, Session>,
     /// The split-brain state (GRP-14).
     pub(super) split_brain: SplitBrainState,
@@ -121,7 +121,7 @@ impl Sessions {
     }
 
     /// The nonces of this peer's sessions.
-    pub(super) fn nonces_of(&self, peer: PeerId) -> impl Iterator<Item = u64> {
+    pub(in crate::groups) fn nonces_of(&self, peer: PeerId) -> impl Iterator<Item = u64> {
         self.table.values().filter(move |session| session.peer == peer).map(|session| session.nonce)
     }
 
@@ -135,7 +135,7 @@ impl Sessions {
 
     /// Encodes the table for a snapshot at `at`. The bytes are identical on all members that know
     /// the term of the last command.
-    pub(super) fn encode(&self, at: Position) -> Bytes {
+    pub(in crate::groups) fn encode(&self, at: Position) -> Bytes {
         let split_brain = encode_split_brain(&self.split_brain);
         let last_command = encode_last_command(self.last_command, at.term);
         let mut all = Vec::from_iter(self.table.iter().filter(|(_, it)| !it.is_over(at.index)));

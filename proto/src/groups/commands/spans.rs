@@ -29,7 +29,7 @@ impl CommandSpans {
     }
 
     /// Stores the spans of local commands.
-    pub(in crate::groups) fn on_own(&mut self, spans: Spans) {
+    pub(super) fn on_own(&mut self, spans: Spans) {
         self.own.keep(0, spans);
     }
 

@@ -97,7 +97,11 @@ impl Group {
             }
             return;
         }
-        match member.leaving.next_step(&member.cluster, member.commands.is_idle(), &member.bonds) {
+        match member.leaving.next_step(
+            &member.cluster,
+            member.commands.client.is_idle(),
+            &member.bonds,
+        ) {
             Departure::Later => {}
             Departure::HandOver => {
                 member.raft(raft::Input::Transfer(None), cx);

@@ -124,7 +124,7 @@ impl Group {
                     return member.snapshots.skip_marker(run.first);
                 }
                 let snapshot = replica.snapshot(run.end(), index);
-                let sessions = member.commands.encoded_sessions(snapshot.last);
+                let sessions = member.commands.sessions.encode(snapshot.last);
                 let (_, snapshots, mut step) = member.parts(cx);
                 snapshots.take(snapshot, &sessions, &mut step);
             }

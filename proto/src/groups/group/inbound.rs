@@ -216,7 +216,7 @@ impl Group {
             }
             Signal::Compact(operator) => self.reclaim.on_asked(operator),
             Signal::Opened { nonce, id } if member.cluster.leader() == Some(peer) => {
-                member.commands.on_session_told(cx.me, nonce, id);
+                member.commands.client.on_opened(id, &cx.me, nonce);
             }
             Signal::Released | Signal::Opened { .. } => {}
         }

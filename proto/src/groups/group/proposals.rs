@@ -117,7 +117,7 @@ impl Group {
         if self.member.cluster.delays_reads(&self.member.config, &self.member.bonds) {
             return false;
         }
-        let Some(id) = self.member.commands.next_read() else { return false };
+        let Some(id) = self.member.commands.reads.next() else { return false };
         if let Some(Err(_)) = self.member.raft(raft::Input::Read { id }, cx) {
             self.member.commands.on_read_refused();
         }

@@ -177,7 +177,7 @@ impl Recovery {
     ) -> Option<Snapshot> {
         let (dispatched, commands) = (member.commands.dispatched(), member.commands.index());
         let snapshot = member.cluster.snapshot_base(dispatched, commands, beginning)?;
-        let head = header::encode(&snapshot, &member.commands.encoded_sessions(snapshot.last))?;
+        let head = header::encode(&snapshot, &member.commands.sessions.encode(snapshot.last))?;
         if member.snapshots.is_busy() || self.snapshotting.is_some() {
             return None;
         }
@@ -199,7 +199,7 @@ impl Recovery {
         let unchanged = leaderless
             && member.commands.dispatched() == at
             && Self::missing_for_fork(member).is_none();
-        let head = header::encode(snapshot, &member.commands.encoded_sessions(snapshot.last));
+        let head = header::encode(snapshot, &member.commands.sessions.encode(snapshot.last));
         let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
         member.fork(snapshot.clone(), cx);
         member.snapshots.begin_with(snapshot.clone(), &SnapshotHead { head, bytes, digest });

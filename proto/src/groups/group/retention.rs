@@ -24,7 +24,7 @@ impl Group {
     /// Keeps a released member or starts its handover, once its commands have ended.
     pub(super) fn advance_release(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
-        if member.retention.release != Release::Writing || !member.commands.is_idle() {
+        if member.retention.release != Release::Writing || !member.commands.client.is_idle() {
             return;
         }
         let has_successor = member

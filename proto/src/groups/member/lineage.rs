@@ -138,7 +138,7 @@ impl LocalMember {
 
     fn has_only_own_commands(&self) -> bool {
         let mut runs = self.cluster.raft().into_iter().flat_map(|raft| raft.log().runs());
-        let session = self.commands.session();
+        let session = self.commands.client.session();
         runs.all(|run| run.kind != Kind::Commands || Some(run.origin.session) == session)
     }
 

@@ -80,7 +80,7 @@ impl LocalMember {
         let Some(replica) = self.cluster.replica().filter(|_| index > LogIndex(0)) else { return };
         let Some(term) = replica.raft().log().term_at(index) else { return };
         let snapshot = replica.snapshot(Position { term, index }, self.commands.index());
-        let sessions = self.commands.encoded_sessions(snapshot.last);
+        let sessions = self.commands.sessions.encode(snapshot.last);
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.take(snapshot, &sessions, &mut step);
     }

@@ -58,7 +58,8 @@ impl LocalMember {
                 return self.on_store_failed(StoreFault::Damaged(what.into()), cx);
             }
         }
-        let is_nonce_in_snapshot = self.commands.nonces_of(cx.me).any(|it| self.is_own_nonce(it));
+        let is_nonce_in_snapshot =
+            self.commands.sessions.nonces_of(cx.me).any(|it| self.is_own_nonce(it));
         if is_first_load && (is_nonce_logged || is_nonce_in_snapshot) {
             self.notice(Notice::SeedReused, cx);
         }

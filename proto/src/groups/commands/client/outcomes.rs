@@ -14,7 +14,7 @@ use crate::{
 
 impl Client {
     /// Notes that the session named `id` was opened.
-    pub(in crate::groups::commands) fn on_opened(&mut self, id: u64, peer: &PeerId, nonce: u64) {
+    pub(in crate::groups) fn on_opened(&mut self, id: u64, peer: &PeerId, nonce: u64) {
         if *peer == self.me
             && matches!(self.session, Session::Opening { nonce: ours, .. } if ours == nonce)
         {
