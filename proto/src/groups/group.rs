@@ -220,7 +220,7 @@ impl Group {
                 }
             }
             Input::SnapshotFailed(at) => {
-                member.snapshots.on_snapshot_failed(at);
+                member.snapshots.local.on_snapshot_failed(at);
                 self.recovery.on_snapshot_failed(member, at, cx);
             }
             Input::Commands(input) => member.commands.on_input(input),

@@ -258,7 +258,7 @@ impl LocalMember {
             }
             raft::Action::ReadReady { id, index } => self.on_read_index(id, index),
             raft::Action::Truncated(from) => {
-                self.snapshots.on_truncated(from);
+                self.snapshots.local.truncated(from);
                 self.changes |= Changes::TRUNCATED;
             }
             // MEM-21: each request for the snapshot would make the leader keep its log.

@@ -35,7 +35,7 @@ use super::{
         frames::{Class, Frame, Told},
     },
     config::GroupConfig,
-    events::{Counter, InstallFault, Output},
+    events::{Counter, Input, Output},
     step_context::Step,
 };
 use crate::{
@@ -51,13 +51,13 @@ use crate::{
 /// One member's snapshot and state comparison logic. See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
-    local: LocalSnapshots,
-    retention: Retention,
+    pub(super) local: LocalSnapshots,
+    pub(super) retention: Retention,
     /// The index up to which Raft was told to compact the log.
     compacted: LogIndex,
     /// True if the state machine can be restored from a snapshot.
     restores: bool,
-    fetch: Fetch,
+    pub(super) fetch: Fetch,
     /// True if the state machine can compute a digest of its state.
     compares: bool,
     digests: Digests,
@@ -89,16 +89,10 @@ impl Snapshots {
     pub(super) fn is_idle(&self) -> bool {
         !self.is_under_way()
             && !self.is_fetching()
-            && self.refused().is_none()
+            && self.fetch.refused().is_none()
             && self.local.floor() <= self.compacted
             && self.retention.is_empty()
             && !self.retention.wants_refresh()
-    }
-
-    /// Returns `true` while the host installs a snapshot, during which nothing may be applied
-    /// (GRP-47).
-    pub(super) fn is_installing(&self) -> bool {
-        self.fetch.is_installing()
     }
 
     /// Returns the last entry of this member's snapshot.
@@ -111,39 +105,14 @@ impl Snapshots {
         self.fetch.is_busy()
     }
 
-    /// Returns why this member could not install the snapshot that it needs, if it failed.
-    pub(super) fn refused(&self) -> Option<&str> {
-        self.fetch.refused()
-    }
-
     /// Returns `true` while a snapshot is being taken, fetched or installed.
     pub(super) const fn is_busy(&self) -> bool {
         self.local.is_taking() || self.fetch.is_busy()
     }
 
-    /// Returns `true` while this leader's marker is not applied.
-    pub(super) const fn is_marked(&self) -> bool {
-        self.local.is_marked()
-    }
-
     /// Returns `true` from this leader's marker until its snapshot is done.
     pub(super) const fn is_under_way(&self) -> bool {
         self.local.is_marked() || self.local.is_taking()
-    }
-
-    /// Stops delaying markers for the fetching members that `keep` rejects.
-    pub(super) fn keep_fetches(&mut self, keep: impl Fn(&PeerId) -> bool) {
-        self.retention.keep_fetches(keep);
-    }
-
-    /// Stops keeping the log for a member that has halted.
-    pub(super) fn end_hold(&mut self, peer: &PeerId) {
-        self.retention.end_hold(peer);
-    }
-
-    /// Returns `true` while a member fetches this leader's snapshot.
-    pub(super) fn is_fetched(&self) -> bool {
-        self.retention.is_fetched()
     }
 
     // --- the cluster -----------------------------------------------------------------------
@@ -170,16 +139,6 @@ impl Snapshots {
         fits.then_some(sessions)
     }
 
-    /// Adopts a snapshot that was taken as the start of a new log.
-    pub(super) fn begin_with(&mut self, snapshot: Snapshot, stored: &SnapshotHead) {
-        self.local.loaded(snapshot, stored);
-    }
-
-    /// Handles a truncation of the Raft log.
-    pub(super) fn on_truncated(&mut self, from: LogIndex) {
-        self.local.truncated(from);
-    }
-
     /// Handles a leader change, and sends this member's state digests to the new leader.
     pub(super) fn on_leader(
         &mut self,
@@ -189,7 +148,7 @@ impl Snapshots {
     ) {
         if role == Role::Leader {
             // A halted member fetches entries that its log has, so it can be elected meanwhile.
-            if !self.is_installing() {
+            if !self.fetch.is_installing() {
                 self.act(step, |this, _, out| this.fetch.reset(out));
             }
             return;
@@ -227,16 +186,6 @@ impl Snapshots {
         })
     }
 
-    /// Keeps the entries up to `through`, which the snapshot must cover, only for members that catch up.
-    pub(super) fn shorten_tail(&mut self, through: LogIndex) {
-        self.local.raise_floor(through);
-    }
-
-    /// The log size at which proposals are refused.
-    pub(super) fn log_limit(&self) -> u64 {
-        self.local.log_limit()
-    }
-
     /// Records that a snapshot marker was appended at this index.
     pub(super) fn marked(&mut self, at: LogIndex) {
         self.local.marked(at);
@@ -247,11 +196,6 @@ impl Snapshots {
     pub(super) fn take(&mut self, snapshot: Snapshot, sessions: &[u8], step: &mut Step<'_, '_>) {
         let idle = !self.is_fetching() && !step.fenced;
         self.act(step, |this, _, out| this.local.take_snapshot(snapshot, sessions, idle, out));
-    }
-
-    /// Records that this member takes no snapshot at a marker, because it would not fit.
-    pub(super) fn skip_marker(&mut self, at: LogIndex) {
-        self.local.skip_marker(at);
     }
 
     /// Handles a completed snapshot, and returns false if it is no longer wanted. Call
@@ -272,21 +216,27 @@ impl Snapshots {
         // GRP-111: the volume of a member that lags is probably as small. It would have to store the
         // tails of all its groups at once, which no other member has on its disk.
         if is_tight {
-            self.local.raise_floor(snapshot.last.index);
+            self.local.shorten_tail(snapshot.last.index);
         }
         let others = raft.lags().filter(|lag| lag.replica != raft.id());
         self.retention.on_snapshot(self.local.floor(), self.local.bounds(), log, others, now);
         true
     }
 
-    /// Records that the host failed to take a snapshot.
-    pub(super) fn on_snapshot_failed(&mut self, at: LogIndex) {
-        self.local.on_snapshot_failed(at);
-    }
-
-    /// Passes on a chunk that the host read for another member.
-    pub(super) fn on_read(&mut self, read: u64, data: Option<Bytes>, step: &mut Step<'_, '_>) {
-        self.act(step, |this, _, out| this.local.on_read(read, data, out));
+    /// Handles the host's response to a read, or to a step of a fetch that has not completed it.
+    pub(super) fn on_input(&mut self, input: Input, step: &mut Step<'_, '_>) {
+        if matches!(input, Input::ChunkKept) {
+            self.fetch.tune(step.cx);
+        }
+        self.act(step, |this, now, out| match input {
+            Input::Chunk { read, data } => this.local.on_read(read, data, out),
+            Input::ChunkKept => this.fetch.kept(now, out),
+            Input::FetchFailed(what) => this.fetch.on_fetch_failed(&what, now, out),
+            Input::InstallFailed { last, why } => {
+                this.fetch.on_install_failed(last, &why, now, out)
+            }
+            _ => {}
+        });
     }
 
     /// Responds to the pending snapshot requests of other members, as far as possible.
@@ -316,7 +266,7 @@ impl Snapshots {
     /// Records how far the log has been passed to the state machine, which may make a fetch
     /// unnecessary.
     pub(super) fn passed(&mut self, handed: LogIndex, step: &mut Step<'_, '_>) {
-        if self.is_fetching() || self.refused().is_some() || self.oversized().is_some() {
+        if self.is_fetching() || self.fetch.refused().is_some() || self.fetch.oversized.is_some() {
             self.act(step, |this, _, out| this.fetch.passed(handed, out));
         }
     }
@@ -331,31 +281,11 @@ impl Snapshots {
 
     /// Gives up the snapshot that is being installed, because it does not fit. Returns its size.
     pub(super) fn on_restore_aborted(&mut self, step: &mut Step<'_, '_>) -> Option<u64> {
-        if !self.is_installing() {
+        if !self.fetch.is_installing() {
             return None;
         }
         self.act(step, |this, _, out| this.fetch.on_oversized(out));
-        self.oversized().map(|(_, bytes)| bytes)
-    }
-
-    /// Returns the last entry and the size of the snapshot that last did not fit in memory.
-    pub(super) const fn oversized(&self) -> Option<(LogIndex, u64)> {
-        self.fetch.oversized
-    }
-
-    pub(super) const fn forget_oversized(&mut self) {
-        self.fetch.oversized = None;
-    }
-
-    /// Records that the host has stored one fetched chunk.
-    pub(super) fn on_chunk_kept(&mut self, step: &mut Step<'_, '_>) {
-        self.fetch.tune(step.cx);
-        self.act(step, |this, now, out| this.fetch.kept(now, out));
-    }
-
-    /// Records that the host cannot store the fetched snapshot.
-    pub(super) fn on_fetch_failed(&mut self, what: &str, step: &mut Step<'_, '_>) {
-        self.act(step, |this, now, out| this.fetch.on_fetch_failed(what, now, out));
+        self.fetch.oversized.map(|(_, bytes)| bytes)
     }
 
     /// Handles a completed snapshot installation. The caller must then update Raft's log, the
@@ -365,16 +295,6 @@ impl Snapshots {
         self.digests.reset();
         self.local.installed(fetched.manifest.clone());
         Some(fetched)
-    }
-
-    /// Handles a failed snapshot installation, which left the state machine unchanged.
-    pub(super) fn on_install_failed(
-        &mut self,
-        last: LogIndex,
-        why: &InstallFault,
-        step: &mut Step<'_, '_>,
-    ) {
-        self.act(step, |this, now, out| this.fetch.on_install_failed(last, why, now, out));
     }
 
     /// Drops the snapshot sources that have timed out.
@@ -538,11 +458,6 @@ impl Snapshots {
         None
     }
 
-    /// Drops this member's snapshots, because its state has diverged.
-    pub(super) fn on_diverged(&mut self) {
-        self.local.reset();
-    }
-
     // --- effects ---------------------------------------------------------------------------
 
     /// Runs `act`, executes its effects, and then responds to pending snapshot requests.
@@ -588,7 +503,7 @@ impl Snapshots {
                         step.cx.count(Counter::Violation(step.group));
                         step.bonds.refuse(&peer, CloseCode::PROTOCOL_VIOLATION, step.cx);
                     }
-                    Effect::Faulty(peer) => step.notice(Notice::Faulty(peer)),
+                    Effect::Faulty(peer) => step.output(Output::Notice(Notice::Faulty(peer))),
                 }
             }
             *effects = next;

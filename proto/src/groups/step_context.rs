@@ -1,6 +1,6 @@
 //! The context passed to a group's command and snapshot handling during one step.
 
-use super::{Notice, Output, bonds::Bonds, context::Cx};
+use super::{Output, bonds::Bonds, context::Cx};
 use crate::{
     ids::{GroupId, PeerId},
     raft::{Lineage, RaftCore, Role},
@@ -47,9 +47,5 @@ impl Step<'_, '_> {
 
     pub(super) fn output(&mut self, output: Output) {
         self.cx.output(self.group, output);
-    }
-
-    pub(super) fn notice(&mut self, notice: Notice) {
-        self.output(Output::Notice(notice));
     }
 }

@@ -41,7 +41,7 @@ impl Group {
     fn is_apply_backlog_full(&self, raft: &RaftCore) -> bool {
         let member = &self.member;
         let log = raft.log();
-        let limit = member.snapshots.log_limit();
+        let limit = member.snapshots.local.log_limit();
         // Without snapshots the leader compacts nothing, so its own limit bounds this log too.
         if log.weight() <= limit || !member.config.snapshots || member.cluster.leads() {
             return false;

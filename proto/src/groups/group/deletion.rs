@@ -305,7 +305,7 @@ impl Deletion {
             if member.append_control(&Control::Delete { at: cx.env.now.wall }, cx).is_some() {
                 self.appended = term;
             }
-            member.limit_log(member.snapshots.log_limit(), cx);
+            member.limit_log(member.snapshots.local.log_limit(), cx);
         }
         self.appended == term
     }

@@ -24,7 +24,7 @@ impl Group {
     fn dispatch_runs(&mut self, cx: &mut Cx<'_>) {
         let mut runs = core::mem::take(&mut self.runs);
         while let Some(raft) = self.member.cluster.raft() {
-            if self.member.snapshots.is_installing()
+            if self.member.snapshots.fetch.is_installing()
                 || self.is_dispatch_held()
                 || !self.member.commands.next_runs(raft, &mut runs)
             {
@@ -121,7 +121,7 @@ impl Group {
                 // GRP-135: the attempt would fill the room that the postponed entries have left.
                 let is_postponing = replica.raft().first_postponed().is_some();
                 if is_postponing && self.reclaim.garbage().room_for_log().is_none() {
-                    return member.snapshots.skip_marker(run.first);
+                    return member.snapshots.local.skip_marker(run.first);
                 }
                 let snapshot = replica.snapshot(run.end(), index);
                 let sessions = member.commands.sessions.encode(snapshot.last);

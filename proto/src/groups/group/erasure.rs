@@ -91,7 +91,7 @@ impl Erasure {
             return;
         }
         let through = raft.log().last_unloaded().min(covered);
-        member.snapshots.shorten_tail(through);
+        member.snapshots.local.shorten_tail(through);
         member.compact_log(None, cx);
     }
 }

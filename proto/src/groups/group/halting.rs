@@ -94,7 +94,8 @@ impl Halted {
     /// Returns true if the rest of the room for entries has to be kept for removals.
     fn has_long_backlog(&self, member: &LocalMember) -> bool {
         let waiting = member.cluster.raft().map_or(0, |raft| raft.log().weight_after(self.at));
-        self.stored_since(member) > storable(member) / 4 || waiting > member.snapshots.log_limit()
+        self.stored_since(member) > storable(member) / 4
+            || waiting > member.snapshots.local.log_limit()
     }
 }
 
@@ -208,7 +209,7 @@ impl Halting {
         if is_over {
             self.halted = None;
             self.aborted = None;
-            member.snapshots.forget_oversized();
+            member.snapshots.fetch.oversized = None;
         } else if is_due && member.faults.halt().is_some() {
             member.changes |= Changes::STEP_DOWN.when(member.cluster.leads());
             if let Some(aborted) = &mut self.aborted {
@@ -222,7 +223,7 @@ impl Halting {
     pub(super) fn publish(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         if !member.faults.is_fenced() {
             self.failed_at = None;
-            if self.halted.is_none() && member.snapshots.oversized().is_some() {
+            if self.halted.is_none() && member.snapshots.fetch.oversized.is_some() {
                 self.halt(member, Cause::Snapshot, cx.now());
             }
         } else if let Some(raft) = member.cluster.raft().filter(|_| self.halted.is_none()) {
@@ -316,7 +317,7 @@ impl Halting {
             let lacks_entries = replica.is_some_and(|it| it.needs_snapshot());
             self.need.is_needed && (lacks_entries || Self::needs_shorter_log(member))
         } else if let Some((last, size)) = catch_up.snapshot {
-            let known = member.snapshots.oversized().filter(|(refused, _)| *refused == last);
+            let known = member.snapshots.fetch.oversized.filter(|(refused, _)| *refused == last);
             // The buffers of a fetch may take the room that has admitted it, so a repetition backs off.
             last >= next
                 && limit.admits(last, known.map_or(size.bytes, |(_, bytes)| bytes))
@@ -391,7 +392,7 @@ impl Halting {
         // Only committed entries count, because a snapshot covers no others.
         let is_long = |raft: &RaftCore| {
             let log = raft.log();
-            log.weight() - log.weight_after(raft.commit()) > member.snapshots.log_limit()
+            log.weight() - log.weight_after(raft.commit()) > member.snapshots.local.log_limit()
         };
         member.faults.is_fenced()
             && member.config.snapshots

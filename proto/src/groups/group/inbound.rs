@@ -198,7 +198,7 @@ impl Group {
             | Signal::Limit(_)
             | Signal::Worker(_) => {
                 if matches!(signal, Signal::Halted(Some(_))) {
-                    member.snapshots.end_hold(&peer);
+                    member.snapshots.retention.end_hold(&peer);
                 }
                 member.bonds.on_memory(&peer, signal);
                 member.changes |= Changes::STATUS;

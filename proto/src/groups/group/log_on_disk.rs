@@ -79,7 +79,7 @@ impl LogOnDisk {
             && let Some(raft) = member.cluster.raft()
         {
             let through = raft.log().before_tail(allowed).min(snapshot);
-            member.snapshots.shorten_tail(through);
+            member.snapshots.local.shorten_tail(through);
         }
     }
 

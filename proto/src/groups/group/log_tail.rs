@@ -58,7 +58,7 @@ impl LogTail {
         let weight = keep.saturating_add(kept) / log.memory_per_weight();
         let tail = weight.saturating_add(unapplied(member, log));
         if let Some(snapshot) = member.snapshots.last() {
-            member.snapshots.shorten_tail(log.before_at_most(tail).min(snapshot));
+            member.snapshots.local.shorten_tail(log.before_at_most(tail).min(snapshot));
         }
         if disk.can_read() {
             disk.unload_once(tail);

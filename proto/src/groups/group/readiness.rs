@@ -92,7 +92,7 @@ impl Readiness {
             faults: &member.faults,
             leaving: member.leaving.has_begun(),
             fetching: member.snapshots.is_fetching(),
-            refused: member.snapshots.refused(),
+            refused: member.snapshots.fetch.refused(),
             stopped: member.commands.split_brain().stopped,
             usable: self.usable,
             dispatched: member.commands.dispatched(),

@@ -241,11 +241,11 @@ impl Reclaim {
         if requested {
             self.next_ask = now + ASK_AGAIN;
         }
-        if !leads || member.snapshots.is_marked() {
+        if !leads || member.snapshots.local.is_marked() {
             self.asked = None;
         }
         // GRP-113: the log that a fetch holds has no markers, so the member needs room for all of it.
-        member.snapshots.keep_fetches(|peer| {
+        member.snapshots.retention.keep_fetches(|peer| {
             member.bonds.room(peer).is_none_or(|room| self.garbage.can_follow(room))
         });
         let erases = self.erasure.poll(member, self.garbage.live(), cx) && self.garbage.fits();
@@ -254,7 +254,7 @@ impl Reclaim {
         let able = member.config.snapshots && current && !member.faults.is_fenced();
         let is_prompt = !self.is_too_soon(member);
         let garbage = &mut self.garbage;
-        if !able || busy || member.snapshots.is_marked() {
+        if !able || busy || member.snapshots.local.is_marked() {
             garbage.pause();
             return false;
         }
@@ -264,7 +264,7 @@ impl Reclaim {
             let wanted = due || erases || asked.is_some();
             return requested
                 || asked == Some(true)
-                || wanted && (pressing || !member.snapshots.is_fetched());
+                || wanted && (pressing || !member.snapshots.retention.is_fetched());
         }
         // The leader's own timer comes first, unless this member has skipped a marker.
         let due = garbage.poll(now, 2, may_ask && (garbage.is_tight() || garbage.is_hastened()));

@@ -99,7 +99,7 @@ impl Recovery {
     /// GRP-16: recovers from a majority that is proven dead.
     pub(super) fn recover_automatically(&mut self, member: &mut LocalMember, cx: &mut Cx<'_>) {
         if !self.is_pending()
-            && !member.snapshots.is_installing()
+            && !member.snapshots.fetch.is_installing()
             && member.faults.store().is_none()
         {
             self.fork(member, Cause::DeadMajority, cx);
@@ -202,7 +202,7 @@ impl Recovery {
         let head = header::encode(snapshot, &member.commands.sessions.encode(snapshot.last));
         let head = head.filter(|_| unchanged).ok_or(OperatorError::NothingToRecover)?;
         member.fork(snapshot.clone(), cx);
-        member.snapshots.begin_with(snapshot.clone(), &SnapshotHead { head, bytes, digest });
+        member.snapshots.local.loaded(snapshot.clone(), &SnapshotHead { head, bytes, digest });
         Ok(())
     }
 

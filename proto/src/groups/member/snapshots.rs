@@ -19,14 +19,8 @@ impl LocalMember {
                 let diverged = snapshots.on_digest(at, digest, tenure, &mut step);
                 self.on_diverged(diverged, cx);
             }
-            Input::Chunk { read, data } => snapshots.on_read(read, data, &mut step),
-            Input::ChunkKept => snapshots.on_chunk_kept(&mut step),
-            Input::FetchFailed(what) => snapshots.on_fetch_failed(&what, &mut step),
             Input::Installed(last) => self.on_installed(last, cx),
-            Input::InstallFailed { last, why } => {
-                snapshots.on_install_failed(last, &why, &mut step);
-            }
-            _ => {}
+            input => snapshots.on_input(input, &mut step),
         }
     }
 
@@ -64,7 +58,7 @@ impl LocalMember {
                 self.snapshots.marked(at);
             }
         }
-        self.limit_log(self.snapshots.log_limit(), cx);
+        self.limit_log(self.snapshots.local.log_limit(), cx);
         let Some(raft) = self.cluster.raft() else { return };
         let commands = raft.log().commands();
         if self.snapshots.wants_comparison(commands)
@@ -138,7 +132,7 @@ impl LocalMember {
     pub(in crate::groups) fn on_diverged(&mut self, at: Option<LogIndex>, cx: &mut Cx<'_>) {
         if let Some(at) = at.filter(|_| !self.faults.is_fenced()) {
             self.notice(Notice::Diverged { at }, cx);
-            self.snapshots.on_diverged();
+            self.snapshots.local.reset();
             self.fence("its state diverged from the other replicas", cx);
         }
     }

@@ -27,7 +27,7 @@ use crate::{
 
 /// A member's current snapshot, and the one being taken.
 #[derive(Debug, Default)]
-pub(super) struct LocalSnapshots {
+pub(in crate::groups) struct LocalSnapshots {
     /// True if the state machine supports snapshots.
     enabled: bool,
     /// The log size in bytes that triggers a snapshot.
@@ -58,14 +58,14 @@ impl LocalSnapshots {
     }
 
     /// Adopts the snapshot that the stored log starts from.
-    pub(super) fn loaded(&mut self, snapshot: Snapshot, stored: &SnapshotHead) {
+    pub(in crate::groups) fn loaded(&mut self, snapshot: Snapshot, stored: &SnapshotHead) {
         let head = stored.head.len() as u32;
         let SnapshotHead { bytes, digest, .. } = *stored;
         self.held = Some(Manifest { term: Term(0), snapshot, head, bytes, digest });
     }
 
     /// Clears all snapshot state, because this member has left its cluster.
-    pub(super) fn reset(&mut self) {
+    pub(in crate::groups) fn reset(&mut self) {
         (self.held, self.in_progress, self.marked, self.failures) = (None, None, None, 0);
         self.floor = LogIndex(0);
     }
@@ -80,8 +80,8 @@ impl LocalSnapshots {
         self.floor
     }
 
-    /// Lets the log be compacted up to `through`, which the snapshot must cover.
-    pub(super) fn raise_floor(&mut self, through: LogIndex) {
+    /// Keeps the entries up to `through`, which the snapshot must cover, only for members that catch up.
+    pub(in crate::groups) fn shorten_tail(&mut self, through: LogIndex) {
         self.floor = self.floor.max(through);
     }
 
@@ -133,7 +133,7 @@ impl LocalSnapshots {
     }
 
     /// The log size at which proposals are refused.
-    pub(super) fn log_limit(&self) -> u64 {
+    pub(in crate::groups) fn log_limit(&self) -> u64 {
         let held = self.held.as_ref().map_or(0, |held| held.bytes);
         limits::LOG_BYTES.saturating_add(held.saturating_mul(3))
     }
@@ -152,12 +152,12 @@ impl LocalSnapshots {
         self.marked = Some(at);
     }
 
-    pub(super) const fn is_marked(&self) -> bool {
+    pub(in crate::groups) const fn is_marked(&self) -> bool {
         self.marked.is_some()
     }
 
     /// Drops the pending snapshot marker if the log was truncated at or before it.
-    pub(super) fn truncated(&mut self, from: LogIndex) {
+    pub(in crate::groups) fn truncated(&mut self, from: LogIndex) {
         self.marked = self.marked.filter(|at| *at < from);
     }
 
@@ -196,7 +196,7 @@ impl LocalSnapshots {
     }
 
     /// Counts a marker as a failed snapshot, so that a leader does not append the next one at once.
-    pub(super) fn skip_marker(&mut self, at: LogIndex) {
+    pub(in crate::groups) fn skip_marker(&mut self, at: LogIndex) {
         self.marked = self.marked.filter(|marked| *marked > at);
         self.failures += 1;
     }
@@ -223,7 +223,7 @@ impl LocalSnapshots {
     }
 
     /// Records that taking a snapshot failed. The log is not compacted.
-    pub(super) fn on_snapshot_failed(&mut self, at: LogIndex) {
+    pub(in crate::groups) fn on_snapshot_failed(&mut self, at: LogIndex) {
         if self.in_progress.take_if(|(requested, _)| requested.last.index == at).is_some() {
             self.failures += 1;
         }

@@ -88,7 +88,7 @@ impl Default for SnapshotLimit {
 
 /// The state of fetching at one member. See the module's documentation.
 #[derive(Debug, Default)]
-pub(super) struct Fetch {
+pub(in crate::groups) struct Fetch {
     /// The leader that names the snapshot, and the entry that the snapshot must cover.
     leader: Option<(PeerId, Position)>,
     target: Option<Target>,
@@ -103,7 +103,7 @@ pub(super) struct Fetch {
     refused: Option<(String, u32)>,
     pub(super) limit: SnapshotLimit,
     /// The last entry and the size of the snapshot that last exceeded the limit.
-    pub(super) oversized: Option<(LogIndex, u64)>,
+    pub(in crate::groups) oversized: Option<(LogIndex, u64)>,
 }
 
 impl Fetch {
@@ -113,12 +113,12 @@ impl Fetch {
     }
 
     /// True from [`Output::Install`] to its answer: nothing may be applied meanwhile (GRP-47).
-    pub(super) fn is_installing(&self) -> bool {
+    pub(in crate::groups) fn is_installing(&self) -> bool {
         self.target.as_ref().is_some_and(|target| target.installing)
     }
 
     /// Returns why this member could not install the snapshot that it needs, if it failed.
-    pub(super) fn refused(&self) -> Option<&str> {
+    pub(in crate::groups) fn refused(&self) -> Option<&str> {
         self.refused.as_ref().map(|(why, _)| why.as_str())
     }
 

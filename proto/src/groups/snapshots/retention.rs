@@ -13,7 +13,7 @@ use crate::{
 
 /// The members for which a leader delays compaction.
 #[derive(Debug, Default)]
-pub(super) struct Retention {
+pub(in crate::groups) struct Retention {
     members: SortedMap<PeerId, Hold>,
     refresh: Refresh,
 }
@@ -71,7 +71,7 @@ impl Retention {
     }
 
     /// Returns true while a member fetches or installs a snapshot.
-    pub(super) fn is_fetched(&self) -> bool {
+    pub(in crate::groups) fn is_fetched(&self) -> bool {
         self.members.values().any(|hold| hold.stage == Stage::Fetching)
     }
 
@@ -88,13 +88,13 @@ impl Retention {
     }
 
     /// Ends the holds of the fetching members that `keep` rejects.
-    pub(super) fn keep_fetches(&mut self, keep: impl Fn(&PeerId) -> bool) {
+    pub(in crate::groups) fn keep_fetches(&mut self, keep: impl Fn(&PeerId) -> bool) {
         if !self.members.is_empty() {
             self.members.retain(|peer, hold| hold.stage != Stage::Fetching || keep(peer));
         }
     }
 
-    pub(super) fn end_hold(&mut self, peer: &PeerId) {
+    pub(in crate::groups) fn end_hold(&mut self, peer: &PeerId) {
         self.members.remove(peer);
     }
 
