@@ -220,7 +220,7 @@ impl GroupsCore {
         let mut cx = Cx { env, me: self.me, shared: &mut self.shared, out };
         let mut group = Group::join(*config, &mut cx);
         for (former, _) in self.former.iter().filter(|(_, group)| **group == id) {
-            group.member.bonds.also_known_as(*former, &group.member.config);
+            group.member.bonds.identity.add_legacy_id(*former, &group.member.config);
         }
         self.groups.insert(id, group);
         self.await_listing(env, id);
@@ -416,7 +416,8 @@ impl GroupsCore {
         if let Some(entry) = env.catalog.get(&peer).filter(|entry| entry.lists_any_store()) {
             let own = env.catalog.local().map(|own| own.entry());
             let waits = |group: &Group| {
-                group.member.cluster.is_blank() && group.member.bonds.may_await(entry, own)
+                group.member.cluster.is_blank()
+                    && group.member.bonds.identity.may_keep_data(entry, own)
             };
             let blank = self.groups.iter().filter(|(_, group)| waits(group)).map(|(id, _)| *id);
             for id in blank.collect::<Vec<_>>() {
@@ -432,7 +433,7 @@ impl GroupsCore {
             let Some(bonds) = self.groups.get(id).map(|group| &group.member.bonds) else {
                 continue;
             };
-            if bonds.is_alone_outside_zone() || bonds.has_unchecked_tickets(own.entry()) {
+            if bonds.zone.is_alone_outside() || bonds.zone.has_unchecked_tickets(own.entry()) {
                 self.with_group(env, *id, out, |group, _| group.on_search());
             }
         }

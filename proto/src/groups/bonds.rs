@@ -106,9 +106,9 @@ struct Peer {
 #[derive(Debug)]
 pub(super) struct Bonds {
     group: GroupId,
-    identity: Identity,
-    types: Types,
-    admission: Admission,
+    pub(super) identity: Identity,
+    pub(super) types: Types,
+    pub(super) admission: Admission,
     /// The heartbeat interval of this member when it leads.
     heartbeat: Duration,
     /// This member's announcement. No bond is opened or accepted until it is set.
@@ -117,8 +117,8 @@ pub(super) struct Bonds {
     /// Voters that are dialled whether or not the catalog has them.
     pinned: BTreeSet<PeerId>,
     awaited: AwaitedPeers,
-    stored: StoredPeers,
-    zone: ZoneAccess,
+    pub(super) stored: StoredPeers,
+    pub(super) zone: ZoneAccess,
     liveness: Liveness,
     /// The number of bonds that are up.
     up: usize,
@@ -149,19 +149,9 @@ impl Bonds {
         }
     }
 
-    /// GRP-01: adds another id under which peers may list the group.
-    pub(super) fn also_known_as(&mut self, former: GroupId, config: &GroupConfig) {
-        self.identity.add_legacy_id(former, config);
-    }
-
     /// True if a peer's record lists this group under any of its ids.
     pub(super) fn is_listed_by(&self, entry: &PeerEntry) -> bool {
         self.identity.common(entry).is_some()
-    }
-
-    /// Sets the layouts of this member's commands, or adds those that its store has recorded.
-    pub(super) fn add_layouts(&mut self, layouts: LayoutHistory) {
-        self.types.add_layouts(layouts);
     }
 
     /// Returns the connected members whose schema is incompatible, with their announcements and the
@@ -171,11 +161,6 @@ impl Bonds {
         peers.filter_map(|(peer, announced)| {
             Some((peer, announced, self.bond(&peer)?.mismatch.as_ref()?))
         })
-    }
-
-    /// Returns the code with which the bond with an incompatible member is refused.
-    pub(super) const fn mismatch_code(&self) -> CloseCode {
-        self.types.mismatch_code()
     }
 
     // --- for the group ---------------------------------------------------------------------
@@ -214,13 +199,6 @@ impl Bonds {
     /// GRP-22, GRP-62: returns true if a connected member may write.
     pub(super) fn may_write(&self, peer: &PeerId) -> bool {
         self.bond(peer).is_some_and(Bond::may_write)
-    }
-
-    /// Records that a connected member may write although it cannot vote.
-    pub(super) fn allow_writes(&mut self, peer: &PeerId) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.writes = true;
-        }
     }
 
     /// Sends a signal to a member. Returns false if it is not connected.
@@ -271,7 +249,7 @@ impl Bonds {
         for kept in self.peers.values_mut() {
             let Some(bond) = &mut kept.bond else { continue };
             let sealed = seal_for(bond, mine, cx.me);
-            bond.main.put_announce(&sealed, cx);
+            bond.main.put(frames::ANNOUNCE, &sealed, cx);
             bond.count.announced += 1;
             if moved {
                 bond.count.moved = bond.count.announced;
@@ -365,8 +343,7 @@ impl Bonds {
         let mut bond =
             Bond::new(Phase::Opening, serial, prover, link.binding, channel_state, cx.now());
         let sealed = seal_for(&bond, mine, cx.me);
-        bond.count.announced = 1;
-        bond.count.moved = 1;
+
         let open = Open { group: prover.group, class: Class::Bond, serial };
         bond.main.put_open(&open, &sealed, cx);
         kept.bond = Some(bond);
@@ -416,8 +393,7 @@ impl Bonds {
         bond.theirs = Some(theirs);
         bond.count.heard = 1;
         let sealed = seal_for(&bond, &mine, cx.me);
-        bond.count.announced = 1;
-        bond.count.moved = 1;
+
         cx.shared.channels.assign(channel, (self.group, peer));
         let kept = self.peers.entry(peer).or_default();
         kept.bond = Some(bond);
@@ -425,7 +401,7 @@ impl Bonds {
         // The opener's bond is up with our announcement, so it needs our types before that.
         self.exchange_types(&peer, cx);
         if let Some(bond) = self.bond_mut(&peer) {
-            bond.main.put_announce(&sealed, cx);
+            bond.main.put(frames::ANNOUNCE, &sealed, cx);
         }
         cx.set_timer(Timer::Bond(self.group, peer), Some(cx.now() + timeout));
         Ok(())
@@ -433,7 +409,7 @@ impl Bonds {
 
     /// Marks a bond as up, unless it already is.
     fn mark_up(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
-        let Some(bond) = self.bond_mut(&peer) else {
+        let Some(bond) = self.peers.get_mut(&peer).and_then(|kept| kept.bond.as_mut()) else {
             return;
         };
         if bond.phase != Phase::Up {
@@ -442,7 +418,8 @@ impl Bonds {
             self.up += 1;
             // The announcement says what the peer has, which is all that the wait was for.
             self.awaited.remove(&peer);
-            self.send_heartbeat(&peer, cx);
+            // RAFT-21: our followers adapt their election timeouts to this interval.
+            bond.main.put(frames::HEARTBEAT, &frames::encode_heartbeat(self.heartbeat), cx);
             cx.set_timer(Timer::Bond(self.group, peer), None);
             cx.count(Counter::Bonds(self.group, self.up));
             cx.shared.refusals.forget(&(self.group, peer));
@@ -467,15 +444,7 @@ impl Bonds {
         let encoded = wire::encode(ours);
         let bonds = self.peers.values_mut().filter_map(|kept| kept.bond.as_mut());
         for bond in bonds.filter(|bond| bond.has_our_layouts) {
-            bond.main.put_layouts(&encoded, cx);
-        }
-    }
-
-    /// RAFT-21: sends our heartbeat interval to a member.
-    fn send_heartbeat(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        let heartbeat = self.heartbeat;
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.main.put_heartbeat(heartbeat, cx);
+            bond.main.put(frames::LAYOUTS, &encoded, cx);
         }
     }
 
@@ -597,7 +566,7 @@ impl Bonds {
             bond.theirs.replace(announcement).is_some_and(|announced| announced.can_vote);
         match bond.phase {
             Phase::Opening => {
-                bond.main.put_ready(cx);
+                bond.main.put(frames::READY, &[], cx);
                 self.mark_up(*peer, cx);
             }
             Phase::Answered => {}

@@ -170,7 +170,7 @@ impl Commands {
     /// MEM-20: tells a halted member the id of its session, once the entry that opens it is committed.
     pub(super) fn tell_session(&self, peer: PeerId, nonce: u64, step: &mut Step<'_, '_>) {
         if step.leads()
-            && step.bonds.halt(&peer) == Some(Halt::Memory)
+            && step.bonds.memory(&peer).halt == Some(Halt::Memory)
             && let Some(id) = self.sessions.opened_by(&peer, nonce)
         {
             step.bonds.signal(&peer, Signal::Opened { nonce, id }, step.cx);

@@ -247,7 +247,7 @@ impl Group {
                 self.log_on_disk.on_log_read(member, &mut self.recovery, read, result, cx);
             }
             StorageInput::Repair => self.repair.begin(member, &self.recovery, cx),
-            StorageInput::Layouts(layouts) => member.bonds.add_layouts(layouts),
+            StorageInput::Layouts(layouts) => member.bonds.types.add_layouts(layouts),
         }
     }
 

@@ -169,7 +169,7 @@ impl Published {
             matches!(blocked, Blocked::Refused { refusal: Refusal { by: By::Them, .. }, .. })
         };
         let lacks_founders = view.cluster.leads() && view.blocked() == Some(Blocked::Founders);
-        let are_awaited = lacks_founders && !view.bonds.awaits_store() && !is_refused();
+        let are_awaited = lacks_founders && !view.bonds.stored.is_waiting() && !is_refused();
         let follows_deletion = are_awaited && view.bonds.index_floor(cx).is_some();
         if self.founders != (are_awaited, follows_deletion) {
             self.founders = (are_awaited, follows_deletion);
@@ -354,7 +354,7 @@ impl View<'_> {
         } else if self.waits_for(Blocker::Seeds) {
             self.seeds.cloned().map(Blocked::AwaitingSeeds).or_else(|| self.obstacle.clone())
         } else if self.waits_for(Blocker::Stores) {
-            Some(self.bonds.awaited_stores(self.config))
+            Some(self.bonds.stored.status(self.config.timing.dead_voter_timeout))
         } else if self.waits_for(Blocker::UnstatedFounders) {
             Some(Blocked::UnstatedFounders)
         } else if self.waits_for(Blocker::Members) && self.bonds.awaited().len() > 0 {

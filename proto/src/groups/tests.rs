@@ -294,7 +294,7 @@ fn bonded(harness: &mut Harness) -> ChannelId {
     let mut bytes = Vec::new();
     let mut sink = |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());
     frames::put_open(&open, &sealed, &mut Vec::new(), &mut sink);
-    frames::put_ready(&mut sink);
+    frames::put(frames::READY, &[], Bytes::new(), &mut sink);
     harness.step(CoreInput::Data { channel, chunk: bytes.into() });
     channel
 }

@@ -9,6 +9,7 @@ use super::{
     tombstones::Tombstones,
 };
 use crate::{
+    authorization::Stage,
     core::Outbox,
     ids::{PeerId, UniqueId},
     limits,
@@ -94,7 +95,7 @@ impl GroupsCore {
             let bonds = &group.member.bonds;
             let tag = DeletionClaim::tag_of(&bonds.key());
             for sender in cx.shared.tombstones.leases.senders(tag) {
-                if bonds.would_admit_record(sender.entry(), cx) {
+                if bonds.admission.check(sender.entry(), Stage::New, cx).outcome.is_ok() {
                     let news = cx.shared.tombstones.leases.adopt(&sender.entry().id(), tag, now);
                     store(news, &mut cx.shared.reports);
                 }

@@ -18,7 +18,7 @@ use crate::{
 /// Checks peers against the group's predicate and ticket validators.
 #[derive(derive_more::Debug)]
 #[debug("Admission({} validators)", validators.len())]
-pub(super) struct Admission {
+pub(in crate::groups) struct Admission {
     group: GroupId,
     require: Predicate,
     validators: Vec<Arc<dyn TicketValidator>>,
@@ -48,7 +48,7 @@ impl Admission {
     }
 
     /// True if a peer in the catalog would be admitted as a member now (GRP-04).
-    pub(super) fn would_admit(&self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
+    pub(in crate::groups) fn would_admit(&self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
         let entry = cx.env.catalog.get(peer);
         entry.is_some_and(|entry| self.check(entry, Stage::New, cx).outcome.is_ok())
     }

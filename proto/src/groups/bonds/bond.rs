@@ -47,24 +47,9 @@ impl Channel {
         cx.shared.scratch = scratch;
     }
 
-    pub(super) fn put_announce(&mut self, sealed: &[u8], cx: &mut Cx<'_>) {
-        frames::put_announce(sealed, &mut self.sink(cx));
-    }
-
-    pub(in crate::groups) fn put_ready(&mut self, cx: &mut Cx<'_>) {
-        frames::put_ready(&mut self.sink(cx));
-    }
-
-    pub(super) fn put_schema(&mut self, schema: &[u8], cx: &mut Cx<'_>) {
-        frames::put_schema(schema, &mut self.sink(cx));
-    }
-
-    pub(super) fn put_layouts(&mut self, layouts: &[u8], cx: &mut Cx<'_>) {
-        frames::put_layouts(layouts, &mut self.sink(cx));
-    }
-
-    pub(super) fn put_heartbeat(&mut self, heartbeat: Duration, cx: &mut Cx<'_>) {
-        frames::put_heartbeat(heartbeat, &mut self.sink(cx));
+    /// Writes a frame that the bond handles itself, and whose payload is encoded already.
+    pub(super) fn put(&mut self, kind: u8, payload: &[u8], cx: &mut Cx<'_>) {
+        frames::put(kind, payload, Bytes::new(), &mut self.sink(cx));
     }
 
     pub(in crate::groups) fn put_frame(&mut self, frame: &Frame, heard: u32, cx: &mut Cx<'_>) {
@@ -101,7 +86,7 @@ pub(super) struct ChannelKey {
 
 /// Announcement counters of a bond. Each Raft frame carries the sender's count of received
 /// announcements, which reveals stale frames.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct AnnouncementCounts {
     /// The number of announcements received from the peer.
     pub(super) heard: u32,
@@ -178,7 +163,8 @@ impl Bond {
             mismatch: None,
             layouts: None,
             has_our_layouts: false,
-            count: AnnouncementCounts::default(),
+            // Each side begins by sending its announcement.
+            count: AnnouncementCounts { heard: 0, announced: 1, moved: 1 },
             since,
         }
     }

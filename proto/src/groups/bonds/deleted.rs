@@ -7,13 +7,10 @@ use super::{
     frames::{Announcement, Signal},
 };
 use crate::{
-    authorization::Stage,
-    discovery::PeerEntry,
-    groups::{DeletionClaim, NodeOutput, Tombstone, context::Cx},
+    groups::{DeletionClaim, NodeOutput, context::Cx},
     ids::{PeerId, UniqueId},
     limits,
     raft::Lineage,
-    time::UnixMillis,
     wire::CloseCode,
 };
 
@@ -21,11 +18,6 @@ impl Bonds {
     /// Returns the id that all groups of this key share.
     pub(in crate::groups) const fn key(&self) -> UniqueId {
         self.identity.key()
-    }
-
-    /// Returns the tombstone for a lineage of this group.
-    pub(in crate::groups) fn tombstone(&self, lineage: Lineage, at: UnixMillis) -> Tombstone {
-        self.identity.tombstone(lineage, at)
     }
 
     /// GRP-131: returns the highest index that a deleted group of this key is known to have used.
@@ -50,16 +42,6 @@ impl Bonds {
         if let Some(floor) = cx.shared.tombstones.floors.raise(tag, last, cx.env.now.wall) {
             cx.shared.reports.push(NodeOutput::IndexFloors(alloc::vec![floor]).into());
         }
-    }
-
-    /// True if a peer would be admitted as a member now (GRP-04).
-    pub(in crate::groups) fn would_admit(&self, peer: &PeerId, cx: &mut Cx<'_>) -> bool {
-        self.admission.would_admit(peer, cx)
-    }
-
-    /// Like [`would_admit`](Self::would_admit), for a record that may have left the catalog.
-    pub(in crate::groups) fn would_admit_record(&self, entry: &PeerEntry, cx: &mut Cx<'_>) -> bool {
-        self.admission.check(entry, Stage::New, cx).outcome.is_ok()
     }
 
     /// Closes the bonds with the members of a lineage that was deleted.

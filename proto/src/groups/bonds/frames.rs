@@ -66,7 +66,7 @@ use crate::{
 
 pub(in crate::groups) const OPEN: u8 = 1;
 pub(in crate::groups) const ANNOUNCE: u8 = 2;
-pub(super) const READY: u8 = 3;
+pub(in crate::groups) const READY: u8 = 3;
 const RAFT: u8 = 4;
 const APPEND: u8 = 5;
 const DIGEST: u8 = 6;
@@ -417,34 +417,28 @@ pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
 // --- writing ---------------------------------------------------------------------------------
 
 /// Receives the writes that make up an encoded frame, in order.
-pub(in crate::groups) trait Sink {
-    fn write(&mut self, head: Head, body: Bytes);
-}
+pub(in crate::groups) trait Sink: FnMut(Head, Bytes) {}
 
-impl<F: FnMut(Head, Bytes)> Sink for F {
-    fn write(&mut self, head: Head, body: Bytes) {
-        self(head, body);
-    }
-}
+impl<F: FnMut(Head, Bytes)> Sink for F {}
 
 /// Writes a frame whose payload is `heads`, then `body`.
 ///
 /// Short heads travel inline, in front of the body or in a write of their own: what Raft sends most is
 /// written without an allocation.
-fn put(kind: u8, heads: &[u8], body: Bytes, sink: &mut impl Sink) {
+pub(in crate::groups) fn put(kind: u8, heads: &[u8], body: Bytes, sink: &mut impl Sink) {
     const INLINE: usize = Head::CAPACITY - HEADER_LEN;
     let head = Head::new().with(&header(kind, (heads.len() + body.len()) as u32));
     if heads.len() <= INLINE {
-        sink.write(head.with(heads), body);
+        sink(head.with(heads), body);
     } else if body.is_empty() {
-        sink.write(head, Bytes::copy_from_slice(heads));
+        sink(head, Bytes::copy_from_slice(heads));
     } else if heads.len() <= INLINE + Head::CAPACITY {
         let (first, second) = heads.split_at(INLINE);
-        sink.write(head.with(first), Bytes::new());
-        sink.write(Head::new().with(second), body);
+        sink(head.with(first), Bytes::new());
+        sink(Head::new().with(second), body);
     } else {
-        sink.write(head, Bytes::copy_from_slice(heads));
-        sink.write(Head::new(), body);
+        sink(head, Bytes::copy_from_slice(heads));
+        sink(Head::new(), body);
     }
 }
 
@@ -463,16 +457,6 @@ pub(in crate::groups) fn put_open(
     encode(scratch, open);
     scratch.extend_from_slice(sealed);
     put(OPEN, scratch, Bytes::new(), sink);
-}
-
-/// Writes a proof and an announcement.
-pub(super) fn put_announce(sealed: &[u8], sink: &mut impl Sink) {
-    put(ANNOUNCE, sealed, Bytes::new(), sink);
-}
-
-/// Writes a `READY` frame, with which the opener accepts the other end's announcement.
-pub(in crate::groups) fn put_ready(sink: &mut impl Sink) {
-    put(READY, &[], Bytes::new(), sink);
 }
 
 /// Writes the only frame of a channel that delivers tombstones.
@@ -494,20 +478,9 @@ pub(in crate::groups) fn put_leases(leases: &[DeletedLease], sink: &mut impl Sin
     put(DELETED_LEASES, &[], wire::encode(&leases), sink);
 }
 
-/// Writes the sender's encoded schema.
-pub(super) fn put_schema(schema: &[u8], sink: &mut impl Sink) {
-    put(SCHEMA, schema, Bytes::new(), sink);
-}
-
-/// Writes the encoded layouts of the sender's commands.
-pub(super) fn put_layouts(layouts: &[u8], sink: &mut impl Sink) {
-    put(LAYOUTS, layouts, Bytes::new(), sink);
-}
-
-/// Writes the heartbeat interval of the sender when it leads.
-pub(super) fn put_heartbeat(heartbeat: Duration, sink: &mut impl Sink) {
-    let nanos = u64::try_from(heartbeat.as_nanos()).unwrap_or(u64::MAX);
-    put(HEARTBEAT, &wire::encode(&nanos), Bytes::new(), sink);
+/// Encodes the heartbeat interval of the sender when it leads.
+pub(super) fn encode_heartbeat(heartbeat: Duration) -> Bytes {
+    wire::encode(&u64::try_from(heartbeat.as_nanos()).unwrap_or(u64::MAX))
 }
 
 /// Reads a heartbeat interval.
@@ -607,12 +580,6 @@ pub(in crate::groups) fn read_tombstones(
     }
     let claims: Vec<FullClaim> = wire::decode(payload)?;
     Ok(claims.into_iter().map(|(claim, end)| DeletionClaim { end, ..claim }).collect())
-}
-
-/// Splits an authenticated announcement into its proof and the bytes that the proof covers.
-pub(super) fn read_sealed(sealed: &[u8]) -> Result<([u8; PROOF], &[u8]), DecodeError> {
-    let (proof, announcement) = sealed.split_at_checked(PROOF).ok_or(DecodeError)?;
-    Ok((proof.try_into().map_err(|_| DecodeError)?, announcement))
 }
 
 /// Decodes a frame of any kind except `OPEN`, `ANNOUNCE` and `READY`, which the bond handles

@@ -28,26 +28,29 @@ pub(super) struct Health {
     /// GRP-72: true if the peer last said that it is usable.
     usable: bool,
     /// What this member last said about itself.
-    told: Option<bool>,
+    told_usable: Option<Signal>,
     /// GRP-113: the room that the peer last announced, and the room that it was last told.
     room: Option<u64>,
-    told_room: Option<u64>,
+    told_room: Option<Signal>,
     /// MEM-04: the same for memory.
     memory: MemorySignals,
     told_memory: MemorySignals,
     /// COL-18: the same for sessions.
     sessions: Option<SessionState>,
-    told_sessions: Option<SessionState>,
+    told_sessions: Option<Signal>,
 }
 
 /// What one member tells another about memory. The default needs no message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::groups) struct MemorySignals {
+    /// The memory that the member has left, if it has a limit.
     pub(in crate::groups) room: Option<MemberRoom>,
     pub(in crate::groups) halt: Option<Halt>,
     pub(in crate::groups) catch_up: CatchUp,
+    /// True if the member can store only removals.
     pub(in crate::groups) is_saturated: bool,
     pub(in crate::groups) limit: Option<u64>,
+    /// The memory that the member has left as a worker.
     pub(in crate::groups) worker: Option<MemberRoom>,
 }
 
@@ -141,77 +144,35 @@ impl Bonds {
         self.bond(peer).is_some_and(|bond| bond.health.usable)
     }
 
-    pub(in crate::groups) fn on_usable(&mut self, peer: &PeerId, usable: bool) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.health.usable = usable;
-        }
-    }
-
     /// Returns the room of a connected member, if it has little.
     pub(in crate::groups) fn room(&self, peer: &PeerId) -> Option<u64> {
         self.bond(peer)?.health.room
     }
 
-    pub(in crate::groups) fn on_room(&mut self, peer: &PeerId, room: Option<u64>) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.health.room = room;
-        }
-    }
-
     /// Tells this member's room to the members that do not know it yet.
     pub(in crate::groups) fn announce_room(&mut self, room: Option<u64>, cx: &mut Cx<'_>) {
-        let outdated =
-            |peer: &PeerId| self.bond(peer).is_some_and(|bond| bond.health.told_room != room);
-        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
-            if self.signal(&peer, Signal::Room(room), cx)
-                && let Some(bond) = self.bond_mut(&peer)
-            {
-                bond.health.told_room = room;
-            }
-        }
+        self.tell_all(Signal::Room(room), room.is_some(), |health| &mut health.told_room, cx);
     }
 
-    /// Returns the memory that a connected member has left, if it has announced a limit.
-    pub(in crate::groups) fn memory(&self, peer: &PeerId) -> Option<MemberRoom> {
-        self.bond(peer)?.health.memory.room
+    /// Returns what a member has announced about memory, or the default if it is not connected.
+    pub(in crate::groups) fn memory(&self, peer: &PeerId) -> MemorySignals {
+        self.bond(peer).map(|bond| bond.health.memory).unwrap_or_default()
     }
 
-    /// Returns the memory limit of a connected member, if it has announced that.
-    pub(in crate::groups) fn memory_limit(&self, peer: &PeerId) -> Option<u64> {
-        self.bond(peer)?.health.memory.limit
-    }
-
-    /// Returns the memory that a connected member has left, if it has announced that as a worker.
-    pub(in crate::groups) fn worker(&self, peer: &PeerId) -> Option<MemberRoom> {
-        self.bond(peer)?.health.memory.worker
-    }
-
-    /// Returns why a connected member applies no entries.
-    pub(in crate::groups) fn halt(&self, peer: &PeerId) -> Option<Halt> {
-        self.bond(peer)?.health.memory.halt
-    }
-
-    /// Returns what a connected member has said as the leader about catching up.
-    pub(in crate::groups) fn catch_up(&self, peer: &PeerId) -> Option<CatchUp> {
-        Some(self.bond(peer)?.health.memory.catch_up)
-    }
-
-    /// Returns true if a connected member has announced that it can store only removals.
-    pub(in crate::groups) fn is_saturated(&self, peer: &PeerId) -> bool {
-        self.bond(peer).is_some_and(|bond| bond.health.memory.is_saturated)
-    }
-
-    /// Records one of the [`MemorySignals`].
-    pub(in crate::groups) fn on_memory(&mut self, peer: &PeerId, signal: Signal) {
-        let Some(bond) = self.bond_mut(peer) else { return };
-        let known = &mut bond.health.memory;
+    /// Records a signal if it describes its sender.
+    pub(in crate::groups) fn on_signal(&mut self, peer: &PeerId, signal: Signal) {
+        let Some(Bond { health, writes, .. }) = self.bond_mut(peer) else { return };
         match signal {
-            Signal::Memory(room) => known.room = room,
-            Signal::Halted(halt) => known.halt = halt,
-            Signal::CatchUp(catch_up) => known.catch_up = catch_up,
-            Signal::Saturated(is_saturated) => known.is_saturated = is_saturated,
-            Signal::Limit(limit) => known.limit = limit,
-            Signal::Worker(room) => known.worker = room,
+            Signal::Writes => *writes = true,
+            Signal::Usable(usable) => health.usable = usable,
+            Signal::Room(room) => health.room = room,
+            Signal::Sessions(state) => health.sessions = Some(state),
+            Signal::Memory(room) => health.memory.room = room,
+            Signal::Halted(halt) => health.memory.halt = halt,
+            Signal::CatchUp(catch_up) => health.memory.catch_up = catch_up,
+            Signal::Saturated(is_saturated) => health.memory.is_saturated = is_saturated,
+            Signal::Limit(limit) => health.memory.limit = limit,
+            Signal::Worker(room) => health.memory.worker = room,
             _ => {}
         }
     }
@@ -238,24 +199,9 @@ impl Bonds {
         self.bond(peer)?.health.sessions
     }
 
-    pub(in crate::groups) fn on_sessions(&mut self, peer: &PeerId, state: SessionState) {
-        if let Some(bond) = self.bond_mut(peer) {
-            bond.health.sessions = Some(state);
-        }
-    }
-
     /// Tells the state of this member's sessions to the members that do not know it yet.
     pub(in crate::groups) fn announce_sessions(&mut self, state: SessionState, cx: &mut Cx<'_>) {
-        let outdated = |peer: &PeerId| {
-            self.bond(peer).is_some_and(|bond| bond.health.told_sessions != Some(state))
-        };
-        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
-            if self.signal(&peer, Signal::Sessions(state), cx)
-                && let Some(bond) = self.bond_mut(&peer)
-            {
-                bond.health.told_sessions = Some(state);
-            }
-        }
+        self.tell_all(Signal::Sessions(state), true, |health| &mut health.told_sessions, cx);
     }
 
     /// Tells the members that do not know it yet whether this one is usable. Only voters are
@@ -266,15 +212,24 @@ impl Bonds {
         can_vote: bool,
         cx: &mut Cx<'_>,
     ) {
-        let outdated = |peer: &PeerId| {
-            self.bond(peer)
-                .is_some_and(|bond| bond.health.told.map_or(can_vote, |told| told != usable))
-        };
-        for peer in self.peers().map(|(peer, _)| peer).filter(outdated).collect::<Vec<_>>() {
-            if self.signal(&peer, Signal::Usable(usable), cx)
-                && let Some(bond) = self.bond_mut(&peer)
+        self.tell_all(Signal::Usable(usable), can_vote, |health| &mut health.told_usable, cx);
+    }
+
+    /// Sends a signal to the members that were last `told` another value. Those that were told none
+    /// get it only if it `is_needed`.
+    fn tell_all(
+        &mut self,
+        signal: Signal,
+        is_needed: bool,
+        told: fn(&mut Health) -> &mut Option<Signal>,
+        cx: &mut Cx<'_>,
+    ) {
+        for peer in self.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
+            if let Some(told) = self.bond_mut(&peer).map(|bond| told(&mut bond.health))
+                && told.map_or(is_needed, |told| told != signal)
             {
-                bond.health.told = Some(usable);
+                *told = Some(signal);
+                self.signal(&peer, signal, cx);
             }
         }
     }

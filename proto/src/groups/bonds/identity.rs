@@ -13,7 +13,7 @@ use crate::{
 
 /// The ids of one group.
 #[derive(Debug)]
-pub(super) struct Identity {
+pub(in crate::groups) struct Identity {
     group: GroupId,
     /// One prover per group id: the current id first, then the legacy ids.
     provers: Vec<Prover>,
@@ -31,7 +31,8 @@ impl Identity {
         Self { group: config.id, provers, key, tags: alloc::vec![StoreTag::of_key(&key)] }
     }
 
-    pub(super) fn add_legacy_id(&mut self, former: GroupId, config: &GroupConfig) {
+    /// GRP-01: adds another id under which peers may list the group.
+    pub(in crate::groups) fn add_legacy_id(&mut self, former: GroupId, config: &GroupConfig) {
         self.provers.push(Prover::new(former, &config.secret));
         self.tags.push(StoreTag::of_key(&former));
     }
@@ -55,7 +56,7 @@ impl Identity {
     }
 
     /// Returns the tombstone for a lineage of this group.
-    pub(super) fn tombstone(&self, lineage: Lineage, at: UnixMillis) -> Tombstone {
+    pub(in crate::groups) fn tombstone(&self, lineage: Lineage, at: UnixMillis) -> Tombstone {
         let former = self.provers.last().map_or(self.group, |prover| prover.group);
         Tombstone::new(self.key, [self.group, former], lineage, at)
     }
@@ -80,7 +81,12 @@ impl Identity {
         }
     }
 
-    pub(super) fn may_keep_data(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
+    /// True if a record claims a store that a member without commands would wait for.
+    pub(in crate::groups) fn may_keep_data(
+        &self,
+        entry: &PeerEntry,
+        own: Option<&PeerEntry>,
+    ) -> bool {
         self.keeps_data(entry) || self.lists_unnamed_store(entry, own)
     }
 

@@ -8,7 +8,7 @@ use crate::{
     authorization::Stage,
     discovery::{PeerEntry, known_data::padded},
     groups::{
-        Blocked, DeletionClaim, GroupConfig, NodeOutput, ProcessId,
+        DeletionClaim, GroupConfig, NodeOutput, ProcessId,
         context::{Cx, Timer},
     },
     ids::PeerId,
@@ -215,41 +215,12 @@ impl Bonds {
         self.stored.update(&member, cx);
     }
 
-    /// Forgets those waits, because the member has commands.
-    pub(in crate::groups) fn forget_stores(&mut self) {
-        self.stored = stored::StoredPeers::default();
-    }
-
     /// GRP-181: ends all waits on an operator's request, and those of other nodes for the same stores.
     pub(in crate::groups) fn give_up_absent_data(&mut self, cx: &mut Cx<'_>) {
         self.awaited.clear();
         if let Some(listed) = self.stored.override_waits() {
             cx.give_up_stores(DeletionClaim::tag_of(&self.key()), listed);
         }
-    }
-
-    /// Returns true if an operator chose to continue without the stores of others.
-    pub(in crate::groups) const fn is_overridden(&self) -> bool {
-        self.stored.is_overridden()
-    }
-
-    pub(in crate::groups) fn awaits_store(&self) -> bool {
-        self.stored.is_waiting()
-    }
-
-    /// Returns the status that names the holders of the awaited stores.
-    pub(in crate::groups) fn awaited_stores(&self, config: &GroupConfig) -> Blocked {
-        self.stored.status(config.timing.dead_voter_timeout)
-    }
-
-    /// Returns true if the member continues although a store may exist.
-    pub(in crate::groups) fn gave_up_on_store(&self) -> bool {
-        self.stored.has_given_up()
-    }
-
-    /// Returns true if a record claims a store that a member without commands would wait for.
-    pub(in crate::groups) fn may_await(&self, entry: &PeerEntry, own: Option<&PeerEntry>) -> bool {
-        self.identity.may_keep_data(entry, own)
     }
 
     /// GRP-132: returns the peers without a bond that may have a closed store of the group.
@@ -270,21 +241,6 @@ impl Bonds {
     /// Returns the number of connected writers, including this member.
     fn writers(&self) -> usize {
         1 + self.peers().filter(|(_, announced)| announced.can_vote).count()
-    }
-
-    /// Returns true if peers may have the group without showing it to this node.
-    pub(in crate::groups) const fn may_be_hidden(&self) -> bool {
-        self.zone.may_be_hidden()
-    }
-
-    /// Returns true if a change of any peer's record can change [`may_be_hidden`](Self::may_be_hidden).
-    pub(in crate::groups) fn is_alone_outside_zone(&self) -> bool {
-        self.zone.is_alone_outside()
-    }
-
-    /// Returns true if this node's record has changed since its tickets were last validated.
-    pub(in crate::groups) fn has_unchecked_tickets(&self, own: &PeerEntry) -> bool {
-        self.zone.has_unchecked_tickets(own)
     }
 
     /// Updates the access. `has_commands` is true if this member's replica has any.

@@ -10,7 +10,7 @@ pub(super) fn verify(
     end: End,
     sealed: &[u8],
 ) -> Result<Announcement, Refusal> {
-    let (proof, bytes) = frames::read_sealed(sealed).map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
+    let (&proof, bytes) = sealed.split_first_chunk().ok_or(CloseCode::PROTOCOL_VIOLATION)?;
     // Hashes are compared in constant time.
     let right = prover.proof(binding, sender, end, bytes);
     if right != blake3::Hash::from_bytes(proof) {

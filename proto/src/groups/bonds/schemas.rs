@@ -2,7 +2,7 @@
 
 use alloc::{format, string::String, sync::Arc};
 
-use super::bond::Bond;
+use super::{bond::Bond, frames};
 use crate::{
     groups::{GroupConfig, Schema, context::Cx},
     ids::{GroupId, PeerId},
@@ -19,7 +19,7 @@ struct Versioned {
 
 /// What this member knows about its types. The result of each comparison is kept in the bond.
 #[derive(Debug, Default)]
-pub(super) struct Types {
+pub(in crate::groups) struct Types {
     versioned: Option<Versioned>,
     /// The layouts that the commands in this member's log may have, if its own is known.
     layouts: Option<LayoutHistory>,
@@ -32,7 +32,8 @@ impl Types {
         Self { versioned, ..Self::default() }
     }
 
-    pub(super) fn add_layouts(&mut self, layouts: LayoutHistory) {
+    /// Sets the layouts of this member's commands, or adds those that its store has recorded.
+    pub(in crate::groups) fn add_layouts(&mut self, layouts: LayoutHistory) {
         match &mut self.layouts {
             Some(ours) => _ = ours.extend(&layouts),
             None => self.layouts = Some(layouts),
@@ -44,7 +45,8 @@ impl Types {
         self.versioned.is_some() || self.layouts.is_some()
     }
 
-    pub(super) const fn mismatch_code(&self) -> CloseCode {
+    /// Returns the code with which the bond with an incompatible member is refused.
+    pub(in crate::groups) const fn mismatch_code(&self) -> CloseCode {
         if self.layouts.is_some() {
             CloseCode::GROUP_OTHER_TYPE
         } else {
@@ -57,7 +59,7 @@ impl Types {
         let Some(Versioned { family, schema }) = &self.versioned else { return };
         let listed = cx.env.catalog.get(peer).is_some_and(|entry| entry.is_in(family));
         if listed || bond.prover.group == *family {
-            bond.main.put_schema(&wire::encode(&**schema), cx);
+            bond.main.put(frames::SCHEMA, &wire::encode(&**schema), cx);
         }
     }
 
@@ -78,7 +80,7 @@ impl Types {
         let ours = self.layouts.as_mut()?;
         let theirs = bond.layouts.take();
         if !core::mem::replace(&mut bond.has_our_layouts, true) {
-            bond.main.put_layouts(&wire::encode(ours), cx);
+            bond.main.put(frames::LAYOUTS, &wire::encode(ours), cx);
         }
         let theirs = theirs?;
         bond.mismatch = ours.mismatch(&theirs, peer);

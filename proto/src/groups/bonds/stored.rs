@@ -25,7 +25,7 @@ use crate::{
 
 /// The stores that a member without commands knows of.
 #[derive(Debug, Default)]
-pub(super) struct StoredPeers {
+pub(in crate::groups) struct StoredPeers {
     /// A peer's claim outlasts its record, because it may be restarting.
     holders: SortedMap<HolderId, Holder>,
     wait: StoreWait,
@@ -58,22 +58,22 @@ pub(super) struct Member<'a> {
 }
 
 impl StoredPeers {
-    pub(super) fn is_waiting(&self) -> bool {
+    pub(in crate::groups) fn is_waiting(&self) -> bool {
         !self.is_overridden && self.awaited().next().is_some()
     }
 
     /// True if the member continues although a store may exist.
-    pub(super) fn has_given_up(&self) -> bool {
+    pub(in crate::groups) fn has_given_up(&self) -> bool {
         let is_given_up = |it: &Holder| it.verdict == Verdict::Expired || self.is_overridden;
         self.holders.values().any(|it| it.verdict != Verdict::Void && is_given_up(it))
     }
 
-    pub(super) const fn is_overridden(&self) -> bool {
+    pub(in crate::groups) const fn is_overridden(&self) -> bool {
         self.is_overridden
     }
 
     /// Returns the status of a member that waits.
-    pub(super) fn status(&self, timeout: Duration) -> Blocked {
+    pub(in crate::groups) fn status(&self, timeout: Duration) -> Blocked {
         let departed = self.awaited().filter(|(_, it)| it.peer.is_none());
         let is_endless = self.awaited().any(|(_, it)| it.claim == Claim::Exact);
         Blocked::AwaitingStores {

@@ -19,7 +19,7 @@ use crate::{
 
 /// This node's access to the group's zone.
 #[derive(Debug, Default)]
-pub(super) struct ZoneAccess {
+pub(in crate::groups) struct ZoneAccess {
     stage: Stage,
     tickets: Option<TicketCheck>,
     /// The last value of [`StorageOutput::OutsideZone`].
@@ -52,17 +52,17 @@ struct TicketCheck {
 
 impl ZoneAccess {
     /// Returns true if finding no member does not show that there is none.
-    pub(super) const fn may_be_hidden(&self) -> bool {
+    pub(in crate::groups) const fn may_be_hidden(&self) -> bool {
         matches!(self.stage, Stage::Outside | Stage::Entering(_))
     }
 
     /// Returns true if the arrival of any peer has to cause a new [`check`](Self::check).
-    pub(super) fn is_alone_outside(&self) -> bool {
+    pub(in crate::groups) fn is_alone_outside(&self) -> bool {
         self.stage == Stage::Lone
     }
 
     /// Returns true if the tickets in this version of the node's record were not validated.
-    pub(super) fn has_unchecked_tickets(&self, own: &PeerEntry) -> bool {
+    pub(in crate::groups) fn has_unchecked_tickets(&self, own: &PeerEntry) -> bool {
         self.tickets.is_none_or(|check| check.record != own.update_version())
     }
 

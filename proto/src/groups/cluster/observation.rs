@@ -60,8 +60,8 @@ impl ClusterState {
             seeds: cx.shared.seeds.is_some(),
             search: cx.shared.search == Search::Running,
             unstated_founders: config.founders == Founders::Anybody,
-            stores: bonds.awaits_store(),
-            zone: bonds.may_be_hidden(),
+            stores: bonds.stored.is_waiting(),
+            zone: bonds.zone.may_be_hidden(),
             members: bonds.awaited().len() > 0,
             handshakes: bonds.awaited().any(|peer| cx.env.catalog.get(&peer).is_some()),
             possible_voters: self.roster.has_absent()
@@ -125,7 +125,7 @@ impl ClusterState {
             abandoned_by,
             is_sole_voter: replica.is_sole_voter(),
             has_stepped_down: raft.leadership_blocked(),
-            needs_new_id: bonds.gave_up_on_store()
+            needs_new_id: bonds.stored.has_given_up()
                 && !own.established
                 && replica.lineage().origin().beginning == Beginning::Bootstrap,
             is_deleted_elsewhere: replica.deleted_on.is_some(),

@@ -150,10 +150,11 @@ impl Deletion {
                 self.append_deletion(member, cx);
             }
             Signal::Deleted(lineage, at) if member.lineage() == Some(lineage) => {
-                self.claims.push(peer, member.bonds.tombstone(lineage, at).claim());
+                self.claims.push(peer, member.bonds.identity.tombstone(lineage, at).claim());
             }
             Signal::DeletedAt(lineage, at, end) if member.lineage() == Some(lineage) => {
-                let tombstone = Tombstone { end: Some(end), ..member.bonds.tombstone(lineage, at) };
+                let tombstone =
+                    Tombstone { end: Some(end), ..member.bonds.identity.tombstone(lineage, at) };
                 self.claims.push(peer, tombstone.claim());
             }
             _ => {}
@@ -199,7 +200,7 @@ impl Deletion {
         let end = end.map(|end| LogEnd { was_voter: member.cluster.holds(), ..end });
         // A time in the future would keep the tombstone from ever being the oldest.
         let tombstone =
-            Tombstone { end, ..member.bonds.tombstone(lineage, at.min(cx.env.now.wall)) };
+            Tombstone { end, ..member.bonds.identity.tombstone(lineage, at.min(cx.env.now.wall)) };
         // Handles that have only seen the stored copy may have been opened after the deletion.
         let closes = self.served == Some(lineage)
             || !self.requests.is_empty()

@@ -77,7 +77,7 @@ impl Eligibility {
     pub(super) fn review_learners(member: &mut LocalMember, cx: &mut Cx<'_>) {
         let bonds = &member.bonds;
         if member.cluster.leads()
-            && bonds.peers().any(|(peer, it)| !it.holds && bonds.memory(&peer).is_some())
+            && bonds.peers().any(|(peer, it)| !it.holds && bonds.memory(&peer).room.is_some())
         {
             Self::place_members(member, cx);
         }

@@ -275,7 +275,8 @@ impl Halting {
         let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
             return false;
         };
-        let is_halted = |id: &ReplicaId| *id == raft.id() || member.bonds.halt(&id.peer).is_some();
+        let is_halted =
+            |id: &ReplicaId| *id == raft.id() || member.bonds.memory(&id.peer).halt.is_some();
         halted.reviews_as_leader > HANDOVER_REVIEWS
             || raft.membership().replicas().iter().all(is_halted)
     }
@@ -401,6 +402,6 @@ impl Halting {
 
     fn catch_up(member: &LocalMember) -> CatchUp {
         let leader = member.cluster.leader();
-        leader.and_then(|leader| member.bonds.catch_up(&leader)).unwrap_or_default()
+        leader.map(|leader| member.bonds.memory(&leader).catch_up).unwrap_or_default()
     }
 }

@@ -162,12 +162,13 @@ impl Group {
 
     fn on_signal(&mut self, peer: PeerId, signal: Signal, cx: &mut Cx<'_>) {
         let member = &mut self.member;
+        member.bonds.on_signal(&peer, signal);
         match signal {
             Signal::Ping => {
                 member.bonds.signal(&peer, Signal::Pong, cx);
             }
             Signal::Transferring => self.balance.pin(member),
-            Signal::Writes => member.bonds.allow_writes(&peer),
+
             Signal::Remove(voter) => drop(member.raft(raft::Input::Evict(voter), cx)),
             Signal::Leaving => {
                 let known = member.bonds.get(&peer).zip(member.cluster.raft());
@@ -182,16 +183,9 @@ impl Group {
             }
             Signal::Pong => member.changes |= Changes::STATUS.when(member.bonds.on_pong(&peer)),
             Signal::Missing(replica) => self.inquiries.on_missing(member, peer, replica, cx),
-            Signal::Usable(usable) => {
-                member.bonds.on_usable(&peer, usable);
-                member.changes |= Changes::STATUS;
-                Eligibility::place_members(member, cx);
-            }
-            Signal::Room(room) => {
-                member.bonds.on_room(&peer, room);
-                member.changes |= Changes::STATUS;
-            }
-            Signal::Memory(_)
+            Signal::Room(_) => member.changes |= Changes::STATUS,
+            Signal::Usable(_)
+            | Signal::Memory(_)
             | Signal::Halted(_)
             | Signal::CatchUp(_)
             | Signal::Saturated(_)
@@ -200,14 +194,10 @@ impl Group {
                 if matches!(signal, Signal::Halted(Some(_))) {
                     member.snapshots.retention.end_hold(&peer);
                 }
-                member.bonds.on_memory(&peer, signal);
                 member.changes |= Changes::STATUS;
                 Eligibility::place_members(member, cx);
             }
-            Signal::Sessions(state) => {
-                member.bonds.on_sessions(&peer, state);
-                self.session_ends.on_sessions(member, peer, state, cx.now());
-            }
+            Signal::Sessions(state) => self.session_ends.on_sessions(member, peer, state, cx.now()),
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
             Signal::Checked(id) => self.checks.on_checked(peer, id),
             Signal::Floor(last) => member.bonds.on_floor(last, cx),
@@ -218,7 +208,7 @@ impl Group {
             Signal::Opened { nonce, id } if member.cluster.leader() == Some(peer) => {
                 member.commands.client.on_opened(id, &cx.me, nonce);
             }
-            Signal::Released | Signal::Opened { .. } => {}
+            Signal::Writes | Signal::Released | Signal::Opened { .. } => {}
         }
     }
 

@@ -91,8 +91,8 @@ impl MemoryCredit {
                 Some(memory.room_of(room, member.bonds.get(&peer)?.is_durable()))
             });
             self.voters_room = others.chain(memory.room.map(|own| own.room.rewrites)).min();
-            self.takes_only_removals =
-                memory_rooms::of_voters(member).any(|(peer, _)| member.bonds.is_saturated(&peer));
+            self.takes_only_removals = memory_rooms::of_voters(member)
+                .any(|(peer, _)| member.bonds.memory(&peer).is_saturated);
         }
         if self.full_at.is_some() && self.settlement.is_none() && !self.is_full(member) {
             self.full_at = None;

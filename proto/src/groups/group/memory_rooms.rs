@@ -153,7 +153,7 @@ impl MemoryRooms {
         let Some(raft) = member.cluster.raft().filter(|_| member.cluster.leads()) else {
             return CatchUp::default();
         };
-        let halt = member.bonds.halt(peer);
+        let halt = member.bonds.memory(peer).halt;
         CatchUp {
             snapshot: self.snapshot,
             content: (self.has_content && halt == Some(Halt::Memory))
@@ -174,7 +174,7 @@ impl MemoryRooms {
         }
         self.lost.append(&mut self.voters);
         self.lost.retain(|(peer, _)| {
-            member.bonds.memory(peer).is_none() && raft.is_some_and(|raft| lists(raft, peer))
+            member.bonds.memory(peer).room.is_none() && raft.is_some_and(|raft| lists(raft, peer))
         });
         // Voters that restart come back as full as they were.
         if raft.is_some_and(|raft| !raft.membership().has_majority(is_present, |_| false)) {
@@ -200,7 +200,7 @@ impl MemoryRooms {
         let others = others.filter(|(_, room)| room.is_used_up());
         let mut full = Vec::from_iter(others.map(|(peer, _)| peer).chain(is_full.then_some(cx.me)));
         let peers = member.bonds.peers().map(|(peer, _)| peer);
-        let others = peers.filter(|peer| member.bonds.halt(peer) == Some(Halt::Memory));
+        let others = peers.filter(|peer| member.bonds.memory(peer).halt == Some(Halt::Memory));
         let mut behind = Vec::from_iter(others.chain(is_behind.then_some(cx.me)));
         sort(&mut full);
         // A worker that has just got a vote may not know that yet.
@@ -224,7 +224,7 @@ pub(super) fn is_voter(member: &LocalMember) -> bool {
 /// Returns the room of each other connected voter that has a limit.
 pub(super) fn of_voters(member: &LocalMember) -> impl Iterator<Item = (PeerId, MemberRoom)> {
     member.bonds.peers().filter_map(|(peer, announced)| {
-        let room = member.bonds.memory(&peer).filter(|_| announced.can_vote)?;
+        let room = member.bonds.memory(&peer).room.filter(|_| announced.can_vote)?;
         // A member that is catching up does not know the voters yet, but each of them knows its own vote.
         let votes = match member.cluster.replica() {
             Some(it) if !it.is_catching_up() => it.raft().is_voter(&announced.replica_id(peer)),
@@ -239,17 +239,17 @@ pub(super) fn of_voters(member: &LocalMember) -> impl Iterator<Item = (PeerId, M
 /// it would limit the content.
 pub(super) fn is_smaller(member: &LocalMember, peer: &PeerId) -> bool {
     let own = member.memory.room.map_or(u64::MAX, |own| own.room.growth);
-    member.bonds.memory(peer).is_some_and(|other| other.room.growth < own - own / 4)
+    member.bonds.memory(peer).room.is_some_and(|other| other.room.growth < own - own / 4)
 }
 
 /// MEM-23: returns whether a connected member has the memory to be a voter.
 pub(super) fn intake_of(member: &LocalMember, peer: &PeerId, is_voter: bool) -> Intake {
-    if member.bonds.halt(peer).is_some() {
+    if member.bonds.memory(peer).halt.is_some() {
         return Intake::Halted;
     }
     // A leader that goes needs a successor, however full that is.
     let chooses = member.cluster.leads() && member.votes() && !member.leaving.has_begun();
-    let room = member.bonds.memory(peer).filter(|_| chooses && !is_voter);
+    let room = member.bonds.memory(peer).room.filter(|_| chooses && !is_voter);
     let Some((learner, raft)) = room.zip(member.cluster.raft()) else { return Intake::Open };
     let content = member.memory.content.bytes;
     // A learner acknowledges entries before it knows whether it can apply them.

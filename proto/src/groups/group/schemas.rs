@@ -28,7 +28,7 @@ impl Group {
             if !holds {
                 return self.withdraw(why, cx);
             }
-            self.member.bonds.refuse(&peer, self.member.bonds.mismatch_code(), cx);
+            self.member.bonds.refuse(&peer, self.member.bonds.types.mismatch_code(), cx);
             self.report_mismatch(why, false, cx);
         }
     }

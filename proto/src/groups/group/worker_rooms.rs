@@ -43,7 +43,8 @@ impl WorkerRooms {
 
 /// Returns this member's limit, if the others need it to compare the workers with the voters.
 pub(super) fn own_limit(member: &LocalMember) -> Option<u64> {
-    let has_workers = || member.bonds.peers().any(|(peer, _)| member.bonds.worker(&peer).is_some());
+    let has_workers =
+        || member.bonds.peers().any(|(peer, _)| member.bonds.memory(&peer).worker.is_some());
     let own = member.memory.room?;
     (member.has_worker || member.cluster.holds() && has_workers()).then_some(own.limit)
 }
@@ -71,8 +72,8 @@ pub(super) fn limits_writes(member: &LocalMember) -> bool {
 /// Returns the room of each other connected worker that limits writes.
 pub(super) fn of_workers(member: &LocalMember) -> impl Iterator<Item = (PeerId, MemberRoom)> {
     member.bonds.peers().filter_map(|(peer, _)| {
-        let room = member.bonds.worker(&peer)?;
-        matches_voter(member, member.bonds.memory_limit(&peer)?).then_some((peer, room))
+        let room = member.bonds.memory(&peer).worker?;
+        matches_voter(member, member.bonds.memory(&peer).limit?).then_some((peer, room))
     })
 }
 
@@ -80,6 +81,6 @@ pub(super) fn of_workers(member: &LocalMember) -> impl Iterator<Item = (PeerId, 
 fn matches_voter(member: &LocalMember, limit: u64) -> bool {
     let own = member.memory.room.filter(|_| member.cluster.holds()).map(|own| own.limit);
     let voters = member.bonds.peers().filter(|(_, announced)| announced.holds);
-    let others = voters.filter_map(|(peer, _)| member.bonds.memory_limit(&peer));
+    let others = voters.filter_map(|(peer, _)| member.bonds.memory(&peer).limit);
     own.into_iter().chain(others).any(|voter| limit >= voter - voter / 64)
 }

@@ -55,7 +55,7 @@ impl LocalMember {
         let has_commands = self.cluster.last_stored_index().is_some_and(|last| !last.is_zero());
         self.bonds.check_zone(has_commands, cx);
         if has_commands {
-            self.bonds.forget_stores();
+            self.bonds.stored = Default::default();
         } else if self.cluster.is_blank() {
             self.bonds.await_stores(&self.config, self.cluster.leader().is_some(), cx);
         }
@@ -151,7 +151,7 @@ impl LocalMember {
         if self.cluster.replica().is_some() {
             self.discard_replica(Discard::Empty, cx);
         }
-        let has_absent_data = lacks_network || self.bonds.gave_up_on_store();
+        let has_absent_data = lacks_network || self.bonds.stored.has_given_up();
         if let Some(replica) = self.cluster.found(&self.config, has_absent_data, cx.env.now) {
             self.enter(replica, cx);
             self.raft(raft::Input::Timeout, cx);

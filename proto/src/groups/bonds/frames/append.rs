@@ -31,9 +31,9 @@ pub(super) fn put_append(append: &Append, heard: u32, scratch: &mut Vec<u8>, sin
     let bytes: usize = runs.iter().map(|run| run.data.len()).sum();
     let head = Head::new().with(&header(APPEND, (scratch.len() + bytes) as u32));
     if scratch.len() <= Head::CAPACITY - HEADER_LEN {
-        sink.write(head.with(scratch), Bytes::new());
+        sink(head.with(scratch), Bytes::new());
     } else {
-        sink.write(head, Bytes::copy_from_slice(scratch));
+        sink(head, Bytes::copy_from_slice(scratch));
     }
     let mut small = Vec::new();
     for run in runs {
@@ -42,11 +42,11 @@ pub(super) fn put_append(append: &Append, heard: u32, scratch: &mut Vec<u8>, sin
             continue;
         }
         if !small.is_empty() {
-            sink.write(Head::new(), mem::take(&mut small).into());
+            sink(Head::new(), mem::take(&mut small).into());
         }
-        sink.write(Head::new(), run.data.clone());
+        sink(Head::new(), run.data.clone());
     }
     if !small.is_empty() {
-        sink.write(Head::new(), small.into());
+        sink(Head::new(), small.into());
     }
 }

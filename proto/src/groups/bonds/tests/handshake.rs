@@ -117,7 +117,7 @@ fn grp_02_every_announcement_is_proved() {
     let sealed = proof::seal(&stranger, bond.as_ref().expect("a bond"), first, &bytes);
     harness.sides[0].act(|bonds, cx| {
         let bond = bonds.bond_mut(&second).expect("a bond");
-        bond.main.put_announce(&sealed, cx);
+        bond.main.put(frames::ANNOUNCE, &sealed, cx);
     });
     harness.run();
     assert_eq!(harness.closed[1], [not_found()]);
@@ -449,7 +449,7 @@ fn former() -> GroupConfig {
 
 /// Makes this side advertise the group under its legacy id as well.
 fn knows_both(side: &mut Side) {
-    side.bonds.also_known_as(former().id, &config());
+    side.bonds.identity.add_legacy_id(former().id, &config());
     side.entry
         .edit(side.now.wall, |draft| {
             draft.groups().insert(former().id);
@@ -500,7 +500,7 @@ fn grp_87_members_compare_their_layouts() {
     for (side, number) in harness.sides.iter_mut().zip(["u64", "i64"]) {
         let mut schema = Schema::default();
         schema.insert("command".into(), Shape::Other(number.into()));
-        side.bonds.add_layouts(LayoutHistory::new(&Layout::new(schema)).expect("known"));
+        side.bonds.types.add_layouts(LayoutHistory::new(&Layout::new(schema)).expect("known"));
     }
     harness.meet(None);
     harness.run();

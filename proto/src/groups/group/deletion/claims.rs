@@ -81,7 +81,7 @@ impl Claims {
         }
         let mut sender = None;
         for (peer, claim) in take(&mut self.unadmitted) {
-            if member.bonds.get(&peer).is_none() && !member.bonds.would_admit(&peer, cx) {
+            if member.bonds.get(&peer).is_none() && !member.bonds.admission.would_admit(&peer, cx) {
                 self.unadmitted.insert(peer, claim);
             } else if self.admitted.len() < limits::BONDS {
                 self.admitted.insert(peer, claim);

@@ -50,7 +50,7 @@ pub(super) fn closed_on(member: &LocalMember, cx: &mut Cx<'_>) -> Option<Vec<Pee
         let beginning = member.lineage().map(|lineage| lineage.origin().beginning);
         if member.cluster.is_blank() || beginning == Some(Beginning::DespiteStore) {
             peers = member.bonds.peers_with_stores(cx);
-            peers.retain(|peer| !is_voter(peer) && !member.bonds.is_overridden());
+            peers.retain(|peer| !is_voter(peer) && !member.bonds.stored.is_overridden());
         }
         peers.extend(closed_quorum(member, cx));
     } else if !member.cluster.is_loading() {
@@ -95,7 +95,7 @@ fn empty_writers(member: &LocalMember, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
     writers.retain(|peer| {
         cx.shared.links.contains_key(peer)
             && is_closed_on(member, peer, cx)
-            && member.bonds.would_admit(peer, cx)
+            && member.bonds.admission.would_admit(peer, cx)
     });
     writers
         .extend(member.bonds.peers().filter(|(_, theirs)| theirs.can_vote).map(|(peer, _)| peer));
