@@ -31,7 +31,7 @@ pub(super) use self::{
     boot_numbers::BootCheck,
     conflicts::SplitBrainStates,
     leaving::{Departure, Leaving, Vote, successors},
-    operator::Operator,
+    operator::{Operator, RequestKind},
     replica::{Phase, Replica, StaleCopy},
     replica_ids::ReplicaIds,
     replica_setup::new_replica_id,

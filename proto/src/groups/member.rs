@@ -22,7 +22,7 @@ use super::{
         Bonds,
         frames::{Class, Frame, Halt, Signal},
     },
-    cluster::{ClusterState, Leaving, Operator, Replica, new_replica_id},
+    cluster::{ClusterState, Leaving, Operator, Replica, RequestKind, new_replica_id},
     commands::{Commands, control::Control},
     commit_point::CommitReports,
     context::Cx,
@@ -86,7 +86,7 @@ pub(super) struct LocalMember {
     wiped: Option<ReplicaId>,
     /// GRP-179: the random number from which the nonces of this member's sessions count up.
     nonce: u64,
-    operator: Operator,
+    pub(super) operator: Operator,
     commit_reports: CommitReports,
     write_time: WriteTime,
     /// True once this member has warned that its index is ahead of the clock.
@@ -281,10 +281,8 @@ impl LocalMember {
             replica.on_role(role, leader, cx.now());
         }
         self.cluster.reset_conflicts();
-        if leader.is_some_and(|leader| leader.peer != cx.me)
-            && let Some(done) = self.operator.transferred()
-        {
-            self.reply(done, Ok(()), cx);
+        if leader.is_some_and(|leader| leader.peer != cx.me) {
+            self.finish_request(RequestKind::Transfer, cx);
         }
         let (commands, snapshots, mut step) = self.parts(cx);
         if let Some(raft) = step.raft {
@@ -426,9 +424,7 @@ impl LocalMember {
     pub(super) fn transfer(&mut self, request: RequestId, to: Option<PeerId>, cx: &mut Cx<'_>) {
         match self.cluster.successor(to, &self.bonds) {
             Ok(replica) => {
-                if let Some(earlier) = self.operator.transfer(request, self.until(cx)) {
-                    self.reply(earlier, Err(OperatorError::TimedOut), cx);
-                }
+                self.begin_request(RequestKind::Transfer, request, cx);
                 self.bonds.broadcast(&Frame::Signal(Signal::Transferring), cx);
                 self.raft(raft::Input::Transfer(replica), cx);
             }
@@ -436,8 +432,18 @@ impl LocalMember {
         }
     }
 
-    pub(super) fn until(&self, cx: &Cx<'_>) -> Instant {
-        cx.now() + self.config.timing.election_timeout
+    /// Keeps an operator's request for an election timeout. An earlier one of its kind fails.
+    fn begin_request(&mut self, kind: RequestKind, request: RequestId, cx: &mut Cx<'_>) {
+        let until = cx.now() + self.config.timing.election_timeout;
+        if let Some(earlier) = self.operator.begin(kind, request, until) {
+            self.reply(earlier, Err(OperatorError::TimedOut), cx);
+        }
+    }
+
+    fn finish_request(&mut self, kind: RequestKind, cx: &mut Cx<'_>) {
+        if let Some(done) = self.operator.finish(kind) {
+            self.reply(done, Ok(()), cx);
+        }
     }
 
     pub(super) fn reply(
@@ -447,11 +453,6 @@ impl LocalMember {
         cx: &mut Cx<'_>,
     ) {
         self.output(Output::Reply { request, result }, cx);
-    }
-
-    /// Removes and returns the operator's requests, because the group is closing.
-    pub(super) fn end_requests(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        self.operator.end()
     }
 
     // --- helpers ---------------------------------------------------------------------------

@@ -23,31 +23,31 @@ struct Waiting {
     until: Instant,
 }
 
-/// A pending request to discard this lineage in favour of another.
+/// The kinds of requests that wait for the cluster.
 #[derive(Clone, Copy, Debug)]
-struct Yielding {
-    waiting: Waiting,
-    to: Lineage,
-    /// True once the `Yield` entry has been appended.
-    logged: bool,
+pub(in crate::groups) enum RequestKind {
+    /// Ends when another member leads.
+    Transfer,
+    /// Ends when this lineage is discarded in favour of another.
+    Yield,
+    /// Ends when this stopped lineage accepts writes again.
+    Resume,
 }
 
-/// The pending operator requests. A new request replaces an older one of the same kind, which
-/// fails.
+/// The pending operator requests, at most one of each kind.
 #[derive(Debug, Default)]
 pub(in crate::groups) struct Operator {
-    transfer: Option<Waiting>,
-    yielding: Option<Yielding>,
-    /// A request to make this stopped lineage accept writes again.
-    resuming: Option<Waiting>,
+    requests: [Option<Waiting>; 3],
+    /// The lineage that the last request to yield has named.
+    pub(in crate::groups) yield_target: Lineage,
+    /// True once the `Yield` entry for that request has been appended.
+    pub(in crate::groups) is_yield_logged: bool,
 }
 
 impl Operator {
     /// Returns the earliest deadline of the pending requests.
     pub(in crate::groups) fn deadline(&self) -> Option<Instant> {
-        let yielding = self.yielding.iter().map(|yielding| &yielding.waiting);
-        let others = self.transfer.iter().chain(&self.resuming);
-        others.chain(yielding).map(|waiting| waiting.until).min()
+        self.requests.iter().flatten().map(|waiting| waiting.until).min()
     }
 
     /// Removes and returns the requests that timed out.
@@ -55,76 +55,39 @@ impl Operator {
         &mut self,
         now: Instant,
     ) -> impl Iterator<Item = RequestId> + use<> {
-        let transfer = self.transfer.take_if(|waiting| waiting.until <= now);
-        let yielding = self.yielding.take_if(|late| late.waiting.until <= now);
-        let resuming = self.resuming.take_if(|waiting| waiting.until <= now);
-        let late = [transfer, yielding.map(|yielding| yielding.waiting), resuming];
+        let late = self.requests.each_mut().map(|it| it.take_if(|waiting| waiting.until <= now));
         late.into_iter().flatten().map(|waiting| waiting.request)
     }
 
     /// Removes and returns all requests, because the group is closing.
     pub(in crate::groups) fn end(&mut self) -> impl Iterator<Item = RequestId> + use<> {
-        let Self { transfer, yielding, resuming } = core::mem::take(self);
-        let yielding = yielding.map(|yielding| yielding.waiting);
-        [transfer, yielding, resuming].into_iter().flatten().map(|waiting| waiting.request)
+        core::mem::take(&mut self.requests).into_iter().flatten().map(|waiting| waiting.request)
     }
 
-    /// Records a leadership transfer request. Returns the request that it replaces.
-    pub(in crate::groups) fn transfer(
+    /// Records a request. Returns the one that it replaces.
+    pub(in crate::groups) fn begin(
         &mut self,
+        kind: RequestKind,
         request: RequestId,
         until: Instant,
     ) -> Option<RequestId> {
-        self.transfer.replace(Waiting { request, until }).map(|earlier| earlier.request)
+        Some(self.requests[kind as usize].replace(Waiting { request, until })?.request)
     }
 
-    /// Removes and returns the transfer request, after another member became leader.
-    pub(in crate::groups) fn transferred(&mut self) -> Option<RequestId> {
-        self.transfer.take().map(|done| done.request)
-    }
-
-    /// Records a request to resume this stopped lineage. Returns the request that it replaces.
-    pub(in crate::groups) fn resume(
-        &mut self,
-        request: RequestId,
-        until: Instant,
-    ) -> Option<RequestId> {
-        self.resuming.replace(Waiting { request, until }).map(|earlier| earlier.request)
-    }
-
-    /// Removes and returns the resume request, after the lineage has resumed.
-    pub(in crate::groups) fn resumed(&mut self) -> Option<RequestId> {
-        self.resuming.take().map(|done| done.request)
-    }
-
-    /// Records a request to discard this lineage in favour of `to`.
-    pub(in crate::groups) fn give_up(&mut self, request: RequestId, until: Instant, to: Lineage) {
-        let waiting = Waiting { request, until };
-        self.yielding = Some(Yielding { waiting, to, logged: false });
+    /// Removes and returns the request of this kind, because it has succeeded.
+    pub(in crate::groups) fn finish(&mut self, kind: RequestKind) -> Option<RequestId> {
+        Some(self.requests[kind as usize].take()?.request)
     }
 
     /// Returns true if this lineage should yield to `lineage` once that one confirms that it
     /// continues.
     pub(in crate::groups) fn yields_to(&self, lineage: Lineage) -> bool {
-        self.yielding.is_some_and(|yielding| yielding.to == lineage && !yielding.logged)
+        self.is_yielding() && self.yield_target == lineage && !self.is_yield_logged
     }
 
     /// Returns true while a request to discard this lineage is pending.
     pub(in crate::groups) const fn is_yielding(&self) -> bool {
-        self.yielding.is_some()
-    }
-
-    /// Records whether the `Yield` entry was appended.
-    pub(in crate::groups) const fn logged(&mut self, taken: bool) {
-        if let Some(yielding) = &mut self.yielding {
-            yielding.logged = taken;
-        }
-    }
-
-    /// Removes and returns the completed request to yield to `to`.
-    pub(in crate::groups) fn yielded(&mut self, to: Lineage) -> Option<RequestId> {
-        let done = self.yielding.take_if(|yielding| yielding.to == to);
-        done.map(|done| done.waiting.request)
+        self.requests[RequestKind::Yield as usize].is_some()
     }
 }
 

@@ -138,7 +138,7 @@ impl Group {
     /// Fails all pending requests, because the group is closing.
     fn end_requests(&mut self, cx: &mut Cx<'_>) {
         let requests =
-            self.member.end_requests().chain(self.recovery.end()).chain(self.removals.end());
+            self.member.operator.end().chain(self.recovery.end()).chain(self.removals.end());
         let requests = requests.chain(self.deletion.end()).chain(self.reclaim.end());
         for request in requests.chain(self.checks.end()) {
             self.member.reply(request, Err(OperatorError::Closed), cx);

@@ -4,7 +4,7 @@ use super::LocalMember;
 use crate::{
     groups::{
         Notice, OperatorError,
-        cluster::SplitBrainStates,
+        cluster::{RequestKind, SplitBrainStates},
         commands::control::Control,
         context::Cx,
         dirty_flags::Changes,
@@ -60,10 +60,8 @@ impl LocalMember {
         {
             self.notice(Notice::Stopped(other.lineage.0), cx);
         }
-        if stopped.is_none()
-            && let Some(done) = self.operator.resumed()
-        {
-            self.reply(done, Ok(()), cx);
+        if stopped.is_none() {
+            self.finish_request(RequestKind::Resume, cx);
         }
         self.changes |= Changes::BONDS | Changes::STATUS;
     }
@@ -85,9 +83,7 @@ impl LocalMember {
         if !self.append_gap(last, cx) || !self.log_decision(decision, cx) {
             return self.reply(request, Err(OperatorError::TimedOut), cx);
         }
-        if let Some(earlier) = self.operator.resume(request, self.until(cx)) {
-            self.reply(earlier, Err(OperatorError::TimedOut), cx);
-        }
+        self.begin_request(RequestKind::Resume, request, cx);
     }
 
     /// GRP-14: discards this lineage in favour of `to`, at an operator's request.
@@ -116,7 +112,9 @@ impl LocalMember {
                 self.reply(request, Ok(()), cx);
             }
             Some(_) => {
-                self.operator.give_up(request, self.until(cx), to);
+                self.begin_request(RequestKind::Yield, request, cx);
+                self.operator.yield_target = to;
+                self.operator.is_yield_logged = false;
                 let stopped = self.commands.split_brain().is_stopped();
                 if stopped && confirms == Some(false) {
                     self.log_yield(to, cx);
@@ -130,14 +128,15 @@ impl LocalMember {
 
     fn log_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
         self.check_skipped(to, cx);
-        let taken = self.append_control(&Control::Yield { to }, cx).is_some();
-        self.operator.logged(taken);
+        self.operator.is_yield_logged = self.append_control(&Control::Yield { to }, cx).is_some();
     }
 
     /// Leaves this lineage after its `Yield` entry was committed. Every member that applies the
     /// entry does so.
     pub(in crate::groups) fn on_yield(&mut self, to: Lineage, cx: &mut Cx<'_>) {
-        let done = self.operator.yielded(to);
+        // First, because the next announcement says whether this member is yielding.
+        let is_requested = self.operator.yield_target == to;
+        let done = is_requested.then(|| self.operator.finish(RequestKind::Yield)).flatten();
         self.discard_replica(Discard::Yielded, cx);
         if let Some(done) = done {
             self.reply(done, Ok(()), cx);
