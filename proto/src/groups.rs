@@ -319,7 +319,7 @@ impl GroupsCore {
             NodeInput::LeaveWithin(time) => self.shared.leave_by = Some(env.now.mono + time),
             NodeInput::LeaveNow => {
                 self.rejoin.clear();
-                self.with_all(env, out, Group::leave_now);
+                self.with_all(env, out, Group::close);
             }
         }
     }

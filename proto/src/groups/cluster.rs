@@ -53,7 +53,6 @@ use super::{
     lifecycle::Step,
     repeated_search::NeededSearch,
     seed_confirmations::NeededConfirmation,
-    split_brain::Negotiation,
     store_marks::Mark,
 };
 use crate::{
@@ -83,10 +82,10 @@ pub(super) struct ClusterState {
     store: LocalStorage,
     phase: Phase,
     /// The boot numbers seen from other members.
-    boots: BootNumbers,
+    pub(super) boots: BootNumbers,
     guard: BootstrapGuard,
-    known_members: KnownMembers,
-    roster: Roster,
+    pub(super) known_members: KnownMembers,
+    pub(super) roster: Roster,
     timer: DelayTimer,
     pub(super) needed_search: NeededSearch,
     pub(super) needed_confirmation: NeededConfirmation,
@@ -96,7 +95,7 @@ pub(super) struct ClusterState {
     replaces_history: bool,
     /// The leader and id of a conflicting established lineage.
     conflict: Option<(PeerId, Lineage)>,
-    conflicts: Conflicts,
+    pub(super) conflicts: Conflicts,
     /// Incremented whenever this member enters or leaves a lineage.
     tenure: u64,
 }
@@ -194,11 +193,6 @@ impl ClusterState {
         self.store.life
     }
 
-    /// Returns the index after the last gap that this leader appended for a discarded lineage.
-    pub(super) fn last_gap(&self) -> u64 {
-        self.conflicts.last_gap()
-    }
-
     /// Returns a counter that changes whenever this member enters or leaves a lineage.
     pub(super) const fn tenure(&self) -> u64 {
         self.tenure
@@ -226,26 +220,12 @@ impl ClusterState {
         self.boots = BootNumbers::default();
     }
 
-    /// Forgets the last split-brain message sent to a member, so that it is sent again.
-    pub(super) fn forget(&mut self, peer: &PeerId) {
-        self.conflicts.forget(peer);
-    }
-
-    /// Stores a split-brain message from the leader of another lineage.
-    pub(super) fn on_negotiation(&mut self, peer: PeerId, word: Negotiation) {
-        self.conflicts.hear(peer, word);
-    }
-
     /// Records which voting members are currently connected.
     pub(super) fn note_members(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.known_members.note(config, bonds, cx);
         let mut voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         voters.retain(|voter| self.boots.is_durable(voter));
         self.roster.note(bonds, &voters, cx.now());
-    }
-
-    pub(super) const fn roster(&self) -> &Roster {
-        &self.roster
     }
 
     /// Returns the other voters, and then the replicas that could have become voters.
@@ -273,22 +253,11 @@ impl ClusterState {
         true
     }
 
-    /// Accepts the boot that a member has announced, although a later one was seen.
-    pub(super) fn accept_boot(&mut self, replica: ReplicaId, boot: BootId) {
-        self.boots.accept(replica, boot);
-    }
-
-    /// Returns the status to report while too few known members are reachable to lead or bootstrap.
-    pub(super) fn in_minority(&self) -> Blocked {
-        self.known_members.in_minority()
-    }
-
     // --- time ------------------------------------------------------------------------------
 
     /// Handles the deadlines that have passed, except Raft's.
     pub(super) fn on_timeout(&mut self, config: &GroupConfig, now: Instant) -> Changes {
-        let changes =
-            Changes::CLUSTER.when(self.timer.on_timeout(now) || self.conflicts.should_retry());
+        let changes = Changes::CLUSTER.when(self.timer.on_timeout(now) || self.conflicts.again);
         changes
             | Changes::CLUSTER_AND_STATUS.when(self.known_members.on_timeout(&config.timing, now))
     }
@@ -320,7 +289,7 @@ impl ClusterState {
     /// voter since. The lost storage may have held the only reachable copy of acknowledged
     /// commands. This survives restarts.
     pub(super) fn is_refilling(&self) -> bool {
-        self.guard.has_lost() && !self.holds()
+        self.guard.lost && !self.holds()
     }
 
     /// Records that the driver found quarantined storage files.

@@ -215,7 +215,7 @@ impl Group {
             Input::SnapshotTaken { snapshot, bytes, digest } => {
                 if !self.recovery.on_snapshot_taken(member, &snapshot, bytes, digest, cx) {
                     let unreadable = self.log_on_disk.unreadable_entry(member, cx);
-                    let is_tight = self.reclaim.is_tight();
+                    let is_tight = self.reclaim.garbage.is_tight();
                     member.on_snapshot_taken(&snapshot, bytes, digest, is_tight, unreadable, cx);
                 }
             }
@@ -273,7 +273,7 @@ impl Group {
                 member.memory.content.bytes = bytes;
                 self.reclaim.on_live_size(bytes, at_snapshot);
             }
-            LimitsInput::Room { bytes } => self.reclaim.on_room(bytes),
+            LimitsInput::Room { bytes } => self.reclaim.garbage.set_room(bytes),
             LimitsInput::Memory { room } => {
                 self.reclaim.on_memory(member, room);
                 self.log_on_disk.on_memory(member, room);

@@ -404,11 +404,10 @@ fn describe(aside: Option<&SetAside>, has: Index, linked: &[PeerId]) -> String {
     if has > Index(0) {
         let _ = write!(text, "; its log ends at index {has}");
     }
-    let names: Vec<String> = linked.iter().map(|peer| format!("{peer}")).collect();
-    if names.is_empty() {
+    if linked.is_empty() {
         text.push_str("; no member is connected");
     } else {
-        let _ = write!(text, "; connected non-voters: {}", names.join(", "));
+        let _ = write!(text, "; connected non-voters: {}", list(linked));
     }
     let is_bystander = aside.is_none() && has == Index::ZERO && !linked.is_empty();
     text.push_str(

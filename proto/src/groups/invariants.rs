@@ -41,8 +41,7 @@ impl Invariants for GroupsCore {
         }
         for timer in check.each(shared.timers.keys()) {
             let has_owner = match *timer {
-                Timer::Group(id) => self.groups.contains_key(&id),
-                Timer::Listing(id) => self.groups.contains_key(&id),
+                Timer::Group(id) | Timer::Listing(id) => self.groups.contains_key(&id),
                 Timer::Bond(id, peer) => bonds(id).is_some_and(|bonds| bonds.wants(&peer)),
                 // These are also set for peers that are not members, and are left to expire.
                 Timer::Recheck(..)

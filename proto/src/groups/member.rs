@@ -28,7 +28,7 @@ use super::{
     context::Cx,
     dirty_flags::Changes,
     faults::Faults,
-    freshness::{Freshness, Stage},
+    freshness::Stage,
     redundancy,
     snapshots::Snapshots,
     step_context::Step,
@@ -319,25 +319,12 @@ impl LocalMember {
         if id & OWN_READ == 0 {
             return self.commands.reads.on_answer(id, index);
         }
-        self.on_check_read_index(id, index);
-        self.with_freshness(|freshness| {
-            if freshness.stage() == Some(Stage::ReadIndex(id)) {
-                freshness.advance(Stage::Dispatch(index));
-            }
-        });
-    }
-
-    pub(super) fn with_freshness(&mut self, act: impl FnOnce(&mut Freshness)) {
-        if let Some(replica) = self.cluster.replica_mut() {
-            act(&mut replica.freshness);
+        let Some(Replica { responses, freshness, .. }) = self.cluster.replica_mut() else { return };
+        if responses.stage() == Some(redundancy::Stage::ReadIndex(id)) {
+            responses.advance(redundancy::Stage::Commit(index));
         }
-    }
-
-    fn on_check_read_index(&mut self, id: u64, index: LogIndex) {
-        if let Some(replica) = self.cluster.replica_mut()
-            && replica.responses.stage() == Some(redundancy::Stage::ReadIndex(id))
-        {
-            replica.responses.advance(redundancy::Stage::Commit(index));
+        if freshness.stage() == Some(Stage::ReadIndex(id)) {
+            freshness.advance(Stage::Dispatch(index));
         }
     }
 

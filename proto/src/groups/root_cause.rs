@@ -1,20 +1,12 @@
 //! GRP-99: finds the cause behind a member's missing peers, so that its status does not advise
 //! `recover` while those peers are running.
 
-use super::{Blocked, bonds::Bonds, cluster::ClusterState, config::GroupConfig, context::Cx};
+use super::{Blocked, context::Cx, status::View};
 use crate::{ids::PeerId, support::refusals::Refusal};
 
-/// The state in which the cause is looked for.
-#[derive(Debug)]
-pub(super) struct RootCause<'a> {
-    pub(super) config: &'a GroupConfig,
-    pub(super) bonds: &'a Bonds,
-    pub(super) cluster: &'a ClusterState,
-}
-
-impl RootCause<'_> {
+impl View<'_> {
     /// Returns the cause of `blocked` if one is known, and otherwise `blocked` itself.
-    pub(super) fn of(&self, blocked: Blocked, cx: &Cx<'_>) -> Blocked {
+    pub(super) fn root_cause(&self, blocked: Blocked, cx: &Cx<'_>) -> Blocked {
         let has_voters = self.cluster.raft().is_some_and(|raft| raft.holds());
         let refused = match &blocked {
             Blocked::AwaitingSeeds(_) | Blocked::AwaitingNetwork => {

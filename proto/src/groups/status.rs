@@ -11,7 +11,6 @@ use super::{
     faults::{self, Faults},
     freshness::State,
     lifecycle::{Blocker, Decision},
-    root_cause::RootCause,
     split_brain::Weight,
 };
 use crate::{
@@ -133,14 +132,14 @@ impl Published {
         if core::mem::replace(&mut self.is_changing_voters, is_pending) != is_pending {
             cx.report(group, AdminOutput::MembershipChange { is_pending });
         }
-        let cause = RootCause { config: view.config, bonds: view.bonds, cluster: view.cluster };
+
         if view.cluster.is_blank() || self.founders.0 {
-            self.report_founders(view, &cause, cx);
+            self.report_founders(view, cx);
         }
         // A blocking condition can clear without setting a dirty flag.
         let before = self.status.as_ref().and_then(|status| status.blocked.as_ref());
         if before.is_some() || view.fetching || view.is_catching_up() {
-            changed |= view.blocked().map(|it| cause.of(it, cx)).as_ref() != before;
+            changed |= view.blocked().map(|it| view.root_cause(it, cx)).as_ref() != before;
         }
         if !changed && self.due.is_none_or(|at| at > now) {
             return;
@@ -154,7 +153,7 @@ impl Published {
             cx.report(group, AdminOutput::Health { usable_voters, lag });
         }
         let mut status = view.status(self.status.as_ref());
-        status.blocked = status.blocked.map(|it| cause.of(it, cx));
+        status.blocked = status.blocked.map(|it| view.root_cause(it, cx));
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
             cx.output(group, Output::Status(Box::new(status)));
@@ -162,10 +161,10 @@ impl Published {
     }
 
     /// GRP-126: reports whether the group lacks only its founders.
-    fn report_founders(&mut self, view: &View<'_>, cause: &RootCause<'_>, cx: &mut Cx<'_>) {
+    fn report_founders(&mut self, view: &View<'_>, cx: &mut Cx<'_>) {
         // A peer that this member refuses is no obstacle, or any outsider could stall a deployment.
         let is_refused = || {
-            let blocked = cause.of(Blocked::Founders, cx);
+            let blocked = view.root_cause(Blocked::Founders, cx);
             matches!(blocked, Blocked::Refused { refusal: Refusal { by: By::Them, .. }, .. })
         };
         let lacks_founders = view.cluster.leads() && view.blocked() == Some(Blocked::Founders);
@@ -284,7 +283,7 @@ impl View<'_> {
             Phase::Empty
                 if self.waits_for(Blocker::Minority) && !self.waits_for(Blocker::KnownCluster) =>
             {
-                return Some(self.cluster.in_minority());
+                return Some(self.cluster.known_members.in_minority());
             }
             Phase::Empty => {
                 let alone = self.bonds.peers().next().is_none();
@@ -393,10 +392,10 @@ impl View<'_> {
             return self.awaited().filter(|_| !led).unwrap_or(Blocked::NoLeader);
         }
         if raft.leadership_blocked() && raft.log().commands() == 0 {
-            return self.outside_zone().unwrap_or_else(|| self.cluster.in_minority());
+            return self.outside_zone().unwrap_or_else(|| self.cluster.known_members.in_minority());
         }
         let (membership, replicas) = (raft.membership(), self.cluster.replica_ids(self.bonds));
-        if can_elect(membership, |id| replicas.is_linked(id), |id| replicas.is_superseded(id)) {
+        if membership.has_majority(|id| replicas.is_linked(id), |id| replicas.is_superseded(id)) {
             let missing = self.cluster.copy_awaits(self.bonds);
             return if missing.is_empty() {
                 Blocked::NoLeader
@@ -404,11 +403,8 @@ impl View<'_> {
                 Blocked::Copied { missing }
             };
         }
-        let hopeless = !can_elect(
-            membership,
-            |id| !replicas.is_superseded(id),
-            |id| replicas.is_superseded(id),
-        );
+        let hopeless = !membership
+            .has_majority(|id| !replicas.is_superseded(id), |id| replicas.is_superseded(id));
         if hopeless {
             return Blocked::NeedsRecovery { lost: self.lost(membership) };
         }
@@ -453,15 +449,6 @@ pub(super) fn spare(membership: &Membership, counts: impl Fn(&ReplicaId) -> bool
     let of =
         |set: &Voters| set.iter().filter(|id| counts(id)).count().saturating_sub(set.len() / 2 + 1);
     membership.sets().map(of).min().unwrap_or(0)
-}
-
-/// Returns true if the voters selected by `has` can elect a leader.
-fn can_elect(
-    membership: &Membership,
-    has: impl Fn(&ReplicaId) -> bool,
-    superseded: impl Fn(&ReplicaId) -> bool,
-) -> bool {
-    membership.has_majority(has, superseded)
 }
 
 /// Returns the index of the last durable command, unless the start of the log is not durable yet.

@@ -52,9 +52,7 @@ impl Tombstone {
         let (tag, token) = (DeletionClaim::tag_of(&self.key), token(&self.key, self.lineage));
         DeletionClaim { tag, token, at: self.at, end: self.end }
     }
-}
 
-impl Tombstone {
     /// Adopts the end of the log from a claim about the same deletion.
     #[doc(hidden)]
     #[must_use]
@@ -112,9 +110,7 @@ impl DeletionClaim {
         let right = blake3::hash(&token(key, lineage)) == blake3::hash(&self.token);
         right.then_some(self.at)
     }
-}
 
-impl DeletionClaim {
     /// Returns the highest index that the deleted group may have used. Without the end of its log,
     /// that follows from the time, as indexes never pass the clock in microseconds (STORE-27).
     #[doc(hidden)]

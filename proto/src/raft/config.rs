@@ -72,6 +72,15 @@ impl Founders {
         }
     }
 
+    /// Returns `true` if these members are enough to found a group.
+    pub(crate) fn are_among(&self, members: impl Iterator<Item = PeerId> + Clone) -> bool {
+        match self {
+            Self::Anybody => true,
+            Self::Count(count) => members.count() >= *count,
+            Self::Named(named) => named.iter().all(|name| members.clone().any(|it| it == *name)),
+        }
+    }
+
     /// Returns `true` if the peer is one of the named initial members.
     pub(crate) fn names(&self, peer: &PeerId) -> bool {
         matches!(self, Self::Named(named) if named.contains(peer))

@@ -3,9 +3,9 @@
 use alloc::vec::Vec;
 
 use super::{
-    Action, Candidate, Founders, Health, Intake, Kind, Membership, Message, Occasion, RaftCore,
-    ReplicaId, Run, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress,
-    select_voters, selection::spread_votes,
+    Action, Candidate, Health, Intake, Kind, Membership, Message, Occasion, RaftCore, ReplicaId,
+    Run, Standing, State, VoterPolicy, Voters, events::encode, progress::Progress, select_voters,
+    selection::spread_votes,
 };
 use crate::{core::Outbox, limits, time::Instant};
 
@@ -182,18 +182,10 @@ impl RaftCore {
     /// the first command.
     pub(crate) fn founders_are_here(&self) -> bool {
         let State::Leader(leader) = &self.state else { return false };
-        let ready = || {
-            leader.members.iter().filter(|member| {
-                member.replica == self.config.replica || member.may_lead() && member.caught_up
-            })
-        };
-        match &self.config.founders {
-            Founders::Anybody => true,
-            Founders::Count(count) => ready().count() >= *count,
-            Founders::Named(named) => {
-                named.iter().all(|peer| ready().any(|member| member.replica.peer == *peer))
-            }
-        }
+        let ready = leader.members.iter().filter(|member| {
+            member.replica == self.config.replica || member.may_lead() && member.caught_up
+        });
+        self.config.founders.are_among(ready.map(|member| member.replica.peer))
     }
 
     pub(super) fn on_transfer(

@@ -68,7 +68,8 @@ impl BootNumbers {
         self.seen.get(replica).is_some_and(|last| last.boot > 0)
     }
 
-    pub(super) fn accept(&mut self, replica: ReplicaId, id: BootId) {
+    /// Accepts the boot that a member has announced, although a later one was seen.
+    pub(in crate::groups) fn accept(&mut self, replica: ReplicaId, id: BootId) {
         self.remember(replica, id.boot, Some(id.start));
     }
 

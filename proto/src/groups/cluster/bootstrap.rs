@@ -1,5 +1,6 @@
 //! The delays before a member starts a lineage, and before an empty one confirms that it is empty.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::ClusterState;
@@ -120,19 +121,15 @@ impl ClusterState {
         if self.leads() {
             return !raft.founders_are_here();
         }
-        let joined = || {
-            let others = bonds.peers().filter(|(_, announced)| {
-                announced.can_vote && !announced.left && announced.lineage == Some(raft.lineage())
-            });
-            others.map(|(peer, _)| peer).chain(config.can_vote.then_some(self.me))
-        };
-        match &config.founders {
-            Founders::Anybody => false,
+        if raft.leader().is_none() {
             // Raft would keep the read, and could serve it as a lone leader.
-            _ if raft.leader().is_none() => true,
-            Founders::Count(count) => joined().count() < *count,
-            Founders::Named(named) => !named.iter().all(|name| joined().any(|peer| peer == *name)),
+            return config.founders != Founders::Anybody;
         }
+        let others = bonds.peers().filter(|(_, announced)| {
+            announced.can_vote && !announced.left && announced.lineage == Some(raft.lineage())
+        });
+        let joined = others.map(|(peer, _)| peer).chain(config.can_vote.then_some(self.me));
+        !config.founders.are_among(Vec::from_iter(joined).into_iter())
     }
 
     /// True if this member is known to have no commands.

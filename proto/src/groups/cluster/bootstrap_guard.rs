@@ -6,37 +6,24 @@ use crate::groups::{Index, SetAside, store_marks::Loss};
 /// What a member knows about an existing cluster that forbids it to bootstrap (GRP-10).
 #[derive(Debug, Default)]
 pub(super) struct BootstrapGuard {
-    /// True if this member's storage replaced storage that was, or may have been, lost.
-    lost: bool,
+    /// True if this member's storage replaced storage that was, or may have been, lost. It may
+    /// have been refilled since.
+    pub(super) lost: bool,
     /// The index of the last command known to be in the lost storage.
     reached: Option<Index>,
     /// The storage files that the driver quarantined.
     aside: Option<SetAside>,
     /// True if this member has seen a member of an established lineage.
-    met: bool,
+    pub(super) met: bool,
     /// True if this member has seen another that has commands.
     pub(super) has_seen_commands: bool,
 }
 
 impl BootstrapGuard {
-    /// Returns true if storage was lost. It may have been refilled since.
-    pub(super) const fn has_lost(&self) -> bool {
-        self.lost
-    }
-
-    pub(super) const fn has_met(&self) -> bool {
-        self.met
-    }
-
     /// Records the loss of storage that held commands up to `reached`, if known.
     pub(super) fn lose(&mut self, reached: Option<Index>) {
         self.lost = true;
         self.reached = reached.or(self.reached);
-    }
-
-    /// Records whether the data of the lost storage is `still` missing.
-    pub(super) const fn refilling(&mut self, still: bool) {
-        self.lost = still;
     }
 
     /// Records that the driver found quarantined storage files.
@@ -50,11 +37,6 @@ impl BootstrapGuard {
     pub(super) fn aside(&self) -> SetAside {
         let files = self.aside.as_ref().map(|store| store.files.clone());
         SetAside::new(files.unwrap_or_default(), self.reached)
-    }
-
-    /// Records that an established lineage exists.
-    pub(super) const fn meet(&mut self) {
-        self.met = true;
     }
 
     pub(super) const fn loss(&self) -> Loss {

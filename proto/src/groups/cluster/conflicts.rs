@@ -25,7 +25,7 @@ use crate::{
 
 /// A leader's negotiation state with conflicting lineages. It is reset on every leader change.
 #[derive(Debug, Default)]
-pub(super) struct Conflicts {
+pub(in crate::groups) struct Conflicts {
     /// This lineage's weight against each other lineage, set when their leaders first exchange
     /// messages. It never decreases.
     weighs: SortedMap<Lineage, Weight>,
@@ -37,7 +37,7 @@ pub(super) struct Conflicts {
     /// one continued (GRP-95).
     skipped: SortedMap<Lineage, Index>,
     /// True if Raft refused a decision, which has to be retried.
-    again: bool,
+    pub(in crate::groups) again: bool,
 }
 
 /// The leader and id of a conflicting established lineage.
@@ -57,22 +57,17 @@ pub(in crate::groups) struct SplitBrainStates {
 impl Conflicts {
     /// Forgets the last message sent to a leader, which may have been lost, so that it is sent
     /// again.
-    pub(super) fn forget(&mut self, peer: &PeerId) {
+    pub(in crate::groups) fn forget(&mut self, peer: &PeerId) {
         self.sent.remove(peer);
     }
 
     /// Stores a message from the leader of another lineage.
-    pub(super) fn hear(&mut self, peer: PeerId, word: Negotiation) {
+    pub(in crate::groups) fn hear(&mut self, peer: PeerId, word: Negotiation) {
         self.received.insert(peer, word);
     }
 
-    /// Returns true if a refused decision should be retried.
-    pub(super) const fn should_retry(&self) -> bool {
-        self.again
-    }
-
     /// Returns the index after the last gap that this leader appended for a discarded lineage.
-    pub(super) fn last_gap(&self) -> u64 {
+    pub(in crate::groups) fn last_gap(&self) -> u64 {
         self.skipped.values().max().map_or(0, |index| index.0)
     }
 
@@ -88,11 +83,6 @@ impl ClusterState {
     /// Resets the split-brain negotiation after a leader change.
     pub(in crate::groups) fn reset_conflicts(&mut self) {
         self.conflicts = Conflicts::default();
-    }
-
-    /// Records that Raft refused a split-brain decision, so that it is retried.
-    pub(in crate::groups) const fn decide_again(&mut self) {
-        self.conflicts.again = true;
     }
 
     /// GRP-95: returns the lineages whose indexes this leader has to skip, each with its last known

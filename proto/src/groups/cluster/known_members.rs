@@ -52,7 +52,7 @@ impl Electorate {
 
 /// The voting members that this member has been connected to, with their reachability.
 #[derive(Debug, Default)]
-pub(super) struct KnownMembers {
+pub(in crate::groups) struct KnownMembers {
     others: SortedMap<PeerId, (Writer, Reachability)>,
     own: Writer,
     /// The number of founders that the group requires.
@@ -162,7 +162,7 @@ impl KnownMembers {
     }
 
     /// Returns the status to report while too few known members are reachable.
-    pub(super) fn in_minority(&self) -> Blocked {
+    pub(in crate::groups) fn in_minority(&self) -> Blocked {
         let (here, away) = self.count(self.electorate());
         Blocked::NoQuorum { linked: here, needed: (here + away) / 2 + 1 }
     }

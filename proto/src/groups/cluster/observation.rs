@@ -27,7 +27,7 @@ impl ClusterState {
         if self.holds() {
             self.guard = BootstrapGuard::default();
         } else if bonds.peers().any(|(_, it)| shows_cluster(it)) {
-            self.guard.meet();
+            self.guard.met = true;
         }
         let Some((raft, leader)) = self.raft().zip(self.leader()) else { return };
         let voters = raft.membership().replicas();
@@ -54,7 +54,7 @@ impl ClusterState {
         let peers: Vec<_> = present.map(|(peer, it)| state_of(peer, it)).collect();
         let voters = self.raft().map(|raft| raft.membership().replicas()).unwrap_or_default();
         let waits = Waits {
-            knows_cluster: self.is_refilling() || self.guard.has_met(),
+            knows_cluster: self.is_refilling() || self.guard.met,
             // GRP-165: data of this very group, even in a cache, is no reason to start it again.
             network: self.guard.has_seen_commands || !cx.shared.existing.is_found(cx.now()),
             seeds: cx.shared.seeds.is_some(),

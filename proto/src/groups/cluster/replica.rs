@@ -135,18 +135,6 @@ impl Replica {
         self
     }
 
-    /// Marks the replica as forked from `lineage` after `commands`.
-    pub(super) const fn with_parent(
-        mut self,
-        lineage: Lineage,
-        commands: Index,
-        extent: LogExtent,
-    ) -> Self {
-        self.parent = Some((lineage, commands));
-        self.inherited = Some((lineage, extent));
-        self
-    }
-
     // --- views -----------------------------------------------------------------------------
 
     pub(in crate::groups) const fn raft(&self) -> &RaftCore {
@@ -212,7 +200,7 @@ impl Replica {
 
     /// Returns true if no other member can have this log: this member bootstrapped, and no other
     /// joined.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(in crate::groups) fn is_alone(&self) -> bool {
         self.raft.holds() && !self.established && !self.shared
     }
 
@@ -360,7 +348,7 @@ impl Replica {
 
     /// Returns the events that tell Raft which members of its lineage connected or disconnected, and
     /// their heartbeat intervals.
-    /// `admits` selects the members to replicate to, and `reads` those eligible as voters.
+    /// `admits` selects the members to replicate to.
     pub(in crate::groups) fn link(
         &mut self,
         bonds: &Bonds,
@@ -421,7 +409,7 @@ impl Replica {
         }
     }
 
-    /// Records the parent lineage from a committed fork entry.
+    /// Records the parent lineage, and the index of its last command.
     pub(in crate::groups) const fn on_forked(&mut self, from: Lineage, commands: Index) {
         self.parent = Some((from, commands));
     }

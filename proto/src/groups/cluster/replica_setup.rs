@@ -104,11 +104,10 @@ impl ClusterState {
         let raft =
             RaftCore::fork_with_gap(config, self.raft()?, base.clone(), &marks, gap, rng, now);
         self.known_members.forget_unreachable();
-        Some(Replica::new(raft, base.membership, base.commands).with_parent(
-            parent,
-            Index(commands),
-            extent,
-        ))
+        let mut fork = Replica::new(raft, base.membership, base.commands);
+        fork.on_forked(parent, Index(commands));
+        fork.on_inherited(parent, extent);
+        Some(fork)
     }
 
     /// Creates the replica from the state loaded from storage.
@@ -165,16 +164,9 @@ impl ClusterState {
         }
     }
 
-    /// Returns true if no other member can have this log: this member bootstrapped, and no other
-    /// joined.
-    pub(in crate::groups) fn is_alone(&self) -> bool {
-        self.replica().is_some_and(Replica::is_alone)
-    }
-
     /// Preserves across a reset whether lost storage still has to be refilled from other members.
     pub(in crate::groups) fn keep_loss(&mut self) {
-        let still = self.is_refilling();
-        self.guard.refilling(still);
+        self.guard.lost = self.is_refilling();
     }
 
     /// Records that storage with commands up to `reached` was corrupt or rolled back.

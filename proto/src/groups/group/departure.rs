@@ -51,11 +51,6 @@ impl Group {
         }
     }
 
-    /// Closes the group without a handover, because the process is about to end.
-    pub(in crate::groups) fn leave_now(&mut self, cx: &mut Cx<'_>) {
-        self.close(cx);
-    }
-
     pub(super) fn leaving_timeout(&mut self, cx: &mut Cx<'_>) {
         let member = &mut self.member;
         let Leaving::Until { since, end, led, vote } = member.leaving else { return };
@@ -124,7 +119,8 @@ impl Group {
         }
     }
 
-    fn close(&mut self, cx: &mut Cx<'_>) {
+    /// Closes the group at once, whether or not it has been handed over.
+    pub(in crate::groups) fn close(&mut self, cx: &mut Cx<'_>) {
         self.member.config.can_vote = self.member.votes();
         self.member.leaving = Leaving::Over;
         self.member.announce(cx);

@@ -120,7 +120,7 @@ impl Group {
                 self.reclaim.on_marker(run.first);
                 // GRP-135: the attempt would fill the room that the postponed entries have left.
                 let is_postponing = replica.raft().first_postponed().is_some();
-                if is_postponing && self.reclaim.garbage().room_for_log().is_none() {
+                if is_postponing && self.reclaim.garbage.room_for_log().is_none() {
                     return member.snapshots.local.skip_marker(run.first);
                 }
                 let snapshot = replica.snapshot(run.end(), index);

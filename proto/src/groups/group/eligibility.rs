@@ -66,7 +66,7 @@ impl Eligibility {
         let placement = Placement {
             autopilot: member.config.options.autopilot,
             members: others.chain([(raft.id(), own)]).collect(),
-            dead: member.cluster.roster().dead().collect(),
+            dead: member.cluster.roster.dead().collect(),
         };
         if *raft.placement() != placement {
             member.raft(raft::Input::Placement(placement), cx);

@@ -8,7 +8,7 @@ use core::time::Duration;
 use super::{
     eligibility::Eligibility,
     memory_credit::MemoryCredit,
-    memory_rooms::{QuorumNeed, is_voter, lacks_quorum},
+    memory_rooms::{QuorumNeed, lacks_quorum},
     recovery::Recovery,
 };
 use crate::{
@@ -133,7 +133,7 @@ impl Halting {
             Cause::Commands(_) if self.need.is_needed => {
                 halted.stored_since(member) > storable(member)
             }
-            Cause::Commands(_) => !is_voter(member) || halted.has_long_backlog(member),
+            Cause::Commands(_) => !member.cluster.holds() || halted.has_long_backlog(member),
         })
     }
 

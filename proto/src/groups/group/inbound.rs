@@ -83,7 +83,7 @@ impl Group {
                 self.inquiries.on_bonds_changed();
                 self.checks.forget_evidence(&peer);
                 Readiness::on_bond_down(&mut self.member, &peer, cx.now());
-                self.member.cluster.forget(&peer);
+                self.member.cluster.conflicts.forget(&peer);
                 self.member.changes |= Changes::BONDS;
             }
             BondEvent::Frame { .. }
@@ -127,7 +127,7 @@ impl Group {
                 }
             }
             Frame::Negotiation(word) => {
-                self.member.cluster.on_negotiation(peer, word);
+                self.member.cluster.conflicts.hear(peer, word);
                 self.member.changes |= Changes::CLUSTER;
             }
             frame if frame.class() == Class::Commands => {

@@ -90,7 +90,7 @@ impl Inquiries {
         replica: ReplicaId,
         cx: &mut Cx<'_>,
     ) {
-        if let Some(death) = member.cluster.roster().proof(&replica) {
+        if let Some(death) = member.cluster.roster.proof(&replica) {
             member.bonds.send(&peer, &Frame::Death(death.clone()), cx);
             return;
         }
@@ -166,7 +166,7 @@ fn suspects(member: &LocalMember) -> Vec<ReplicaId> {
         }
         (Some(_), _) => false,
     };
-    let roster = cluster.roster();
+    let roster = &cluster.roster;
     let mut suspects = cluster.possible_voters();
     suspects
         .retain(|it| is_missing(it) && !roster.had_disk(&it.peer) && roster.proof(it).is_none());

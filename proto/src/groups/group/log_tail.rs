@@ -62,15 +62,15 @@ impl LogTail {
         }
         if disk.can_read() {
             disk.unload_once(tail);
-        } else if reclaim.garbage().overdue_bytes() > weight {
-            reclaim.hasten();
+        } else if reclaim.garbage.overdue_bytes() > weight {
+            reclaim.garbage.hasten();
         }
     }
 }
 
 /// Returns the garbage that an eviction frees. A halted or failed member takes no snapshot.
 fn overdue(member: &LocalMember, reclaim: &Reclaim) -> u64 {
-    if member.serves() { reclaim.garbage().overdue_bytes() } else { 0 }
+    if member.serves() { reclaim.garbage.overdue_bytes() } else { 0 }
 }
 
 fn unapplied(member: &LocalMember, log: &Log) -> u64 {

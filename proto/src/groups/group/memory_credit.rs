@@ -225,7 +225,7 @@ impl MemoryCredit {
     }
 
     fn limits_writes(member: &LocalMember) -> bool {
-        memory_rooms::is_voter(member) || worker_rooms::limits_writes(member)
+        member.cluster.holds() || worker_rooms::limits_writes(member)
     }
 
     fn own_limit(member: &LocalMember) -> Limit {

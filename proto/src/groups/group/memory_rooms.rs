@@ -128,7 +128,7 @@ impl MemoryRooms {
             Some(Halt::Memory) => {
                 Some(MemberRoom { room: MemoryRoom { growth: 0, ..own.room }, ..own })
             }
-            _ if !is_voter(member) => Some(own),
+            _ if !member.cluster.holds() => Some(own),
             // A failed state machine takes no more memory, and no snapshot unless it is needed.
             Some(Halt::Failure) if !is_needed => None,
             // A voter that fetches a snapshot has used the memory for a content that it cannot report yet.
@@ -215,10 +215,6 @@ impl MemoryRooms {
             );
         }
     }
-}
-
-pub(super) fn is_voter(member: &LocalMember) -> bool {
-    member.cluster.raft().is_some_and(RaftCore::holds)
 }
 
 /// Returns the room of each other connected voter that has a limit.

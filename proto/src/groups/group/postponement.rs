@@ -4,13 +4,13 @@
 //! the data was removed. The voter therefore applies such entries from memory, and stores them, or a
 //! snapshot that covers them, once that fits.
 
-use super::{reclaim::Reclaim, recovery::Recovery};
+use super::{memory_rooms::lacks_quorum, reclaim::Reclaim, recovery::Recovery};
 use crate::{
     groups::{
         LimitsOutput, cluster::Replica, context::Cx, dirty_flags::Changes, member::LocalMember,
     },
     limits,
-    raft::{self, LogIndex, RaftCore, ReplicaId, Term, Ticket},
+    raft::{self, LogIndex, RaftCore, Term, Ticket},
     time::Instant,
 };
 
@@ -119,7 +119,7 @@ impl Postponement {
                 && raft.leader().is_some()
                 // A member with a full backlog is not sent the entries that wait for it.
                 && (raft.commit() < raft.log().last().index
-                    || raft.is_store_behind() && !is_spare(member, raft))
+                    || raft.is_store_behind() && lacks_quorum(member, raft, false))
         };
         let before = self.stall;
         self.stall = member.cluster.replica().filter(waits).map(|replica| {
@@ -141,7 +141,7 @@ impl Postponement {
         now: Instant,
     ) -> Option<Plan> {
         let raft = member.cluster.raft().filter(|raft| raft.first_postponed().is_some())?;
-        let (garbage, postponed) = (reclaim.garbage(), raft.postponed_bytes());
+        let (garbage, postponed) = (&reclaim.garbage, raft.postponed_bytes());
         let bytes = postponed + raft.unwritten_bytes();
         let unapplied = raft.log().weight_after(member.commands.dispatched());
         if postponed == 0 || bytes <= garbage.write_budget(unapplied.saturating_sub(postponed)) {
@@ -172,11 +172,12 @@ impl Postponement {
 
     fn set_budget(member: &mut LocalMember, reclaim: &Reclaim, cx: &mut Cx<'_>) {
         let Some(replica) = member.cluster.replica() else { return };
-        let (raft, garbage) = (replica.raft(), reclaim.garbage());
+        let (raft, garbage) = (replica.raft(), &reclaim.garbage);
         let is_limited = member.config.snapshots
             && garbage.has_room_to_keep()
             && raft.membership().lists(&raft.id())
-            && (replica.known_commit() > raft.log().last().index || is_spare(member, raft));
+            && (replica.known_commit() > raft.log().last().index
+                || !lacks_quorum(member, raft, false));
         let unapplied = || raft.log().weight_after(member.commands.dispatched());
         let budget = is_limited.then(|| garbage.write_budget(unapplied()));
         if raft.write_budget() != budget {
@@ -198,11 +199,4 @@ impl Postponement {
         }
         member.changes |= Changes::STATUS.when(before != next);
     }
-}
-
-/// Returns true if the other usable voters are a quorum.
-fn is_spare(member: &LocalMember, raft: &RaftCore) -> bool {
-    let (voters, replicas) = (raft.membership(), member.cluster.replica_ids(&member.bonds));
-    let is_usable = |id: &ReplicaId| replicas.is_linked(id) && member.bonds.is_usable(&id.peer);
-    voters.has_majority(is_usable, |_| false)
 }

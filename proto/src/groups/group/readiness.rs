@@ -72,7 +72,7 @@ impl Readiness {
         let usable = self.usable;
         let changed =
             member.faults.set_store_stalled(stalled) | (before != Self::freshness(member));
-        self.usable = Self::is_usable(member) && !reclaim.is_short();
+        self.usable = Self::is_usable(member) && !reclaim.garbage.is_short();
         let changed = member.changes.take(Changes::STATUS) || changed || usable != self.usable;
         if changed {
             member.bonds.announce_usable(self.usable, member.config.can_vote, cx);
@@ -169,7 +169,9 @@ impl Readiness {
             },
             None => Stage::Dispatch(commit),
         };
-        member.with_freshness(|freshness| freshness.start(stage, commit, cx.now()));
+        if let Some(replica) = member.cluster.replica_mut() {
+            replica.freshness.start(stage, commit, cx.now());
+        }
         if let Stage::ReadIndex(id) = stage {
             member.raft(raft::Input::Read { id }, cx);
         }

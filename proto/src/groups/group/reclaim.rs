@@ -24,7 +24,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The reasons that this member has for a snapshot, besides the length of its log.
 #[derive(Debug, Default)]
 pub(super) struct Reclaim {
-    garbage: Garbage,
+    pub(super) garbage: Garbage,
     erasure: Erasure,
     /// The tenure and the snapshot that `garbage` refers to.
     tenure: u64,
@@ -101,32 +101,11 @@ impl Reclaim {
         }
     }
 
-    pub(super) fn on_room(&mut self, bytes: u64) {
-        self.garbage.set_room(bytes);
-    }
-
     pub(super) fn on_memory(&mut self, member: &LocalMember, own: Option<NodeRoom>) {
         self.is_memory_tight = own.is_some_and(|own| own.is_tight);
         if !member.config.durable {
             self.garbage.set_memory_room(own.map(|own| own.room.growth));
         }
-    }
-
-    /// MEM-28: takes the snapshot that is due without its delay.
-    pub(super) const fn hasten(&mut self) {
-        self.garbage.hasten();
-    }
-
-    pub(super) const fn garbage(&self) -> &Garbage {
-        &self.garbage
-    }
-
-    pub(super) fn is_short(&self) -> bool {
-        self.garbage.is_short()
-    }
-
-    pub(super) fn is_tight(&self) -> bool {
-        self.garbage.is_tight()
     }
 
     /// Returns true during the interval after a snapshot.

@@ -170,7 +170,7 @@ impl Group {
     /// Returns true if the dispatched entries give a reason for a snapshot.
     fn has_garbage(&self, raft: &RaftCore) -> bool {
         // A snapshot that was too soon is due once enough has been dispatched.
-        !self.reclaim.garbage().is_negligible()
+        !self.reclaim.garbage.is_negligible()
             || self.reclaim.is_pausing() && self.wants_marker(raft)
     }
 

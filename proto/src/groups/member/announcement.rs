@@ -91,7 +91,7 @@ impl LocalMember {
             exact: state.commands,
             earlier: earlier.map(|earlier| earlier.commands),
             inherited: fork.map(|(_, commands)| commands.0),
-            last_gap: replica.map_or(0, |_| self.cluster.last_gap()),
+            last_gap: replica.map_or(0, |_| self.cluster.conflicts.last_gap()),
             is_stopped_voter: state.holds && state.is_stopped,
             is_yielding: self.operator.is_yielding() || self.replaced_by.is_some(),
         };

@@ -69,7 +69,7 @@ impl LocalMember {
             {
                 self.cluster.on_skipped(lineage, end);
             } else {
-                self.cluster.decide_again();
+                self.cluster.conflicts.again = true;
             }
         }
     }

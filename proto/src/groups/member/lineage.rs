@@ -253,7 +253,7 @@ impl LocalMember {
                 );
             }
         }
-        self.commands.on_lineage_left(self.cluster.is_alone());
+        self.commands.on_lineage_left(self.cluster.replica().is_some_and(Replica::is_alone));
         let (_, snapshots, mut step) = self.parts(cx);
         snapshots.reset(&mut step);
         self.cluster.reset_replica(self.config.durable);

@@ -71,7 +71,7 @@ impl LocalMember {
         if leader.is_some() && leader == self.cluster.leader() {
             // Our own leader replicates to the peer, so it makes the two logs match, and notices if
             // acknowledged entries are missing. So this member need not judge, and accepts the number.
-            self.cluster.accept_boot(announced.replica_id(peer), announced.life);
+            self.cluster.boots.accept(announced.replica_id(peer), announced.life);
             return self.set_stale(peer, None);
         }
         let log = replica.raft().log();
@@ -186,7 +186,7 @@ impl LocalMember {
     /// Handles a new announcement from a member.
     pub(in crate::groups) fn on_announcement(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
         self.changes |= Changes::BONDS;
-        self.cluster.forget(&peer);
+        self.cluster.conflicts.forget(&peer);
         let Some(announced) = self.bonds.get(&peer) else { return };
         let (replica, boot) = (announced.replica_id(peer), announced.life.boot);
         match self.cluster.on_announcement(peer, announced) {

@@ -47,7 +47,7 @@ impl LocalMember {
         if taken {
             self.commands.decided(decision);
         } else {
-            self.cluster.decide_again();
+            self.cluster.conflicts.again = true;
         }
         taken
     }

@@ -7,7 +7,7 @@ use crate::{
     groups::{DeletionClaim, OperatorError, cluster::Replica, context::Cx, member::LocalMember},
     ids::PeerId,
     limits,
-    raft::{Beginning, Founders},
+    raft::Beginning,
     time::Instant,
 };
 
@@ -84,7 +84,8 @@ pub(super) fn is_gone(member: &LocalMember, cx: &mut Cx<'_>) -> bool {
     // A member with a bond may be about to bring data, unless it follows this one.
     writers
         .retain(|peer| member.bonds.get(peer).is_none_or(|theirs| theirs.follows == Some(cx.me)));
-    member.bonds.index_floor(cx).is_some() && are_founders(member, &writers)
+    member.bonds.index_floor(cx).is_some()
+        && member.config.founders.are_among(writers.iter().copied())
 }
 
 /// Returns the writers that have the group open, and the connected voters of a deleted generation
@@ -101,14 +102,6 @@ fn empty_writers(member: &LocalMember, cx: &mut Cx<'_>) -> BTreeSet<PeerId> {
         .extend(member.bonds.peers().filter(|(_, theirs)| theirs.can_vote).map(|(peer, _)| peer));
     writers.insert(cx.me);
     writers
-}
-
-fn are_founders(member: &LocalMember, writers: &BTreeSet<PeerId>) -> bool {
-    match &member.config.founders {
-        Founders::Anybody => true,
-        Founders::Count(count) => writers.len() >= *count,
-        Founders::Named(named) => named.is_subset(writers),
-    }
 }
 
 fn is_closed_on(member: &LocalMember, peer: &PeerId, cx: &Cx<'_>) -> bool {
