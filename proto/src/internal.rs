@@ -20,7 +20,7 @@ pub use crate::{
         accept_queue::{AcceptQueue, Turn},
         rtt_monitor::{RttMonitor, RttReport},
     },
-    node::{inspect::NodeCoreQueues, verdict::Verdict},
+    node::verdict::Verdict,
     raft::placement::Placement,
     reach::transports::Transports,
     safety::{

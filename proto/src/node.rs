@@ -34,7 +34,7 @@
 
 mod channels;
 mod events;
-pub(crate) mod inspect;
+mod inspect;
 mod route;
 pub(crate) mod verdict;
 

@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use mosaik_proto::{
     ids::ProducerId,
-    internal::{
-        NodeCoreQueues,
-        sorted::{SortedMap, SortedSet},
-    },
+    internal::sorted::{SortedMap, SortedSet},
     node::NodeCore,
     time::Instant,
 };

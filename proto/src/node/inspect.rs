@@ -104,6 +104,13 @@ impl NodeCore {
         }));
     }
 
+    /// Returns the status of each consumer group of a producer, whose host has `unoffered` more items.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue> {
+        self.streams.job_queues(now, producer, unoffered)
+    }
+
     /// Adds a line to a topic's problem for each peer that is refused because of its types.
     pub(super) fn add_differences(&self, topic: &mut why::Topic) {
         let lines = topic.findings.iter().filter_map(|found| {
@@ -120,18 +127,5 @@ impl NodeCore {
         let of_stream = self.streams.difference(what, found.peer);
         let difference = of_stream.or_else(|| self.functions.difference(what, found.peer))?;
         Some(format!("{difference}; {remedy}"))
-    }
-}
-
-/// The status of a [`NodeCore`]'s job queues.
-pub trait NodeCoreQueues {
-    /// Returns the status of each consumer group of a producer, whose host has `unoffered` more items.
-    #[must_use]
-    fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue>;
-}
-
-impl NodeCoreQueues for NodeCore {
-    fn job_queues(&self, now: Instant, producer: ProducerId, unoffered: u64) -> Vec<JobQueue> {
-        self.streams.job_queues(now, producer, unoffered)
     }
 }

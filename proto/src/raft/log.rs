@@ -187,11 +187,7 @@ impl Log {
 
     /// Removes the entries from `index` onwards.
     pub fn truncate(&mut self, index: LogIndex) {
-        while let Some(newest) = self.runs.back() {
-            if newest.end().index < index {
-                break;
-            }
-            let run = self.runs.pop_back().expect("the log is not empty");
+        while let Some(run) = self.runs.pop_back_if(|newest| newest.end().index >= index) {
             let end = self.end;
             self.end = self.offsets.pop_back().expect("each run has an offset");
             self.bytes -= run.data.len() as u64;
@@ -216,11 +212,7 @@ impl Log {
     /// Removes the entries up to `index`, which a snapshot covers. Only whole runs are removed, so
     /// some may remain. Returns the new base of the log.
     pub fn compact(&mut self, index: LogIndex) -> Position {
-        while let Some(oldest) = self.runs.front() {
-            if oldest.end().index > index {
-                break;
-            }
-            let run = self.runs.pop_front().expect("the log is not empty");
+        while let Some(run) = self.runs.pop_front_if(|oldest| oldest.end().index <= index) {
             self.offsets.pop_front();
             self.bytes -= run.data.len() as u64;
             self.base = run.end();
@@ -279,17 +271,9 @@ impl Log {
     /// Returns the last entry at or before `index` whose term is at most `term`.
     pub(super) fn last_within(&self, index: LogIndex, term: Term) -> Position {
         let index = index.min(self.last.index);
-        let Some(mut at) = self.run_of(index) else { return self.base };
-        loop {
-            let run = &self.runs[at];
-            if run.term <= term {
-                return Position { term: run.term, index: run.end().index.min(index) };
-            }
-            match at.checked_sub(1) {
-                Some(before) => at = before,
-                None => return self.base,
-            }
-        }
+        let Some(at) = self.run_of(index) else { return self.base };
+        let run = self.runs.range(..=at).rfind(|run| run.term <= term);
+        run.map_or(self.base, |run| Position { term: run.term, index: run.end().index.min(index) })
     }
 }
 

@@ -141,8 +141,13 @@ impl Progress {
     }
 
     /// Creates the progress of a member with an unknown log. `last` is the first guess at the match
-    /// index.
-    pub(super) fn new(replica: ReplicaId, last: LogIndex, now: Instant) -> Self {
+    /// index, and `channel_room` applies until the channel reports its free room.
+    pub(super) fn new(
+        replica: ReplicaId,
+        last: LogIndex,
+        channel_room: usize,
+        now: Instant,
+    ) -> Self {
         Self {
             replica,
             can_vote: true,
@@ -167,7 +172,7 @@ impl Progress {
             meter: Meter::default(),
             window: limits::APPEND_WINDOW,
             rtt: None,
-            channel_room: usize::MAX,
+            channel_room,
             goal: None,
             caught_up: false,
             roll_call: RollCall::NotAsked,
@@ -175,13 +180,6 @@ impl Progress {
             profile: Profile::default(),
             unhealthy_at: now,
         }
-    }
-
-    /// Sets the initial send allowance in bytes, which applies until the channel reports its free
-    /// room.
-    pub(super) const fn with_channel_room(mut self, bytes: usize) -> Self {
-        self.channel_room = bytes;
-        self
     }
 
     /// Records whether the member is connected. Messages may have been lost, so its log is probed
@@ -260,11 +258,7 @@ impl Progress {
         self.received = self.received.max(received);
         self.durable = self.durable.max(durable);
         let in_flight = self.bytes;
-        while let Some((last, bytes)) = self.in_flight.front().copied() {
-            if last > self.received {
-                break;
-            }
-            self.in_flight.pop_front();
+        while let Some((_, bytes)) = self.in_flight.pop_front_if(|(at, _)| *at <= self.received) {
             self.bytes -= bytes;
         }
         let needed = self.meter.window((in_flight - self.bytes) as u64, self.rtt, self.heard);

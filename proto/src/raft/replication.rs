@@ -119,9 +119,7 @@ impl RaftCore {
             let at = known.iter().position(|member| member.replica == replica);
             let mut member = match at {
                 Some(at) => known.swap_remove(at),
-                None => {
-                    Progress::new(replica, last, now).with_channel_room(self.first_channel_room)
-                }
+                None => Progress::new(replica, last, self.first_channel_room, now),
             };
             let peer = self.peers.get(&replica);
             let linked = peer.is_some();

@@ -188,15 +188,13 @@ impl RaftCore {
         }
         let before = self.store.durable;
         let mut done = Ticket(0);
-        while self.store.pending.front().is_some_and(|pending| pending.done) {
-            let pending = self.store.pending.pop_front().expect("the queue is not empty");
+        while let Some(pending) = self.store.pending.pop_front_if(|pending| pending.done) {
             self.store.durable = self.store.durable.max(pending.last);
             self.store.unwritten -= pending.bytes;
             done = pending.ticket;
         }
-        while self.store.deferred.front().is_some_and(|(ticket, _)| *ticket <= done) {
-            let (_, mut deferred) =
-                self.store.deferred.pop_front().expect("the queue is not empty");
+        while let Some((_, mut deferred)) = self.store.deferred.pop_front_if(|(at, _)| *at <= done)
+        {
             if let Deferred::Campaign { now: at, .. } = &mut deferred {
                 *at = now;
             }

@@ -60,10 +60,7 @@ impl ApplyQueue {
 
     /// Records that the state machine has applied the log up to `through`.
     pub(in crate::groups) fn on_applied(&mut self, through: LogIndex) {
-        while let Some((last, cost)) = self.in_flight.front().copied()
-            && last <= through
-        {
-            self.in_flight.pop_front();
+        while let Some((_, cost)) = self.in_flight.pop_front_if(|(last, _)| *last <= through) {
             self.bytes -= cost;
         }
     }

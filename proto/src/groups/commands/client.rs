@@ -382,16 +382,8 @@ impl Client {
     /// Returns the position of the first sent batch that ends after sequence number `number`.
     fn sent_at(&self, number: u64) -> Option<usize> {
         let end = |batch: &Batch| batch.number.map(|number| number + u64::from(batch.count));
-        let (mut low, mut high) = (0, self.progress.sent);
-        while low < high {
-            let middle = usize::midpoint(low, high);
-            if end(&self.batches[middle]).is_some_and(|end| end <= number) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        (low < self.progress.sent).then_some(low)
+        let at = self.batches.partition_point(|batch| end(batch).is_some_and(|end| end <= number));
+        (at < self.progress.sent).then_some(at)
     }
 
     /// Records that the leader appended the commands that start at `number`.

@@ -68,15 +68,9 @@ impl SequenceRanges {
 
     /// Drops the sequence numbers below `number`.
     pub(super) fn forget_below(&mut self, number: u64) {
-        while let Some(first) = self.ranges.front_mut() {
-            if first.number >= number {
-                return;
-            }
-            if first.end() > number {
-                *first = first.from(number);
-                return;
-            }
-            self.ranges.pop_front();
+        while self.ranges.pop_front_if(|first| first.end() <= number).is_some() {}
+        if let Some(first) = self.ranges.front_mut().filter(|first| first.number < number) {
+            *first = first.from(number);
         }
     }
 
