@@ -61,14 +61,14 @@
 //!
 //! References: `docs/spec/groups.md` (GRP rules); RFC 9266 (channel bindings).
 
-mod bonds;
+pub(crate) mod bonds;
 mod cluster;
 pub(crate) mod commands;
 mod commit_point;
 mod config;
 mod context;
 mod death;
-mod deleted_leases;
+pub(crate) mod deleted_leases;
 mod diagnostics;
 mod dirty_flags;
 mod events;
@@ -100,7 +100,7 @@ mod snapshots;
 mod split_brain;
 mod status;
 mod step_context;
-mod store_marks;
+pub(crate) mod store_marks;
 pub(crate) mod tombstone;
 mod tombstone_delivery;
 mod tombstones;
@@ -111,6 +111,7 @@ use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 
 use bytes::Bytes;
 
+use self::deleted_leases::DeletedLease;
 pub(crate) use self::write_history::WriteHistory;
 use self::{
     bonds::frames,
@@ -119,11 +120,9 @@ use self::{
     leader_probes::ProbeAction,
 };
 pub use self::{
-    bonds::key::{GroupKey, GroupTerms},
-    commands::control::is_snapshot_marker,
+    bonds::key::GroupKey,
     config::{ConsensusConfig, ConsensusConfigBuilder, GroupConfig, InvalidTiming, MemberOptions},
     death::ProcessId,
-    deleted_leases::DeletedLease,
     events::{
         AdminInput, AdminOutput, Applying, CommandInput, CommitPoint, CoreInput, CoreOutput,
         Counter, DeletionInput, DeletionOutput, Env, Input, InstallFault, LimitsInput,
@@ -140,7 +139,6 @@ pub use self::{
         snapshot_digest::SnapshotDigest,
         stored_state::{Loaded, SnapshotHead, StoreFault},
     },
-    store_marks::LOST_STORE,
     tombstone::{DeletionClaim, Tombstone},
 };
 use crate::{

@@ -13,7 +13,10 @@ pub use crate::{
     eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
     functions::events::Progress,
     groups::{
-        commands::{hold::Hold, last_command},
+        bonds::key::GroupTerms,
+        commands::{control::is_snapshot_marker, hold::Hold, last_command},
+        deleted_leases::DeletedLease,
+        store_marks::LOST_STORE,
         write_history::WriteHistory,
     },
     links::{

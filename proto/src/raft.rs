@@ -279,6 +279,7 @@ impl RaftCore {
     }
 
     /// The current term and vote.
+    #[doc(hidden)]
     #[must_use]
     pub const fn hard_state(&self) -> HardState {
         self.hard
@@ -330,6 +331,7 @@ impl RaftCore {
     }
 
     /// Returns the membership in effect at `index`, which must not be below the commit index.
+    #[doc(hidden)]
     #[must_use]
     pub fn membership_at(&self, index: LogIndex) -> &Membership {
         self.memberships.at(index.0)
@@ -358,6 +360,7 @@ impl RaftCore {
     }
 
     /// WIN-12: limits appends by the room that [`Input::Channel`] reports.
+    #[doc(hidden)]
     #[must_use]
     pub const fn paced(mut self) -> Self {
         self.first_channel_room = limits::BOND_QUEUE_MIN as usize;

@@ -14,7 +14,7 @@ use mosaik::{
     },
     *,
 };
-use mosaik_proto::groups::GroupTerms;
+use mosaik_proto::internal::GroupTerms;
 use mosaik_sim::Cluster;
 use mosaik_testkit::{TempDir, eventually, soon};
 

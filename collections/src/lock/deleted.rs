@@ -3,8 +3,8 @@
 use mosaik_driver::internal::AdminDeletedLocks;
 use mosaik_proto::{
     collections::{Lease, table::Command},
-    groups::DeletedLease,
     ids::UniqueId,
+    internal::DeletedLease,
 };
 
 use crate::{

@@ -4,7 +4,7 @@
 
 use std::{io, time::Duration};
 
-use mosaik_proto::{groups::DeletedLease, time::UnixMillis, wire};
+use mosaik_proto::{internal::DeletedLease, time::UnixMillis, wire};
 
 use super::checked_file;
 use crate::storage::disk::Disk;

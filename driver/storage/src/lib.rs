@@ -320,7 +320,7 @@ pub trait LogStore: Send + 'static {
 
     /// Like [`wipe`](Self::wipe), but keeps the files of a corrupt or rolled-back store for
     /// inspection. The new store records that it replaces a lost one
-    /// ([`LOST_STORE`](mosaik_proto::groups::LOST_STORE)).
+    /// ([`LOST_STORE`](mosaik_proto::internal::LOST_STORE)).
     ///
     /// # Errors
     /// The old store still exists.

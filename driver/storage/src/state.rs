@@ -1,7 +1,7 @@
 //! The metadata that is derived from a store's records: everything except the entries' data.
 
 use mosaik_proto::{
-    groups::LOST_STORE,
+    internal::LOST_STORE,
     internal::invariants::{Check, Invariants},
     limits,
     raft::{HardState, LogIndex, Position, ReplicaId, Snapshot, StorageId, Term},

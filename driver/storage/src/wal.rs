@@ -14,10 +14,11 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{
-    groups::{CommitPoint, is_snapshot_marker},
+    groups::CommitPoint,
     internal::{
         admission::Account,
         invariants::{Check, Invariants},
+        is_snapshot_marker,
     },
     limits,
     raft::{Lineage, Position, ReplicaId, Run, Snapshot, Write},

@@ -24,7 +24,7 @@ pub(super) mod frames;
 pub(super) mod health;
 mod identity;
 mod invariants;
-pub(super) mod key;
+pub(crate) mod key;
 mod liveness;
 mod peers;
 mod proof;

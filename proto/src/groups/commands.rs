@@ -12,7 +12,7 @@
 mod apply_queue;
 mod batch;
 mod client;
-pub(super) mod control;
+pub(crate) mod control;
 mod deadlines;
 mod deduplication;
 mod dropped;

@@ -460,6 +460,7 @@ impl Applying {
 
     /// Returns how much this batch counts towards [`APPLY_BYTES`](crate::limits::APPLY_BYTES),
     /// unless it is void.
+    #[doc(hidden)]
     #[must_use]
     pub const fn cost(&self) -> usize {
         cost(self.data.len())

@@ -327,7 +327,7 @@ pub struct Snapshot {
     pub commands: u64,
 }
 
-/// An event for a Raft member.
+/// An event for a Raft member. The hidden variants are those that only groups use.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "each variant describes its fields")]
@@ -372,43 +372,59 @@ pub enum Input {
     /// Transfer leadership to this member, or else to the one with the most up-to-date log.
     Transfer(Option<ReplicaId>),
     /// The leader stopped responding: forget it, so that this member may vote for another (GRP-61).
+    #[doc(hidden)]
     SuspectLeader,
     /// A quorum has no leader: start a pre-vote without waiting for the election timeout (GRP-61).
+    #[doc(hidden)]
     Campaign,
     /// Whether to keep this member, the only voter of a log without commands, from leading (GRP-10).
+    #[doc(hidden)]
     BlockLeadership(bool),
     /// Remove this voter if it is unreachable (GRP-63).
+    #[doc(hidden)]
     Evict(PeerId),
     /// This entry was committed before the restart (GRP-64).
     Committed(Position),
     /// Write the term and vote again, to test the storage (GRP-73).
+    #[doc(hidden)]
     RewriteState,
     /// Vote only for a log that reaches this position, be it this member's own (GRP-93).
+    #[doc(hidden)]
     VoteFloor(Position),
     /// The heartbeat interval that a connected member uses when it leads (RAFT-21).
+    #[doc(hidden)]
     Heartbeat(ReplicaId, Duration),
     /// The log size in bytes at which a leader refuses proposals (GRP-40).
     LogLimit(u64),
     /// The channel to a peer has drained (WIN-11, WIN-12). `rtt` is the minimum round-trip time, on
     /// a high-latency path.
+    #[doc(hidden)]
     Channel { peer: PeerId, room: usize, rtt: Option<Duration> },
     /// Whether to keep the leader's window closed, because the disk has no room for entries (GRP-111).
     /// Entries beyond 64 KiB are then discarded, and requested again afterwards (RAFT-20).
+    #[doc(hidden)]
     Throttle(bool),
     /// The bytes of entries that may wait for the disk. Once more would, these and all later entries
     /// are postponed: they stay in memory, and are not durable (RAFT-37).
+    #[doc(hidden)]
     WriteBudget(Option<u64>),
     /// Write the postponed entries, and lift the budget.
+    #[doc(hidden)]
     StorePostponed,
     /// The host has stored this snapshot, which covers postponed entries. Reset the log to it.
+    #[doc(hidden)]
     Rebase(Snapshot),
     /// Drop the payloads of old, durable commands from memory (RAFT-32).
+    #[doc(hidden)]
     Unload { tail: u64, applied: LogIndex },
     /// The [weights](super::Log::unloaded_weights) of the stored runs that were unloaded.
+    #[doc(hidden)]
     UnloadedWeights(Vec<u64>),
     /// These unloaded entries were read from disk (RAFT-33). Ignored unless they match the log.
+    #[doc(hidden)]
     Page(Vec<Run>),
     /// The host has a snapshot up to this entry, so those that are in memory stay there until they are compacted.
+    #[doc(hidden)]
     Release(LogIndex),
     /// Replaces the host's inputs to the choice of voters (RAFT-40).
     #[doc(hidden)]

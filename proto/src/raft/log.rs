@@ -127,6 +127,7 @@ impl Log {
     }
 
     /// Returns the runs of the log, newest first.
+    #[doc(hidden)]
     pub fn runs_from_the_end(&self) -> impl Iterator<Item = &Run> {
         self.runs.iter().rev()
     }
@@ -239,7 +240,13 @@ impl Log {
     }
 
     /// Calls `take` with the entries of [`slice`](Self::slice), run by run.
-    pub fn visit(&self, from: LogIndex, to: LogIndex, bytes: usize, mut take: impl FnMut(Run)) {
+    pub(crate) fn visit(
+        &self,
+        from: LogIndex,
+        to: LogIndex,
+        bytes: usize,
+        mut take: impl FnMut(Run),
+    ) {
         let Some(mut at) = self.run_of(from) else { return };
         let (mut from, mut left) = (from, bytes);
         while from <= to && at < self.runs.len() && left > 0 {
@@ -291,8 +298,7 @@ impl Origin {
     }
 
     /// Returns the origin of the command that comes `count` commands later from the same client.
-    #[must_use]
-    pub const fn behind(self, count: u32) -> Self {
+    pub(crate) const fn behind(self, count: u32) -> Self {
         Self { number: self.number.wrapping_add(count as u64), ..self }
     }
 }

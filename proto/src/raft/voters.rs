@@ -79,7 +79,7 @@ impl Voters {
     /// Returns the highest value that a quorum has reached, given each voter's value.
     ///
     /// RAFT-09: exactly half of an even set is a quorum if all other voters are superseded.
-    pub fn agreed(
+    pub(crate) fn agreed(
         &self,
         value: impl Fn(&ReplicaId) -> u64,
         superseded: impl Fn(&ReplicaId) -> bool,
@@ -168,7 +168,7 @@ impl Membership {
 
     /// Returns the highest value that a quorum of every voter set has reached; see
     /// [`Voters::agreed`].
-    pub fn agreed(
+    pub(crate) fn agreed(
         &self,
         value: impl Fn(&ReplicaId) -> u64,
         superseded: impl Fn(&ReplicaId) -> bool,

@@ -4,11 +4,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    groups::{
-        Blocked, GroupConfig, Input, LOST_STORE, Notice, OperatorError, Outcome, Rejection,
-        StoreFault,
-    },
+    groups::{Blocked, GroupConfig, Input, Notice, OperatorError, Outcome, Rejection, StoreFault},
     ids::RequestId,
+    internal::LOST_STORE,
     limits,
     raft::StorageId,
 };

@@ -4,8 +4,9 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use mosaik_proto::{
-    groups::{ConsensusConfig, GroupKey, GroupTerms},
+    groups::{ConsensusConfig, GroupKey},
     ids::{GroupId, UniqueId},
+    internal::GroupTerms,
     raft::Founders,
     tickets::TicketValidator,
 };

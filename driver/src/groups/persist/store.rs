@@ -8,7 +8,8 @@ use std::{
 
 use metrics::Counter;
 use mosaik_proto::{
-    groups::{CommitPoint, Index, LOST_STORE},
+    groups::{CommitPoint, Index},
+    internal::LOST_STORE,
     limits,
     raft::{Lineage, LogIndex, Position, ReplicaId, Run, Ticket, Write},
 };

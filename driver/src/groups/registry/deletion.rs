@@ -10,11 +10,9 @@ use std::{
 use mosaik_host::internal::fs;
 use mosaik_proto::{
     PeerId,
-    groups::{
-        DeletedLease, DeletionClaim, DeletionInput, Index, NodeInput, Notice, Rejection, Tombstone,
-    },
+    groups::{DeletionClaim, DeletionInput, Index, NodeInput, Notice, Rejection, Tombstone},
     ids::{GroupId, UniqueId},
-    internal::{WriteHistory, sorted::SortedMap},
+    internal::{DeletedLease, WriteHistory, sorted::SortedMap},
     limits,
 };
 use mosaik_storage::internal::{Directory, Scan};

@@ -16,8 +16,9 @@
 use std::{sync::Arc, time::Duration};
 
 use mosaik_proto::{
-    groups::{DeletedLease, MachineInput, NodeInput},
+    groups::{MachineInput, NodeInput},
     ids::UniqueId,
+    internal::DeletedLease,
 };
 
 use super::{deleted_locks::public_id, renewal::SessionHold};

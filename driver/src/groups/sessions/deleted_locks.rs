@@ -7,8 +7,8 @@ use std::{
 
 use mosaik_proto::{
     PeerId,
-    groups::DeletedLease,
     ids::{GroupId, UniqueId},
+    internal::DeletedLease,
 };
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mosaik_proto::groups::LOST_STORE;
+use mosaik_proto::internal::LOST_STORE;
 use mosaik_storage::{LogStore, StoreError, Wal};
 use mosaik_testkit::TempDir;
 

@@ -68,6 +68,7 @@ impl GroupKey {
     /// Returns the legacy group id, which is derived from the key and all settings. A store may be
     /// named after it, so members advertise it as well (GRP-01). See
     /// [`GroupConfig::alias`](crate::groups::GroupConfig::alias).
+    #[doc(hidden)]
     #[must_use]
     pub fn group_id(&self, terms: &GroupTerms<'_>) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(FORMER_ID);

@@ -51,9 +51,7 @@ pub enum AdminInput {
     Reopened,
 }
 
-/// Figures for monitoring, and the responses to [`AdminInput::Released`].
-///
-/// A driver that releases no member may ignore them all.
+/// Figures for monitoring, which a driver may ignore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOutput {
     /// Figures for monitoring changed. This is rate-limited like the status (GRP-27).
@@ -79,7 +77,9 @@ pub enum AdminOutput {
     /// This member closes, and no other is known to keep its writes (GRP-148).
     NotHandedOver,
     /// A released member stays, because its replica may be the only one with the writes (GRP-147).
+    #[doc(hidden)]
     Kept,
     /// A released member has nothing to keep, and closes at [`Input::Leave`](super::Input::Leave).
+    #[doc(hidden)]
     Dispensable,
 }

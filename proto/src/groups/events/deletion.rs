@@ -48,12 +48,14 @@ pub enum DeletionOutput {
     },
     /// Precedes a [`DeletionOutput::Deleted`] if an [`Output::Reset`](super::Output::Reset)
     /// follows. The driver looks for the holders of locks before it resets the state machine.
+    #[doc(hidden)]
     ReplicaDeleted {
         /// True if the log has every command, and the deletion is recent. Otherwise only this
         /// node's own leases matter, which it releases.
         is_current: bool,
     },
     /// The locks of a group that must not be granted until a later report omits them (GRP-151).
+    #[doc(hidden)]
     WithheldLocks {
         /// The leases from deleted generations of the group that can still run.
         leases: Vec<DeletedLease>,

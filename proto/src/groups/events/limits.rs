@@ -81,6 +81,7 @@ pub enum LimitsOutput {
         is_postponing: bool,
     },
     /// MEM-28: the memory of the applied entries that a member with a memory limit could free.
+    #[doc(hidden)]
     EvictableTail {
         /// The memory in bytes.
         bytes: u64,
@@ -95,6 +96,7 @@ pub enum LimitsOutput {
         is_worker: bool,
     },
     /// The members that lack memory have changed (MEM-24).
+    #[doc(hidden)]
     MemoryStatus {
         /// The members whose memory makes this one refuse writes.
         full_members: Vec<PeerId>,

@@ -21,12 +21,16 @@ pub enum SearchInput {
     /// bootstraps while seeds are missing (GRP-56).
     AwaitingSeeds(Option<MissingSeeds>),
     /// A peer has begun or ceased to refuse this node, which may change a status (GRP-99).
+    #[doc(hidden)]
     Refusals,
     /// What may hide a cluster from the search. It delays a bootstrap (GRP-162).
+    #[doc(hidden)]
     Obstacles(SearchObstacles),
     /// The processes of this host that run, and do not answer. A bootstrap awaits them (GRP-182).
+    #[doc(hidden)]
     SilentProcesses(BTreeSet<PeerId>),
     /// The seeds have shown that the network was founded (DISC-82).
+    #[doc(hidden)]
     Founded,
     /// The number of [`NodeOutput::ConfirmSeeds`] that enough seeds have answered. Once this is
     /// reported, each bootstrap waits for a further one (GRP-174).
@@ -56,8 +60,10 @@ pub enum NodeInput {
     /// The leases that the driver has found after a
     /// [`DeletionOutput::ReplicaDeleted`](super::DeletionOutput::ReplicaDeleted), or has stored
     /// (GRP-149).
+    #[doc(hidden)]
     DeletedLeases(Vec<DeletedLease>),
     /// The last [`NodeOutput::KnownStores`] that the driver has stored. Report it before joining any group.
+    #[doc(hidden)]
     KnownStores(Vec<KnownStore>),
     /// The time that the node's shutdown has left. A handover that makes progress may use it instead
     /// of the default `leave_timeout` (GRP-24).
@@ -100,14 +106,19 @@ pub enum NodeOutput {
     #[doc(hidden)]
     IndexFloors(Vec<DeletionClaim>),
     /// Leases that the driver should store beside those that it has found itself (GRP-151).
+    #[doc(hidden)]
     DeletedLeases(Vec<DeletedLease>),
     /// A member of this node has commands for the first time. Only a driver that advertises this in the
     /// node's record gets it, and the next three outputs (GRP-164, GRP-166).
+    #[doc(hidden)]
     HasCommands,
     /// The node's record should say from now on that the network was founded (DISC-82).
+    #[doc(hidden)]
     Founded,
     /// The stores of departed peers that the node's record should list from now on (GRP-168).
+    #[doc(hidden)]
     DepartedStores(Vec<KnownStore>),
     /// The stores of peers that the driver should save, in place of the earlier ones (GRP-169).
+    #[doc(hidden)]
     KnownStores(Vec<KnownStore>),
 }

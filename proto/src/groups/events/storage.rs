@@ -98,6 +98,7 @@ pub enum StorageOutput {
     Layouts(LayoutHistory),
     /// Whether peers should remember the store of a durable member. Only a driver that
     /// lists such stores in the node's record gets this (GRP-166).
+    #[doc(hidden)]
     KeptStore {
         /// What the store is to its group.
         role: StoreRole,
