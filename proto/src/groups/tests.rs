@@ -267,9 +267,9 @@ fn a_group_can_be_joined_again() {
     assert!(harness.groups.groups.is_empty() && harness.groups.rejoin.is_empty());
 }
 
-/// Completes the handshake with the peer, which announces itself as a leader. Returns the channel.
-fn bonded(harness: &mut Harness) -> ChannelId {
-    let announcement = frames::Announcement {
+/// The announcement of a leader with one command.
+fn leader() -> frames::Announcement {
+    frames::Announcement {
         lineage: Some(Lineage([7; 16])),
         storage_id: StorageId([9; 16]),
         life: frames::BootId { boot: 0, start: 1 },
@@ -283,13 +283,23 @@ fn bonded(harness: &mut Harness) -> ChannelId {
         parent: None,
         left: false,
         details: frames::Details::default(),
-    };
-    let (config, channel) = (config("a"), ChannelId::driver(1));
-    let said = wire::encode(&announcement);
+    }
+}
+
+/// Prefixes an announcement with the peer's proof for the first link.
+fn seal(harness: &Harness, name: &str, announcement: &frames::Announcement) -> Vec<u8> {
+    let config = config(name);
+    let said = wire::encode(announcement);
     let prover = bonds::key::Prover::new(config.id, &config.secret);
     let proof = prover.proof(&[1; 32], &harness.peer.id(), bonds::key::End::Opener, &said);
-    let open = frames::Open { group: config.id, class: frames::Class::Bond, serial: 1 };
-    let sealed = [&proof.as_bytes()[..], &said].concat();
+    [&proof.as_bytes()[..], &said].concat()
+}
+
+/// Completes the handshake with the peer. Returns the channel.
+fn bonded(harness: &mut Harness, name: &str, announcement: &frames::Announcement) -> ChannelId {
+    let channel = ChannelId::driver(1);
+    let open = frames::Open { group: config(name).id, class: frames::Class::Bond, serial: 1 };
+    let sealed = seal(harness, name, announcement);
     harness.step(CoreInput::Accepted { peer: harness.peer.id(), channel });
     let mut bytes = Vec::new();
     let mut sink = |head: wire::Head, body: Bytes| bytes.extend([head.as_slice(), &body].concat());
@@ -299,6 +309,35 @@ fn bonded(harness: &mut Harness) -> ChannelId {
     channel
 }
 
+#[test]
+fn grp_18_a_stopped_voter_of_another_cluster_keeps_its_storage() {
+    let is_told_to_reset = |is_stopped: bool| {
+        let mut harness = Harness::new(false);
+        harness.join("c");
+        harness.advance(10_000);
+        let group = config("c").id;
+        let input = Input::Execute { first: 0, count: 1, data: Bytes::from_static(&[0, 1, 9]) };
+        harness.step(CoreInput::Input { group, input });
+        harness.link(1);
+        // An established voter that announces no commands has stopped. Any other has none.
+        let announcement = |boot| frames::Announcement {
+            life: frames::BootId { boot, start: boot },
+            leads: false,
+            established: is_stopped,
+            commands: 0,
+            ..leader()
+        };
+        let channel = bonded(&mut harness, "c", &announcement(5));
+        let sealed = seal(&harness, "c", &announcement(4));
+        let chunk = [&header(frames::ANNOUNCE, sealed.len() as u32)[..], &sealed].concat().into();
+        harness.step(CoreInput::Data { channel, chunk }).iter().any(|it| {
+            matches!(it, CoreOutput::Output { output: Output::Notice(Notice::RolledBack(_)), .. })
+        })
+    };
+    assert!(is_told_to_reset(false));
+    assert!(!is_told_to_reset(true));
+}
+
 /// GRP-08: a follower keeps responding while it receives a large entry, which delays the leader's
 /// heartbeats.
 #[test]
@@ -306,7 +345,7 @@ fn grp_08_a_follower_responds_while_receiving_a_large_entry() {
     let mut harness = Harness::new(false);
     harness.join("a");
     harness.link(1);
-    let channel = bonded(&mut harness);
+    let channel = bonded(&mut harness, "a", &leader());
     let append = |bytes: usize| {
         let (term, index) = (raft::Term(1), raft::LogIndex(0));
         let prev = raft::Position::default();

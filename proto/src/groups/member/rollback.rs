@@ -61,7 +61,9 @@ impl LocalMember {
             return;
         };
         let is_fellow = announced.lineage == Some(replica.lineage());
-        if !is_fellow && announced.commands > 0 {
+        // A voter whose cluster has lost a split brain announces no commands, although it has some.
+        let has_commands = announced.commands > 0 || announced.details.is_stopped;
+        if !is_fellow && has_commands {
             // Another cluster has no votes in this one, and its log cannot be compared with ours. The
             // rules for forks and split brains decide which of the two continues.
             return self.set_stale(peer, None);
@@ -77,7 +79,7 @@ impl LocalMember {
         let log = replica.raft().log();
         let committed = announced.details.committed;
         // True if the peer knows of no committed entry that this log lacks. A peer of another cluster
-        // has announced no commands, and entries before the log's base count as part of the snapshot.
+        // has no commands, and entries before the log's base count as part of the snapshot.
         let has_its_entries = !is_fellow
             || committed.index < log.base().index
             || log.term_at(committed.index) == Some(committed.term);
