@@ -42,6 +42,10 @@ impl Lineage {
     /// a split brain, the time decides which of two equally large clusters continues (GRP-14).
     #[must_use]
     pub fn new(mut random: [u8; 16], created: UnixMillis) -> Self {
+        // Bytes that spell a tag by chance would rank a new group like a restore or a recovery.
+        if TAGS.iter().any(|(_, tag)| random[4..7] == *tag) {
+            random[4] = 0;
+        }
         random[7..10].copy_from_slice(&TIMESTAMP_MARKER);
         random[10..].copy_from_slice(&created.min(Self::LATEST).0.to_be_bytes()[2..]);
         Self(random)
@@ -144,5 +148,15 @@ mod tests {
         }
         let oldest = LineageOrigin { beginning: Bootstrap, created: UnixMillis(0) };
         assert_eq!(Lineage([b'x'; 16]).origin(), oldest);
+    }
+
+    #[test]
+    fn random_bytes_never_spell_a_tag() {
+        for (_, tag) in TAGS {
+            let mut random = [1; 16];
+            random[4..7].copy_from_slice(&tag);
+            let origin = Lineage::new(random, UnixMillis(5)).origin();
+            assert_eq!(origin, LineageOrigin { beginning: Bootstrap, created: UnixMillis(5) });
+        }
     }
 }
