@@ -1,7 +1,7 @@
 //! Finds a node's first peers: in address books, by DNS, in the Mainline DHT, and among the group
 //! members saved before a restart.
 
-pub mod address_book;
+pub(crate) mod address_book;
 #[cfg(feature = "dht")]
 pub(crate) mod dht;
 pub(crate) mod dns;

@@ -44,6 +44,11 @@ pub use crate::{
     },
 };
 
+/// The address books of this process and this host.
+pub mod book {
+    pub use crate::bootstrap::address_book::*;
+}
+
 /// The shares of the process's file descriptors.
 pub mod descriptors {
     pub use crate::runtime::descriptors::*;

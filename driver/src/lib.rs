@@ -80,7 +80,21 @@ pub use self::{
 };
 
 #[doc(inline)]
-pub use self::{bootstrap::address_book as book, network::inspect};
+pub use self::network::inspect;
+
+/// How a node finds its first peers: address books, seeds and the DHT.
+pub mod book {
+    /// The DHT implementation, re-exported so that applications can run a private DHT.
+    #[cfg(feature = "dht")]
+    pub use mainline;
+
+    #[cfg(feature = "dht")]
+    pub use crate::bootstrap::dht::Dht;
+    pub use crate::bootstrap::{
+        address_book::Books,
+        seed::{Name, ParseSeedError, Seed, Seeds},
+    };
+}
 
 pub use mosaik_proto::tickets;
 #[cfg(feature = "otel")]

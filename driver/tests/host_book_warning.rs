@@ -7,7 +7,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use mosaik_driver::book::{AddressBook, HostBook, Record};
+use mosaik_driver::internal::book::{HostBook, Record};
 use mosaik_proto::PeerId;
 use mosaik_testkit::TempDir;
 use tracing::{Event, Level, Metadata, Subscriber, span};
@@ -48,16 +48,16 @@ fn an_unusable_host_book_warns_once_and_recovers() {
     let peer = PeerId::from_bytes([1; 32]);
     let record =
         |port: u16| Record { peer, addrs: [([127, 0, 0, 1], port).into()].into(), network: None };
-    let nodes = [1, 2, 3].map(|port| book.publish(record(port)));
+    let nodes = [1, 2, 3].map(|port| book.publish_in("net".into(), record(port)));
     for _ in 0..3 {
         book.flush();
-        assert!(book.resolve(&peer).is_empty());
+        assert!(book.resolve_in(None, &peer).is_empty());
     }
     assert_eq!(WARNINGS.load(Ordering::Relaxed), 1);
 
     fs::remove_file(&path).unwrap();
     book.flush();
-    assert_eq!(book.resolve(&peer).len(), 3, "nothing was lost");
+    assert_eq!(book.resolve_in(None, &peer).len(), 3, "nothing was lost");
     drop(nodes);
     book.flush();
     assert_eq!(WARNINGS.load(Ordering::Relaxed), 1);

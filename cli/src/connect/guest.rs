@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::{Network, NetworkId, PeerId, driver::book::HostBook};
+use mosaik::{__private::driver::book::HostBook, Network, NetworkId, PeerId};
 use tokio::runtime::Handle;
 
 use super::{

@@ -10,9 +10,10 @@ use std::{
 
 use clap::{Args, builder::ArgPredicate};
 use mosaik::{
+    __private::driver::book::{Admits, HostBook},
     Dht, Network, NetworkBuilder, NetworkId, SecretKey,
     discovery::Config,
-    driver::book::{Admits, Books, HostBook},
+    driver::book::Books,
     inspect::{self, Inspection},
     network::RelayMode,
     tickets::Ticket,

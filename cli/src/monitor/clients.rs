@@ -10,9 +10,9 @@ use std::{
 };
 
 use mosaik::{
+    __private::driver::book::HostBook,
     NetworkBuilder, NetworkId, PeerId,
     discovery::EndpointAddr,
-    driver::book::HostBook,
     futures::future::join_all,
     proto::time::{self, Now},
     tickets::Ticket,

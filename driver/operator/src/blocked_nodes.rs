@@ -3,8 +3,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use mosaik_driver::{
-    book::HostBook,
     groups::control::GroupState,
+    internal::book::HostBook,
     internal::{
         channel_dir,
         control::{OPEN_DELAY, quote},

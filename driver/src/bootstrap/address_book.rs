@@ -2,11 +2,10 @@
 //!
 //! # Theory of operation
 //!
-//! A node calls [`AddressBook::publish`] on every book as soon as it has addresses. The record
-//! names no network yet, so a peer that knows the node's id can [`resolve`](AddressBook::resolve)
-//! it, but cannot discover it. A node that searches for peers also [`update`](Publication::update)s
-//! its record with its network id, which *lists* it, and calls [`look`](AddressBook::look) to
-//! subscribe to the other nodes listed under that network.
+//! A node publishes a [`Record`] as soon as it has addresses. The record is not listed yet, so a peer
+//! that knows the node's id can resolve it, but cannot discover it. A node that searches for peers
+//! also [`update`](Publication::update)s its record with its network id, which *lists* it, and
+//! subscribes to the other nodes listed under that network.
 //!
 //! | book | scope | how changes propagate |
 //! |---|---|---|
@@ -21,12 +20,13 @@
 //! Records are untrusted hints. They are only used for dialling, and the transport verifies that
 //! the remote end holds the peer's key.
 //!
-//! # Requirements for implementations
+//! # What every book guarantees
 //!
 //! 1. Calls must not block, beyond reading a few small files. Slower work runs on the book's own
 //!    thread, and a slow book resolves from its cache.
 //! 2. A subscription is level-triggered: it first reports the peers that are already listed, then
-//!    peers that appear, reappear or change their addresses. Departures are not reported.
+//!    peers that appear, reappear or change their addresses. A peer that has left is reported without
+//!    addresses.
 //! 3. Dropping a [`Publication`] withdraws that record only. Dropping a [`Look`] ends the
 //!    subscription, though a report that is in progress may still arrive.
 //! 4. External input must be bounded in size and must never cause a panic.
@@ -49,19 +49,12 @@ mod host;
 mod mdns;
 mod process;
 
-/// The DHT implementation, re-exported so that applications can run a private DHT.
-#[cfg(feature = "dht")]
-pub use mainline;
-
 pub(crate) use self::host::worker;
+use self::mdns::LanBook;
 pub use self::{
     host::{Admits, HostBook},
-    mdns::LanBook,
     process::ProcessBook,
 };
-#[cfg(feature = "dht")]
-pub use crate::bootstrap::dht::Dht;
-pub use crate::bootstrap::seed::{Name, ParseSeedError, Seed, Seeds};
 use crate::sync::watch::lock;
 
 /// A node's entry in an address book.
@@ -79,7 +72,7 @@ pub struct Record {
 /// The callback of a [`Look`] subscription. It receives the peers that are new or whose addresses
 /// changed, each with all its addresses.
 ///
-/// It may be called from any thread, even before [`AddressBook::look`] returns. Calls from one book
+/// It may be called from any thread, even before `subscribe` returns. Calls from one book
 /// are ordered and never concurrent; calls from different books may be. It must not block.
 pub type Found = Arc<dyn Fn(Vec<EndpointAddr>) + Send + Sync>;
 
@@ -87,50 +80,8 @@ pub type Found = Arc<dyn Fn(Vec<EndpointAddr>) + Send + Sync>;
 /// not block.
 pub type Looked = Box<dyn FnOnce() + Send>;
 
-/// Whether a subscription reports a peer that is no longer listed, as one without addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Departures {
-    Omitted,
-    Reported,
-}
-
-/// A discovery source in which nodes publish their addresses and look up those of other nodes. See
-/// the [module documentation](self) for the requirements.
-pub trait AddressBook: fmt::Debug + Send + Sync {
-    /// Publishes a record until the returned guard is dropped. One peer may have several records.
-    fn publish(&self, record: Record) -> Publication;
-
-    /// Returns all known addresses of a peer, whether or not it is listed under a network.
-    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr>;
-
-    /// Subscribes to the peers listed under `network`, except `me`, until the guard is dropped.
-    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look;
-
-    /// Like [`publish`](Self::publish), but also records which network the node belongs to, even if
-    /// it is not listed. The same key may be used in several networks.
-    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
-        let _ = network;
-        self.publish(record)
-    }
-
-    /// Like [`resolve`](Self::resolve), but returns only the addresses of the peer's node in
-    /// `network`.
-    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        let _ = network;
-        self.resolve(peer)
-    }
-
-    /// Like [`look`](Self::look), but also calls `looked` once all peers that were already listed
-    /// have been reported.
-    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        let look = self.look(network, me, found);
-        looked();
-        look
-    }
-}
-
 /// The book-specific implementation of a [`Publication`]. Dropping it withdraws the record.
-pub trait Published: fmt::Debug + Send + Sync {
+trait Published: fmt::Debug + Send + Sync {
     /// Replaces the record with a new one for the same peer.
     fn update(&self, record: Record);
 }
@@ -142,7 +93,7 @@ pub struct Publication(Box<dyn Published>);
 
 impl Publication {
     /// Wraps a book-specific implementation.
-    pub fn new(published: impl Published + 'static) -> Self {
+    fn new(published: impl Published + 'static) -> Self {
         Self(Box::new(published))
     }
 
@@ -160,7 +111,7 @@ pub struct Look(#[expect(dead_code, reason = "held for its drop")] Box<dyn Any +
 
 impl Look {
     /// Creates a subscription guard that owns `guard` and drops it when the subscription ends.
-    pub fn new(guard: impl Any + Send + Sync) -> Self {
+    pub(super) fn new(guard: impl Any + Send + Sync) -> Self {
         Self(Box::new(guard))
     }
 }
@@ -233,7 +184,7 @@ impl Books {
 
     /// Removes the mDNS book.
     #[must_use]
-    pub fn without_lan(mut self) -> Self {
+    pub(crate) fn without_lan(mut self) -> Self {
         self.lan = None;
         self
     }
@@ -264,73 +215,24 @@ impl Books {
         lock(&SCOPES).entry(name.to_owned()).or_insert_with(Self::isolated).clone()
     }
 
-    /// Blocks until all pending publications and withdrawals have been written or have failed.
-    /// Intended for tests. Must not be called from a [`Found`] callback.
-    pub fn flush(&self) {
-        self.host.iter().for_each(HostBook::flush);
+    /// Publishes a record of a node of `network` in the books that only this host can read.
+    pub(super) fn publish_locally(&self, network: NetworkId, record: &Record) -> Vec<Publication> {
+        let in_process = self.process.publish_in(network, record.clone());
+        let on_host = self.host.iter().map(|book| book.publish_in(network, record.clone()));
+        std::iter::once(in_process).chain(on_host).collect()
     }
 
-    fn all(&self) -> impl Iterator<Item = &dyn AddressBook> {
-        let host = self.host.iter().map(|book| -> &dyn AddressBook { book });
-        let lan = self.lan.iter().map(|book| -> &dyn AddressBook { book });
-        std::iter::once::<&dyn AddressBook>(&self.process).chain(host).chain(lan)
-    }
-}
-
-impl AddressBook for Books {
-    fn publish(&self, record: Record) -> Publication {
-        Publication::new(CombinedPublication(
-            self.all().map(|book| book.publish(record.clone())).collect(),
-        ))
-    }
-
-    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        self.all().flat_map(|book| book.resolve(peer)).collect()
-    }
-
-    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        let looks: Vec<_> = self.all().map(|book| book.look(network, me, found.clone())).collect();
-        Look::new(looks)
-    }
-
-    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
-        let publish = |book: &dyn AddressBook| book.publish_in(network, record.clone());
-        Publication::new(CombinedPublication(self.all().map(publish).collect()))
-    }
-
-    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        self.all().flat_map(|book| book.resolve_in(network, peer)).collect()
-    }
-
-    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        let part = countdown(self.all().count(), looked);
-        let look = |book: &dyn AddressBook| book.look_through(network, me, found.clone(), part());
-        Look::new(self.all().map(look).collect::<Vec<_>>())
-    }
-}
-
-/// Returns a source of callbacks. Once `count` of them have run, `looked` runs.
-fn countdown(count: usize, looked: Looked) -> impl Fn() -> Looked {
-    let left = Arc::new(Mutex::new((count, Some(looked))));
-    move || -> Looked {
-        let left = Arc::clone(&left);
-        Box::new(move || {
-            let last = {
-                let (count, looked) = &mut *lock(&left);
-                *count -= 1;
-                if *count == 0 { looked.take() } else { None }
-            };
-            last.into_iter().for_each(|looked| looked());
-        })
-    }
-}
-
-#[derive(Debug)]
-struct CombinedPublication(Vec<Publication>);
-
-impl Published for CombinedPublication {
-    fn update(&self, record: Record) {
-        self.0.iter().for_each(|publication| publication.update(record.clone()));
+    /// Returns all known addresses of a peer, listed or not. The local books leave out those of its
+    /// nodes in other networks than `network`, if that is given.
+    pub(super) fn resolve(
+        &self,
+        network: Option<&NetworkId>,
+        peer: &PeerId,
+    ) -> BTreeSet<SocketAddr> {
+        let mut addrs = self.process.resolve_in(network, peer);
+        addrs.extend(self.host.iter().flat_map(|book| book.resolve_in(network, peer)));
+        addrs.extend(self.lan.iter().flat_map(|book| book.resolve(peer)));
+        addrs
     }
 }
 

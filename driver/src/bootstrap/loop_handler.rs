@@ -35,7 +35,7 @@ use std::{
 use mosaik_proto::{NetworkId, PeerId, discovery::SignedPeerEntry, internal::sorted::SortedMap};
 
 use super::{
-    address_book::{AddressBook, Admits, Books, Departures, Look, Looked, Publication, Record},
+    address_book::{Admits, Books, Look, Looked, Publication, Record},
     listed_peers::{Book, ListedPeers},
 };
 use crate::{shared::Shared, transport::nat_traversal::state::ReachState};
@@ -50,7 +50,7 @@ pub(crate) struct Handler {
     /// The UDP addresses of a node for TCP only. Its entry has none, but they work on this host.
     host_addrs: Option<BTreeSet<SocketAddr>>,
     /// The node's record in the local books, or `None` once the node has stopped.
-    local_publication: Option<Publication>,
+    local_publication: Vec<Publication>,
     /// The ids of the node's secrets (LINK-24), which the publications and subscriptions follow.
     discovery_ids: BTreeSet<NetworkId>,
     /// The subscription to the local books. `None` before [`seek`](Self::seek) and after the node has
@@ -71,9 +71,8 @@ impl Handler {
         books.set_member_ids(member_ids(shared));
         let record =
             Record { peer: shared.me, addrs: shared.me().address().addrs.clone(), network: None };
-        let local = books.clone().without_lan();
         Self {
-            local_publication: Some(local.publish_in(shared.network, record.clone())),
+            local_publication: books.publish_locally(shared.network, &record),
             shared: Arc::clone(shared),
             books,
             record,
@@ -109,7 +108,7 @@ impl Handler {
     }
 
     fn publish(&self) {
-        if let Some(publication) = &self.local_publication {
+        for publication in &self.local_publication {
             let addrs = self.host_addrs.as_ref().unwrap_or(&self.record.addrs).clone();
             publication.update(Record { addrs, ..self.record });
         }
@@ -126,13 +125,13 @@ impl Handler {
     ) -> impl FnOnce(bool) -> BTreeSet<SocketAddr> + Send + 'static + use<> {
         let (books, network) = (self.books.clone(), self.shared.network);
         move |lacks_udp_address| {
-            let known = books.resolve_in(&network, &peer);
+            let known = books.resolve(Some(&network), &peer);
             if !known.is_empty() || !lacks_udp_address {
                 return known;
             }
             // A record need not name its network. If the node belongs to a different one,
             // it rejects the handshake.
-            books.resolve(&peer)
+            books.resolve(None, &peer)
         }
     }
 
@@ -163,7 +162,7 @@ impl Handler {
         // scan serves the older subscription first, which reports them.
         let host = self.books.host_book().filter(|_| self.local_subscription.is_some());
         self.host_rescan =
-            host.map(|book| book.look_through(network, me, Arc::new(drop), on_scanned()));
+            host.map(|book| book.subscribe(network, me, Arc::new(drop), on_scanned()));
         if let Some(book) = self.books.lan() {
             for id in self.lan.keys() {
                 book.rescan(*id, on_scanned());
@@ -174,14 +173,12 @@ impl Handler {
     /// Searches again if the node's secrets have changed, because other peers may now admit it.
     pub(crate) fn on_admission(&mut self) {
         let ids = self.shared.discovery_ids();
-        if self.discovery_ids == ids || self.local_publication.is_none() {
+        if self.discovery_ids == ids || self.local_publication.is_empty() {
             return;
         }
         self.discovery_ids = ids;
         if self.books.set_member_ids(member_ids(&self.shared)) {
-            let local = self.books.clone().without_lan();
-            let record = self.record.clone();
-            self.local_publication = Some(local.publish_in(self.shared.network, record));
+            self.local_publication = self.books.publish_locally(self.shared.network, &self.record);
             self.publish();
         }
         if self.local_subscription.is_some() {
@@ -194,7 +191,7 @@ impl Handler {
         self.host_rescan = None;
         self.local_subscription = None;
         let lan = std::mem::take(&mut self.lan).into_values().map(|(publication, _)| publication);
-        lan.chain(self.local_publication.take()).collect()
+        lan.chain(self.local_publication.drain(..)).collect()
     }
 
     /// Searches this host for the network, and uses mDNS under exactly the node's discovery ids.
@@ -214,23 +211,18 @@ impl Handler {
         self.lan.retain(|id, _| ids.contains(id));
         self.listed.keep_only_lan(&ids);
         let found = |book| self.listed.callback(book);
-        let departures = Departures::Reported;
         let new_ids = ids.iter().filter(|id| !self.lan.contains_key(id));
         let new_lan: Vec<_> = new_ids.filter_map(|id| Some((*id, self.books.lan()?))).collect();
         let host = self.books.host_book();
-        let process =
-            self.books.process_book().subscribe(network, me, found(Book::Process), departures);
+        let process = self.books.process_book().subscribe(network, me, found(Book::Process));
         let members = member_ids(&self.shared).into_iter().map(|id| (id, Book::Members(id)));
         let host: Vec<_> = members
             .chain([(network, Book::Host)])
-            .filter_map(|(id, book)| {
-                Some(host?.subscribe(id, me, found(book), departures, on_scanned()))
-            })
+            .filter_map(|(id, book)| Some(host?.subscribe(id, me, found(book), on_scanned())))
             .collect();
         for (id, book) in new_lan {
             let publication = book.publish(Record { network: Some(id), ..self.record.clone() });
-            let subscription =
-                book.subscribe(id, me, found(Book::Lan(id)), departures, on_scanned());
+            let subscription = book.subscribe(id, me, found(Book::Lan(id)), on_scanned());
             self.lan.insert(id, (publication, subscription));
         }
         self.local_subscription = Some(Look::new((process, host)));

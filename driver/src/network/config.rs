@@ -87,7 +87,7 @@ pub(crate) struct BootstrapConfig {
     /// True if the program has enabled mDNS, rather than left the default.
     pub(super) is_mdns_requested: bool,
     #[cfg(feature = "dht")]
-    pub(crate) dht: Option<crate::bootstrap::address_book::Dht>,
+    pub(crate) dht: Option<crate::bootstrap::dht::Dht>,
     /// Whether port mapping is enabled; `None` if the program did not choose.
     pub(crate) port_mapping: Option<bool>,
 }

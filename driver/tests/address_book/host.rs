@@ -18,11 +18,11 @@ use std::{
     thread,
 };
 
-use mosaik_driver::book::{AddressBook, Books, HostBook, ProcessBook, Publication, Record};
+use mosaik_driver::internal::book::{Books, HostBook, ProcessBook, Publication, Record};
 use mosaik_proto::{NetworkId, PeerId};
 use mosaik_testkit::{Process, TempDir, blocking::eventually, timeout};
 
-use super::{addrs, listener, net, peer, record, report_of, subscribe};
+use super::{AddressBook as _, addrs, listener, net, peer, record, report_of, subscribe};
 
 const CHILD: &str = "MOSAIK_TEST_BOOK_CHILD";
 
@@ -136,11 +136,11 @@ fn a_subscription_signals_the_end_of_its_initial_scan() {
     let other = HostBook::at(dir.book());
     let _listed = other.publish(record(1, [1], Some(network)));
     other.flush();
-    let books = Books::with_host_dir(dir.book());
+    let book = HostBook::at(dir.book());
     let (found, reports) = listener();
     let (through, looked) = channel();
     let looked_through = move || through.send(()).unwrap();
-    let _look = books.look_through(network, peer(9), found, Box::new(looked_through));
+    let _look = book.subscribe(network, peer(9), found, Box::new(looked_through));
     looked.recv_timeout(timeout()).unwrap();
     assert_eq!(
         reports.try_recv(),
@@ -158,7 +158,7 @@ async fn disc_55_a_group_bootstraps_although_the_secrets_changed_during_the_firs
     // All host books share one thread, so this callback delays the node's scan.
     let ((stall, stalled), (resume, resumed)) = (channel(), channel::<()>());
     let stall = Box::new(move || _ = stall.send(()).map(|()| resumed.recv()));
-    let _stall = HostBook::at(dir.book()).look_through(net(), peer(9), listener().0, stall);
+    let _stall = HostBook::at(dir.book()).subscribe(net(), peer(9), listener().0, stall);
     stalled.recv_timeout(timeout()).unwrap();
 
     let (found, listed) = listener();
@@ -211,6 +211,7 @@ fn a_withdrawn_node_is_reported_again_when_it_is_back() {
         let (found, marked) = listener();
         let _marking = b.look(NetworkId::from("marker"), peer(9), found);
         assert_eq!(marked.recv_timeout(timeout()), Ok(report_of(2, 2)));
+        assert_eq!(reports.recv_timeout(timeout()), Ok(vec![peer(1).into()]), "it has left");
         drop(marker);
         a.flush();
     }
@@ -367,7 +368,7 @@ fn deleted_records_are_rewritten() {
 #[test]
 fn hundreds_of_nodes_publish_without_waiting() {
     let dir = Dir::new();
-    let books = Books::with_host_dir(dir.book());
+    let book = HostBook::at(dir.book());
     let id = |i: u16| PeerId::from_bytes(std::array::from_fn(|b| i.to_le_bytes()[b % 2]));
     // The number of write calls of this thread, where the system reports it.
     let writes = || {
@@ -376,11 +377,10 @@ fn hundreds_of_nodes_publish_without_waiting() {
     };
     let before = writes();
     let nodes: Vec<Publication> = (0..400)
-        .map(|i| books.publish(Record { peer: id(i), addrs: addrs([i + 1]), network: None }))
+        .map(|i| book.publish(Record { peer: id(i), addrs: addrs([i + 1]), network: None }))
         .collect();
     assert_eq!(writes(), before, "another thread writes the files");
-    assert_eq!(books.resolve(&id(399)), addrs([400]), "in this process at once");
-    books.flush();
+    book.flush();
     assert_eq!(dir.files().len(), 400);
 
     // Another process would see the same; half of the records are listed now.
@@ -397,25 +397,6 @@ fn hundreds_of_nodes_publish_without_waiting() {
     });
     assert_eq!(reader.resolve(&id(1)), addrs([2]));
     drop(nodes);
-    books.flush();
+    book.flush();
     assert!(dir.files().is_empty());
-}
-
-/// The combined books find other processes' nodes through files, and this process's nodes
-/// immediately.
-#[test]
-fn combined_books_publish_and_resolve() {
-    let dir = Dir::new();
-    let books = Books::with_host_dir(dir.book());
-    let network = NetworkId::from("all books at once");
-    let (found, reports) = listener();
-    let _look = books.look(network, peer(0x71), found);
-    let _near = books.publish(record(0x72, [2], Some(network)));
-    assert_eq!(reports.try_recv(), Ok(report_of(0x72, 2)), "no file was needed");
-
-    let far = HostBook::at(dir.book());
-    let _far = far.publish(record(0x73, [3], Some(network)));
-    assert_eq!(reports.recv_timeout(timeout()), Ok(report_of(0x73, 3)));
-    assert_eq!(books.resolve(&peer(0x72)), addrs([2]));
-    assert_eq!(books.resolve(&peer(0x73)), addrs([3]));
 }

@@ -10,11 +10,56 @@ use std::{
     },
 };
 
-use mosaik_driver::book::{AddressBook, Found, ProcessBook, Record};
+use mosaik_driver::internal::book::{Found, HostBook, Look, ProcessBook, Publication, Record};
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr};
 
 mod host;
 mod process;
+
+/// What the tests do with either book.
+trait AddressBook {
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication;
+
+    fn resolve_in(&self, network: Option<&NetworkId>, peer: &PeerId) -> BTreeSet<SocketAddr>;
+
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look;
+
+    fn publish(&self, record: Record) -> Publication {
+        self.publish_in(net(), record)
+    }
+
+    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.resolve_in(None, peer)
+    }
+}
+
+impl AddressBook for ProcessBook {
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        Self::publish_in(self, network, record)
+    }
+
+    fn resolve_in(&self, network: Option<&NetworkId>, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        Self::resolve_in(self, network, peer)
+    }
+
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
+        self.subscribe(network, me, found)
+    }
+}
+
+impl AddressBook for HostBook {
+    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        Self::publish_in(self, network, record)
+    }
+
+    fn resolve_in(&self, network: Option<&NetworkId>, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        Self::resolve_in(self, network, peer)
+    }
+
+    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
+        self.subscribe(network, me, found, Box::new(|| ()))
+    }
+}
 
 fn peer(n: u8) -> PeerId {
     PeerId::from_bytes([n; 32])
@@ -54,13 +99,13 @@ fn one_key_has_a_separate_record_per_network(book: &dyn AddressBook, written: im
     let nodes = [(here, 1, None), (here, 2, Some(here)), (there, 3, None), (there, 4, Some(there))]
         .map(|(network, port, listed)| book.publish_in(network, record(1, [port], listed)));
     written();
-    assert_eq!(book.resolve_in(&here, &peer(1)), addrs([1, 2]));
-    assert_eq!(book.resolve_in(&there, &peer(1)), addrs([3, 4]));
-    assert_eq!(book.resolve_in(&net(), &peer(1)), addrs([]));
+    assert_eq!(book.resolve_in(Some(&here), &peer(1)), addrs([1, 2]));
+    assert_eq!(book.resolve_in(Some(&there), &peer(1)), addrs([3, 4]));
+    assert_eq!(book.resolve_in(Some(&net()), &peer(1)), addrs([]));
     assert_eq!(book.resolve(&peer(1)), addrs([1, 2, 3, 4]));
     drop(nodes);
     written();
-    assert_eq!(book.resolve_in(&here, &peer(1)), addrs([]));
+    assert_eq!(book.resolve_in(Some(&here), &peer(1)), addrs([]));
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::{
     thread,
 };
 
-use mosaik_driver::book::{AddressBook, ProcessBook, Publication};
+use mosaik_driver::internal::book::{ProcessBook, Publication};
 use mosaik_proto::{NetworkId, discovery::EndpointAddr};
 
-use super::{addrs, listener, net, peer, record, report_of, subscribe};
+use super::{AddressBook as _, addrs, listener, net, peer, record, report_of, subscribe};
 
 #[test]
 fn an_unlisted_node_resolves_but_is_not_found() {
@@ -39,7 +39,7 @@ fn a_subscription_reports_existing_and_changed_records() {
     one.update(record(1, [2], Some(net())));
     assert_eq!(reports.try_recv(), Ok(report_of(1, 2)));
     one.update(record(1, [2], None));
-    assert!(reports.try_recv().is_err(), "departures are not reported");
+    assert_eq!(reports.try_recv(), Ok(vec![peer(1).into()]), "a departure has no addresses");
     one.update(record(1, [2], Some(net())));
     assert_eq!(reports.try_recv(), Ok(report_of(1, 2)), "back again");
 

@@ -70,9 +70,7 @@ use self::{
     file::{Contents, Details, LockedFile, Name, ReadOutcome},
     worker::Job,
 };
-use super::{
-    AddressBook, Departures, Found, Look, Looked, Publication, Published, Record, lock, report,
-};
+use super::{Found, Look, Looked, Publication, Published, Record, lock, report};
 
 /// The interval between directory scans while a subscription is new.
 const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -119,7 +117,7 @@ struct Requests {
     tokens: u64,
     /// The latest record of each changed publication, or `None` if it was withdrawn.
     changes: SortedMap<u64, Option<Record>>,
-    /// The network of each publication that specified one, and its details.
+    /// The network of each publication, and its details.
     networks: SortedMap<u64, (NetworkId, Details)>,
     subscriptions: SortedMap<u64, Arc<Subscription>>,
     /// True if a new subscription is waiting for its first scan.
@@ -152,7 +150,6 @@ struct Subscription {
     network: NetworkId,
     me: PeerId,
     found: Found,
-    departures: Departures,
     since: Instant,
     /// The peers that were last reported to this subscription.
     known: Mutex<Arc<Listing>>,
@@ -221,7 +218,6 @@ impl HostBook {
     }
 
     /// Returns the key of each node here that allows local inspection. Blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn inspection_keys(&self) -> Vec<(NetworkId, PeerId, Digest)> {
         let mut keys = Vec::new();
@@ -234,7 +230,6 @@ impl HostBook {
     }
 
     /// Returns whom each node of this network on this host admits. Blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn admissions(&self, network: NetworkId) -> Vec<Admits> {
         let mut all = Vec::new();
@@ -246,14 +241,27 @@ impl HostBook {
         all
     }
 
-    /// Returns the runtime directories that exist, and that only this user can change. Blocks.
-    pub(crate) fn trusted_dirs(&self) -> impl Iterator<Item = &Path> {
-        self.inner.directories.existing()
+    /// Publishes a record of a node of `network` until the guard is dropped. One peer may have several.
+    pub fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        let mut requests = lock(&self.inner.requests);
+        let token = requests.token();
+        requests.networks.insert(token, (network, self.details.clone()));
+        drop(requests);
+        self.set(token, Some(record));
+        Publication::new(Entry { book: self.clone(), token })
     }
 
-    /// Returns the preferred one of those, which is created if necessary. Blocks.
-    pub(crate) fn create_trusted_dir(&self) -> io::Result<&Path> {
-        self.inner.directories.create_first()
+    /// Returns the addresses of a peer, listed or not: those of its node in `network`, or else all.
+    #[must_use]
+    pub fn resolve_in(&self, network: Option<&NetworkId>, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        let mut addrs = BTreeSet::new();
+        self.inner.read(&peer.to_string(), &SortedSet::new(), |text, same_netns| {
+            if network.is_none() || text.network.as_ref() == network {
+                let all = text.record.addrs.into_iter();
+                addrs.extend(all.filter(|addr| same_netns || !addr.ip().is_loopback()));
+            }
+        });
+        addrs
     }
 
     fn wake(&self) -> u64 {
@@ -265,17 +273,12 @@ impl HostBook {
         self.wake();
     }
 
-    pub(in crate::bootstrap) fn subscribe(
-        &self,
-        network: NetworkId,
-        me: PeerId,
-        found: Found,
-        departures: Departures,
-        looked: Looked,
-    ) -> Look {
+    /// Reports the peers that are listed under `network`, except `me`, until the guard is dropped. Calls
+    /// `looked` once those that were already listed have been reported.
+    pub fn subscribe(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
         let (since, looked) = (Instant::now(), Mutex::new(Some(looked)));
         let subscription =
-            Subscription { network, me, found, departures, since, known: Mutex::default(), looked };
+            Subscription { network, me, found, since, known: Mutex::default(), looked };
         let mut requests = lock(&self.inner.requests);
         let token = requests.token();
         requests.subscriptions.insert(token, Arc::new(subscription));
@@ -287,41 +290,6 @@ impl HostBook {
             let subscription = lock(&book.inner.requests).subscriptions.remove(&token);
             drop(subscription);
         }))
-    }
-}
-
-impl AddressBook for HostBook {
-    fn publish(&self, record: Record) -> Publication {
-        let token = lock(&self.inner.requests).token();
-        self.set(token, Some(record));
-        Publication::new(Entry { book: self.clone(), token })
-    }
-
-    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
-        let token = {
-            let requests = &mut *lock(&self.inner.requests);
-            let token = requests.token();
-            requests.networks.insert(token, (network, self.details.clone()));
-            token
-        };
-        self.set(token, Some(record));
-        Publication::new(Entry { book: self.clone(), token })
-    }
-
-    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        self.inner.resolve(peer, |_| true)
-    }
-
-    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        self.inner.resolve(peer, |text| text.network.as_ref() == Some(network))
-    }
-
-    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        self.subscribe(network, me, found, Departures::Omitted, Box::new(|| {}))
-    }
-
-    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        self.subscribe(network, me, found, Departures::Omitted, looked)
     }
 }
 
@@ -339,17 +307,6 @@ impl Requests {
 }
 
 impl Inner {
-    fn resolve(&self, peer: &PeerId, counts: impl Fn(&Contents) -> bool) -> BTreeSet<SocketAddr> {
-        let mut addrs = BTreeSet::new();
-        self.read(&peer.to_string(), &SortedSet::new(), |text, same_netns| {
-            if counts(&text) {
-                let all = text.record.addrs.into_iter();
-                addrs.extend(all.filter(|addr| same_netns || !addr.ip().is_loopback()));
-            }
-        });
-        addrs
-    }
-
     /// Calls `each` for every live record whose file name starts with `prefix`. The second argument
     /// is true if the record is from our network namespace.
     fn read(&self, prefix: &str, except: &SortedSet<Name>, mut each: impl FnMut(Contents, bool)) {
@@ -566,9 +523,7 @@ impl Subscription {
             .iter()
             .filter(|(peer, addrs)| **peer != self.me && known.get(peer) != Some(*addrs))
             .map(|(peer, addrs)| EndpointAddr::new(*peer, addrs.iter().copied()));
-        let departed = known
-            .keys()
-            .filter(|peer| self.departures == Departures::Reported && !listing.contains_key(*peer));
+        let departed = known.keys().filter(|peer| !listing.contains_key(*peer));
         report(&self.found, changed.chain(departed.copied().map(EndpointAddr::from)).collect());
     }
 }

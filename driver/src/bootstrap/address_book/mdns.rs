@@ -35,9 +35,7 @@ use mosaik_proto::{
     limits, time,
 };
 
-use super::{
-    AddressBook, Departures, Found, Look, Looked, ProcessBook, Publication, Published, Record, lock,
-};
+use super::{Found, Look, Looked, ProcessBook, Publication, Published, Record, lock};
 use crate::shared::env_flags::is_switched_off;
 
 /// The environment variable that disables mDNS.
@@ -49,7 +47,7 @@ const INTERFACE_CHECK_SECONDS: u32 = 2;
 /// An address book for the local network, based on multicast DNS. Clones share the same book.
 #[derive(Clone, derive_more::Debug)]
 #[debug("LanBook {{ .. }}")]
-pub struct LanBook(Arc<Lan>);
+pub(in crate::bootstrap) struct LanBook(Arc<Lan>);
 
 struct Lan {
     /// The peers discovered through mDNS.
@@ -97,8 +95,7 @@ struct Search {
 
 impl LanBook {
     /// Returns the process-wide mDNS book, or `None` if `MOSAIK_MDNS` is `off`.
-    #[must_use]
-    pub fn standard() -> Option<Self> {
+    pub(super) fn standard() -> Option<Self> {
         static STANDARD: LazyLock<LanBook> = LazyLock::new(LanBook::new);
         (!is_switched_off(ENV_VAR)).then(|| STANDARD.clone())
     }
@@ -112,10 +109,9 @@ impl LanBook {
         network: NetworkId,
         me: PeerId,
         found: Found,
-        departures: Departures,
         looked: Looked,
     ) -> Look {
-        let discovered = self.0.discovered.subscribe(network, me, found, departures);
+        let discovered = self.0.discovered.subscribe(network, me, found);
         let complete_scan = lock(&self.0.state).search(&self.0, network, looked);
         if let Some(looked) = complete_scan {
             looked();
@@ -131,7 +127,11 @@ impl LanBook {
         }
     }
 
-    fn enter(&self, record: Record) -> Publication {
+    pub(super) fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        self.0.discovered.resolve_in(None, peer)
+    }
+
+    pub(in crate::bootstrap) fn publish(&self, record: Record) -> Publication {
         let token = {
             let state = &mut *lock(&self.0.state);
             state.tokens += 1;
@@ -140,24 +140,6 @@ impl LanBook {
         let entry = Entry { lan: Arc::clone(&self.0), token, network: Mutex::new(None) };
         entry.update(record);
         Publication::new(entry)
-    }
-}
-
-impl AddressBook for LanBook {
-    fn publish(&self, record: Record) -> Publication {
-        self.enter(record)
-    }
-
-    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        self.0.discovered.resolve(peer)
-    }
-
-    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        self.look_through(network, me, found, Box::new(|| ()))
-    }
-
-    fn look_through(&self, network: NetworkId, me: PeerId, found: Found, looked: Looked) -> Look {
-        self.subscribe(network, me, found, Departures::Omitted, looked)
     }
 }
 
@@ -288,7 +270,9 @@ fn log_unavailable(why: &dyn fmt::Display) {
 }
 
 /// The publication of one local node in the mDNS book.
+#[derive(derive_more::Debug)]
 struct Entry {
+    #[debug(skip)]
     lan: Arc<Lan>,
     token: u64,
     /// The network under which the node is listed.
@@ -322,12 +306,6 @@ impl Drop for Entry {
             state.unlist(network, self.token);
             state.stop_if_unused();
         }
-    }
-}
-
-impl fmt::Debug for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LanEntry").field("token", &self.token).finish_non_exhaustive()
     }
 }
 
@@ -442,7 +420,7 @@ impl Lan {
                 publication.update(record);
                 publication
             }
-            None => self.discovered.publish(record),
+            None => self.discovered.publish_in(browser.network, record),
         };
         self.with(browser, |search| search.seen.insert(name.to_owned(), (peer, publication)));
         lock(&self.state).relist(&browser.network);

@@ -10,7 +10,7 @@ use std::{
 
 use mosaik_proto::{NetworkId, PeerId, discovery::EndpointAddr, internal::sorted::SortedMap};
 
-use super::{AddressBook, Departures, Found, Look, Publication, Published, Record, lock, report};
+use super::{Found, Look, Publication, Published, Record, lock, report};
 
 /// An in-memory address book through which the nodes of one process find each other immediately.
 /// Clones share the same book.
@@ -34,7 +34,6 @@ struct Subscription {
     network: NetworkId,
     me: PeerId,
     found: Found,
-    departures: Departures,
     due: Mutex<Pending>,
 }
 
@@ -59,15 +58,9 @@ impl ProcessBook {
         Self(Arc::default())
     }
 
-    pub(in crate::bootstrap) fn subscribe(
-        &self,
-        network: NetworkId,
-        me: PeerId,
-        found: Found,
-        departures: Departures,
-    ) -> Look {
-        let subscription =
-            Arc::new(Subscription { network, me, found, departures, due: Mutex::default() });
+    /// Reports the peers that are listed under `network`, except `me`, until the guard is dropped.
+    pub fn subscribe(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
+        let subscription = Arc::new(Subscription { network, me, found, due: Mutex::default() });
         let mut table = lock(&self.0);
         let token = table.token();
         table.subscriptions.insert((network, token), subscription.clone());
@@ -82,10 +75,26 @@ impl ProcessBook {
         }))
     }
 
-    fn enter(&self, token: u64, record: Record) -> Publication {
+    /// Publishes a record of a node of `network` until the guard is dropped. One peer may have several.
+    pub fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
+        let mut table = lock(&self.0);
+        let token = table.token();
+        table.networks.insert(token, network);
+        drop(table);
         let entry = Entry { book: self.clone(), peer: record.peer, token };
         entry.update(record);
         Publication::new(entry)
+    }
+
+    /// Returns the addresses of a peer, listed or not: those of its node in `network`, or else all.
+    #[must_use]
+    pub fn resolve_in(&self, network: Option<&NetworkId>, peer: &PeerId) -> BTreeSet<SocketAddr> {
+        let table = lock(&self.0);
+        let there = table.of(peer).filter(|(token, record)| {
+            network.is_none()
+                || record.network.as_ref().or_else(|| table.networks.get(token)) == network
+        });
+        there.flat_map(|(_, record)| record.addrs.iter().copied()).collect()
     }
 
     /// Replaces or removes one record and notifies the affected subscriptions.
@@ -135,12 +144,10 @@ impl ProcessBook {
                 std::mem::take(&mut due.peers)
             };
             let table = lock(&self.0);
-            let found =
-                peers.into_iter().filter(|peer| *peer != subscription.me).filter_map(|peer| {
-                    let addrs = table.listing(&subscription.network, &peer);
-                    (!addrs.is_empty() || subscription.departures == Departures::Reported)
-                        .then(|| EndpointAddr::new(peer, addrs))
-                });
+            let found = peers
+                .into_iter()
+                .filter(|peer| *peer != subscription.me)
+                .map(|peer| EndpointAddr::new(peer, table.listing(&subscription.network, &peer)));
             let found = found.collect();
             drop(table);
             report(&subscription.found, found);
@@ -163,40 +170,6 @@ impl Table {
     fn listing(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
         let listed = self.of(peer).filter(|(_, record)| record.network.as_ref() == Some(network));
         listed.flat_map(|(_, record)| record.addrs.iter().copied()).collect()
-    }
-}
-
-impl AddressBook for ProcessBook {
-    fn publish(&self, record: Record) -> Publication {
-        let token = lock(&self.0).token();
-        self.enter(token, record)
-    }
-
-    fn publish_in(&self, network: NetworkId, record: Record) -> Publication {
-        let token = {
-            let table = &mut *lock(&self.0);
-            let token = table.token();
-            table.networks.insert(token, network);
-            token
-        };
-        self.enter(token, record)
-    }
-
-    fn resolve(&self, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        let table = lock(&self.0);
-        table.of(peer).flat_map(|(_, record)| record.addrs.iter().copied()).collect()
-    }
-
-    fn resolve_in(&self, network: &NetworkId, peer: &PeerId) -> BTreeSet<SocketAddr> {
-        let table = lock(&self.0);
-        let there = table.of(peer).filter(|(token, record)| {
-            record.network.as_ref().or_else(|| table.networks.get(token)) == Some(network)
-        });
-        there.flat_map(|(_, record)| record.addrs.iter().copied()).collect()
-    }
-
-    fn look(&self, network: NetworkId, me: PeerId, found: Found) -> Look {
-        self.subscribe(network, me, found, Departures::Omitted)
     }
 }
 

@@ -36,7 +36,7 @@ impl ChannelDir {
     /// nodes holds the lock.
     pub(super) fn create(book: &HostBook, id: Digest, me: PeerId) -> io::Result<Option<Self>> {
         let name = format!("{PREFIX}{:.DIGITS$}", id.to_string());
-        let path = fs::absolute(book.create_trusted_dir()?)?.join(name);
+        let path = fs::absolute(book.create_directory()?)?.join(name);
         sweep(book);
         fs::create_private_dir_all(&path)?;
         fs::write(path.join(PEER), format!("{me}\n"))?;
@@ -52,7 +52,7 @@ impl Drop for ChannelDir {
 
 /// Removes the channels that no node serves, and returns the others.
 pub fn sweep(book: &HostBook) -> Vec<PathBuf> {
-    let entries = book.trusted_dirs().flat_map(fs::read_dir).flatten().flatten();
+    let entries = book.directories().flat_map(fs::read_dir).flatten().flatten();
     let mut served = Vec::new();
     for path in entries.map(|entry| entry.path()).filter(|path| is_channel(path)) {
         match Client::connect(&path) {

@@ -87,7 +87,7 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Anyone who knows the network's name can then learn the addresses of some of its nodes,
     /// unless the network has a [secret](Self::with_secret).
     #[cfg(feature = "dht")]
-    pub fn with_dht(mut self, dht: crate::bootstrap::address_book::Dht) -> Self {
+    pub fn with_dht(mut self, dht: crate::bootstrap::dht::Dht) -> Self {
         self.config.peer_sources.dht = Some(dht);
         self
     }

@@ -116,7 +116,6 @@ pub(crate) struct Details {
 }
 
 /// The proof that a node expected when it started, so that a client without a secret can match it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Admits {
     /// That of the network's secret.
