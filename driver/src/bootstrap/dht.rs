@@ -22,11 +22,7 @@ use mosaik_proto::{
 };
 
 pub(crate) use self::client::Client;
-use crate::{
-    runtime::{DynRuntime, Runtime, Timer as _},
-    sync::watch::lock,
-    transport::nat_traversal::state::ReachState,
-};
+use crate::{runtime::DynRuntime, sync::watch::lock, transport::nat_traversal::state::ReachState};
 
 /// The least time between the lookups of repeated searches, for the DHT's rate limits.
 const REREAD_SPACING: Duration = Duration::from_secs(5);

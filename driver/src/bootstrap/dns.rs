@@ -22,7 +22,7 @@ use mosaik_proto::{
 use super::seed::Name;
 use crate::{
     discovery::Catalog,
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     shared::{Shared, reread::Reading},
     transport::{Endpoint, Flow, nat_traversal::state::ReachState},
 };

@@ -28,7 +28,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    runtime::{DynRuntime, Runtime, Timer as _, clock::Clock},
+    runtime::{DynRuntime, Runtime, clock::Clock},
     shared::{Shared, catalog::CatalogMirror},
     sync::watch::Watched,
     transport::{

@@ -17,7 +17,7 @@ use mosaik_proto::{
 
 use super::task_links::TaskLinks;
 use crate::{
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     shared::{Lifecycle, Shared},
     transport::{
         Endpoint, Flow,

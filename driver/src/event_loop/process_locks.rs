@@ -17,10 +17,7 @@ use mosaik_proto::{
 
 use self::{directory::Run, host::Host, own_lock::OwnLock};
 use crate::{
-    bootstrap::address_book::Books,
-    runtime::{DynRuntime, Runtime as _},
-    shared::Shared,
-    sync::watch::lock,
+    bootstrap::address_book::Books, runtime::DynRuntime, shared::Shared, sync::watch::lock,
 };
 
 /// The number of checks that may wait. The core repeats those that are dropped.

@@ -4,7 +4,7 @@ use std::{task::Context, time::Duration};
 
 use mosaik_proto::time::{Instant, Now};
 
-use crate::runtime::{DynRuntime, DynTimer, Runtime, Timer};
+use crate::runtime::{DynRuntime, DynTimer};
 
 /// The minimum interval between two readings of the wall clock, which has millisecond resolution.
 const WALL_CLOCK_INTERVAL: Duration = Duration::from_micros(250);

@@ -28,7 +28,7 @@ use super::{
     stats::Stats,
 };
 use crate::{
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     telemetry::{
         id_names,
         trace::{Operation, Tracer},

@@ -35,7 +35,7 @@ use super::{
     sessions::drain::Stopping,
     shutdown_audit::ShutdownAudit,
 };
-use crate::runtime::{DynRuntime, Runtime};
+use crate::runtime::DynRuntime;
 
 /// The maximum number of inputs taken from one group per turn of the event loop.
 const INPUTS_PER_TURN: usize = 64;

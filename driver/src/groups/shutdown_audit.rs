@@ -12,7 +12,7 @@ use super::{
     audit::{Audit, Eventual},
     registry::Registry,
 };
-use crate::runtime::{DynRuntime, Runtime as _};
+use crate::runtime::DynRuntime;
 
 /// The time that the check gets even if the shutdown has none left.
 const TIME_MIN: Duration = Duration::from_millis(500);

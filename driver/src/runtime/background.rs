@@ -11,7 +11,7 @@ use futures_util::future::{Either, select};
 use mosaik_proto::time::Instant;
 use mosaik_storage::internal::{Backend, Background, Cancel, Sleep, Work};
 
-use super::{DynRuntime, Runtime, Timer};
+use super::DynRuntime;
 use crate::sync::watch::lock;
 
 impl DynRuntime {
@@ -50,7 +50,7 @@ impl Backend for OnRuntime {
     }
 
     fn run(&self, work: Work) {
-        self.0.spawn_work(work);
+        self.0.spawn_blocking(work);
     }
 
     fn offload(&self, work: Work) {

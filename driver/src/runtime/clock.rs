@@ -8,7 +8,7 @@ use std::{
 use mosaik_proto::time::{Instant, Now};
 use mosaik_storage::internal::pool;
 
-use super::{DynRuntime, Runtime, Timer as _};
+use super::{DynRuntime, Runtime};
 use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.

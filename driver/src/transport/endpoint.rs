@@ -19,10 +19,7 @@ use super::{
     Refused, Transport,
     links::{link_task, registry::Registry},
 };
-use crate::{
-    runtime::{DynRuntime, Runtime},
-    transport::quic::LocalEndpoint,
-};
+use crate::{runtime::DynRuntime, transport::quic::LocalEndpoint};
 
 /// What the event loop and the node's tasks need from either kind of transport.
 pub(crate) enum Endpoint {

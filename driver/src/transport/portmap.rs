@@ -21,7 +21,7 @@ use mosaik_proto::{
 
 use super::nat_traversal::state::ReachState;
 use crate::{
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     shared::env_flags::{is_switched_off, is_switched_on},
 };
 

@@ -21,11 +21,7 @@ use mosaik_proto::{
 };
 
 use super::{Dht, record, socket::Socket};
-use crate::{
-    runtime::{DynRuntime, Runtime as _},
-    sync::watch::lock,
-    transport::nat_traversal::state::ReachState,
-};
+use crate::{runtime::DynRuntime, sync::watch::lock, transport::nat_traversal::state::ReachState};
 
 /// How long an announcement may use the tokens of a lookup. DHT nodes accept them for five minutes.
 const TOKEN_AGE_MAX: Duration = Duration::from_mins(1);

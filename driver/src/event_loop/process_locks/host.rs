@@ -7,7 +7,7 @@ use mosaik_host::internal::{fs, simulation};
 use super::directory::Directory;
 use crate::{
     bootstrap::address_book::{Books, HostBook},
-    runtime::{DynRuntime, Runtime as _},
+    runtime::DynRuntime,
 };
 
 const SUBDIRECTORY: &str = "processes";

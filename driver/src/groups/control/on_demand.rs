@@ -14,7 +14,7 @@ use super::{
 use crate::{
     bootstrap::address_book::{Books, HostBook},
     groups::{audit::Eventual, member::problem::Problem, registry::Registry},
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
 };
 
 /// How long a group is blocked before the channel opens. Most starts and elections are shorter.

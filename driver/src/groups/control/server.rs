@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     groups::{audit::Eventual, registry::Registry},
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     sync::watch::lock,
 };
 

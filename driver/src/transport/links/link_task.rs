@@ -12,7 +12,7 @@ use mosaik_proto::{ids::Side, links::DownReason};
 
 use super::{channel::Channel, link_state::SharedLink, registry::Registry};
 use crate::{
-    runtime::{DynRuntime, Runtime},
+    runtime::DynRuntime,
     transport::{Link, Transport},
 };
 

@@ -12,7 +12,7 @@ use futures_util::future::select;
 use mosaik_proto::{reach::Reachability, time::Instant};
 
 use crate::{
-    runtime::Timer,
+    runtime::DynTimer,
     shared::{Lifecycle, Shared, reread::SourceTasks},
     sync::watch::{Watched, lock},
 };
@@ -75,7 +75,7 @@ impl ReachState {
     pub(crate) async fn wait(
         &self,
         changed: EventListener,
-        timer: &mut impl Timer,
+        timer: &mut DynTimer,
         deadline: Option<Instant>,
     ) {
         timer.arm(deadline);

@@ -9,7 +9,7 @@ use std::{
 use mosaik_proto::{internal::sorted::SortedSet, links::DialError, time::Instant, wire::CloseCode};
 
 use super::{PolledDriver, system::System};
-use crate::runtime::{DynRuntime, Runtime, Timer as _};
+use crate::runtime::DynRuntime;
 
 impl PolledDriver {
     /// Closes all links and resolves when their connections have drained. Dropping the future
