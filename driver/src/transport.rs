@@ -129,13 +129,6 @@ pub trait ChunkWrite: Send + 'static {
         body: Bytes,
     ) -> impl Future<Output = Result<(), DownReason>> + Send;
 
-    /// Writes as much as the transport accepts without waiting, and returns the rest, which is then
-    /// passed to [`write`](Self::write). The event loop calls this, so it must do no more than
-    /// buffer a few bytes.
-    fn try_write(&mut self, head: Head, body: Bytes) -> (Head, Bytes) {
-        (head, body)
-    }
-
     /// Closes the channel gracefully: written bytes are still delivered.
     fn finish(&mut self);
 

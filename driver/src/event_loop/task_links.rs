@@ -179,7 +179,7 @@ impl TaskLinks {
 
     pub(crate) fn write(&mut self, channel: ChannelId, head: Head, body: Bytes) {
         if let Some(channel) = self.channels.get(&channel) {
-            channel.write(head, body, &self.registry.inbox);
+            channel.write(head, body);
         }
     }
 

@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     future::{Future, poll_fn},
     pin::pin,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex},
     task::Poll,
 };
 
@@ -79,34 +79,6 @@ pub(crate) struct Channel {
     reader: AtomicWaker,
     /// Wakes the write task when data is queued or the channel is closed.
     writer: AtomicWaker,
-    /// The transport's send half, parked here while the write task is idle.
-    parked: OnceLock<Arc<dyn TryWrite>>,
-}
-
-/// Writes directly to the transport, bypassing the write task; see [`ChunkWrite::try_write`].
-trait TryWrite: Send + Sync + std::fmt::Debug {
-    fn try_write(&self, head: Head, body: Bytes) -> (Head, Bytes);
-}
-
-/// Holds the transport's send half while the write task is not using it.
-#[derive(derive_more::Debug)]
-#[debug("ParkedWriter")]
-struct ParkedWriter<W>(Mutex<Option<W>>);
-
-impl<W: ChunkWrite> TryWrite for ParkedWriter<W> {
-    fn try_write(&self, head: Head, body: Bytes) -> (Head, Bytes) {
-        match &mut *lock(&self.0) {
-            Some(write) => write.try_write(head, body),
-            None => (head, body),
-        }
-    }
-}
-
-impl State {
-    /// Returns `true` if a write may bypass the queue.
-    fn may_bypass_queue(&self) -> bool {
-        self.writes.is_empty() && self.closed.is_none()
-    }
 }
 
 impl Channel {
@@ -120,7 +92,6 @@ impl Channel {
             state: Mutex::default(),
             reader: AtomicWaker::new(),
             writer: AtomicWaker::new(),
-            parked: OnceLock::new(),
         }
     }
 
@@ -143,21 +114,8 @@ impl Channel {
         events
     }
 
-    /// Writes a frame, or queues it for the write task. The core limits how much it writes ahead.
-    pub(crate) fn write(&self, mut head: Head, mut body: Bytes, inbox: &Inbox) {
-        // Only the loop adds writes, so an empty queue stays empty until the end of this call.
-        let idle = lock(&self.state).may_bypass_queue();
-        if let Some(parked) = self.parked.get().filter(|_| idle) {
-            let all = head.len() + body.len();
-            (head, body) = parked.try_write(head, body);
-            let taken = all - head.len() - body.len();
-            if taken > 0 {
-                self.drained(taken as u32, inbox);
-            }
-            if taken == all {
-                return;
-            }
-        }
+    /// Queues a frame for the write task. The core limits how much it writes ahead.
+    pub(crate) fn write(&self, head: Head, body: Bytes) {
         lock(&self.state).writes.push_back((head, body));
         self.writer.wake();
     }
@@ -268,14 +226,12 @@ impl Channel {
         self.notify_loop(&inbox);
     }
 
-    async fn write_out<W: ChunkWrite>(&self, write: W, inbox: &Inbox) {
-        let parked = Arc::new(ParkedWriter(Mutex::new(Some(write))));
-        let _ = self.parked.set(Arc::<ParkedWriter<W>>::clone(&parked));
+    async fn write_out<W: ChunkWrite>(&self, mut write: W, inbox: &Inbox) {
         let mut taken = VecDeque::new();
         loop {
-            let (mut write, closed) = poll_fn(|cx| {
+            let closed = poll_fn(|cx| {
                 self.writer.register(cx.waker());
-                self.next_writes(&parked, &mut taken)
+                self.next_writes(&mut taken)
             })
             .await;
             if let Some(code) = closed {
@@ -305,32 +261,19 @@ impl Channel {
                     self.drained(bytes, inbox);
                 }
             }
-            *lock(&parked.0) = Some(write);
         }
     }
 
-    /// Waits until there are queued writes or the channel must close, and returns the send half
-    /// with the close code, if any. A graceful close waits for the last write.
-    fn next_writes<W>(
-        &self,
-        parked: &ParkedWriter<W>,
-        taken: &mut VecDeque<(Head, Bytes)>,
-    ) -> Poll<(W, Option<CloseCode>)> {
+    /// Waits until there are queued writes, and takes them, or until the channel must close, and
+    /// returns the close code. A graceful close waits for the last write.
+    fn next_writes(&self, taken: &mut VecDeque<(Head, Bytes)>) -> Poll<Option<CloseCode>> {
         let mut state = lock(&self.state);
-        let closed = match state.closed {
-            Some(code) if !graceful(code) || state.writes.is_empty() => Some(code),
-            _ if state.writes.is_empty() => return Poll::Pending,
+        match state.closed {
+            Some(code) if !graceful(code) || state.writes.is_empty() => Poll::Ready(Some(code)),
+            _ if state.writes.is_empty() => Poll::Pending,
             _ => {
                 std::mem::swap(taken, &mut state.writes);
-                None
-            }
-        };
-        // The queue is still locked here, or the loop could write past the bytes just taken from
-        // it.
-        match lock(&parked.0).take() {
-            Some(write) => Poll::Ready((write, closed)),
-            None => {
-                unreachable!("only the write task takes the send half, and it always returns it")
+                Poll::Ready(None)
             }
         }
     }
@@ -413,7 +356,7 @@ mod tests {
     fn after_a_write(code: CloseCode) -> [PendingEvents; 2] {
         let channel = Arc::new(Channel::new(ChannelId(1), LinkId(1), None));
         let inbox = Arc::default();
-        channel.write(Head::new(), Bytes::from_static(b"credit"), &inbox);
+        channel.write(Head::new(), Bytes::from_static(b"credit"));
         run(Arc::clone(&channel).write_task(StoppedWriter(code), Arc::clone(&inbox)));
         let before = channel.take();
         run(Arc::clone(&channel).read_task(QueuedReader(vec![Bytes::from_static(b"items")]), inbox));
@@ -434,19 +377,13 @@ mod tests {
         assert_eq!(before.ended, Some(DownReason::Closed(CloseCode::CANCELLED)));
     }
 
-    /// A send half whose `try_write` accepts only a few bytes per call.
-    struct PartialWriter(Arc<Mutex<Vec<u8>>>, usize);
+    /// A send half that records its bytes.
+    struct RecordingWriter(Arc<Mutex<Vec<u8>>>);
 
-    impl ChunkWrite for PartialWriter {
+    impl ChunkWrite for RecordingWriter {
         async fn write(&mut self, head: Head, body: Bytes) -> Result<(), DownReason> {
             lock(&self.0).extend([head.as_slice(), &body].concat());
             Ok(())
-        }
-
-        fn try_write(&mut self, head: Head, body: Bytes) -> (Head, Bytes) {
-            let mut all = Bytes::from([head.as_slice(), &body].concat());
-            lock(&self.0).extend(all.split_to(all.len().min(self.1)));
-            (Head::new(), all)
         }
 
         fn finish(&mut self) {}
@@ -454,31 +391,23 @@ mod tests {
         fn reset(&mut self, _: CloseCode) {}
     }
 
-    /// Writes stay in order whether the write task is idle, busy or not started, and however few
-    /// bytes the transport accepts at once.
     #[test]
-    fn direct_and_queued_writes_stay_in_order() {
+    fn writes_stay_in_order_whether_or_not_the_write_task_has_started() {
         let channel = Arc::new(Channel::new(ChannelId(1), LinkId(1), Some(Protocol::Stream)));
-        let (written, inbox) = (Arc::default(), Arc::default());
-        let half = PartialWriter(Arc::clone(&written), 5);
-        let mut task = pin!(Arc::clone(&channel).write_task(half, Arc::clone(&inbox)));
+        let written = Arc::default();
+        let half = RecordingWriter(Arc::clone(&written));
+        let mut task = pin!(Arc::clone(&channel).write_task(half, Arc::default()));
         let mut cx = Context::from_waker(Waker::noop());
         let write = |text: &'static str| {
-            channel.write(Head::new().with(&text.as_bytes()[..1]), text[1..].into(), &inbox);
+            channel.write(Head::new().with(&text.as_bytes()[..1]), text[1..].into());
         };
         write("early ");
         assert!(task.as_mut().poll(&mut cx).is_pending());
-        write("all, ");
-        assert_eq!(&lock(&written)[..], b"early all, ", "small writes bypass the write task");
-        write("a part ");
-        write("behind ");
-        assert!(task.as_mut().poll(&mut cx).is_pending());
+        write("later ");
         write("last.");
-        assert_eq!(&lock(&written)[..], b"early all, a part behind last.");
-        assert_eq!(channel.take().drained, 30, "all written bytes are reported as drained");
         channel.close(CloseCode::SUCCESS);
-        channel.write(Head::new(), Bytes::from_static(b"not any more"), &inbox);
-        assert_eq!(lock(&written).len(), 30, "writes after the close do not bypass the write task");
         assert!(task.as_mut().poll(&mut cx).is_ready());
+        assert_eq!(&lock(&written)[..], b"early later last.");
+        assert_eq!(channel.take().drained, 17, "all written bytes are reported as drained");
     }
 }

@@ -25,11 +25,7 @@ use crate::{
 
 #[derive(Debug, Default)]
 struct State {
-    up: Option<Event>,
-    /// Channels that the other end opened and the loop has not taken; bounded by the transport's
-    /// limit on open channels.
-    accepted: VecDeque<Arc<Channel>>,
-    down: Option<DownReason>,
+    events: PendingEvents,
     /// Channels that the loop asks the link's task to open.
     opens: VecDeque<Arc<Channel>>,
     close: Option<CloseCode>,
@@ -65,7 +61,7 @@ impl LinkMethods {
 }
 
 /// The events of a connection that the event loop has not taken yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PendingEvents {
     pub(crate) up: Option<Event>,
     pub(crate) accepted: VecDeque<Arc<Channel>>,
@@ -75,10 +71,11 @@ pub(crate) struct PendingEvents {
 impl SharedLink {
     /// Creates the state for a new connection, with `up` as its first event.
     pub(crate) fn new(id: LinkId, up: Event, link: &impl Link) -> Self {
+        let events = PendingEvents { up: Some(up), ..PendingEvents::default() };
         Self {
             id,
             queued: Queued::default(),
-            state: Mutex::new(State { up: Some(up), ..State::default() }),
+            state: Mutex::new(State { events, ..State::default() }),
             task: AtomicWaker::new(),
             methods: LinkMethods::of(link),
             admitted: AtomicBool::new(false),
@@ -90,12 +87,7 @@ impl SharedLink {
     /// Takes all pending events of the connection.
     pub(crate) fn take(&self) -> PendingEvents {
         self.queued.clear();
-        let mut state = lock(&self.state);
-        PendingEvents {
-            up: state.up.take(),
-            accepted: std::mem::take(&mut state.accepted),
-            down: state.down.take(),
-        }
+        std::mem::take(&mut lock(&self.state).events)
     }
 
     /// Opens a channel; bytes may be written to it at once.
@@ -114,7 +106,7 @@ impl SharedLink {
     pub(crate) fn abandon(&self) {
         let mut state = lock(&self.state);
         state.abandoned = true;
-        state.accepted.drain(..).for_each(|channel| _ = channel.close(CloseCode::CANCELLED));
+        state.events.accepted.drain(..).for_each(|channel| _ = channel.close(CloseCode::CANCELLED));
     }
 
     /// The transport's present estimate of the round-trip time.
@@ -138,7 +130,7 @@ impl SharedLink {
             channel.close(CloseCode::CANCELLED);
             return;
         }
-        state.accepted.push_back(channel);
+        state.events.accepted.push_back(channel);
         drop(state);
         self.notify_loop(inbox);
     }
@@ -157,7 +149,7 @@ impl SharedLink {
 
     /// Records that the connection has closed, and notifies the event loop.
     pub(crate) fn down(&self, reason: DownReason, inbox: &Inbox) {
-        lock(&self.state).down = Some(reason);
+        lock(&self.state).events.down = Some(reason);
         self.notify_loop(inbox);
     }
 
