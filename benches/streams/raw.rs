@@ -10,11 +10,11 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, BytesMut, SecretKey,
-    driver::quic::{
+    __private::driver::quic::{
         IDLE_MAX, INITIAL_RTT, KEEP_ALIVE, LINK_WINDOW, MTU_DISCOVERY, MTU_MAX, SEND_WINDOW,
         SOCKET_BUFFER,
     },
+    Bytes, BytesMut, SecretKey,
 };
 use quinn::{
     ClientConfig, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, ServerConfig,

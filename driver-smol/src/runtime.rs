@@ -1,7 +1,6 @@
 //! Implements the runtime traits of the event loop and of quinn for smol.
 
 use std::{
-    fmt,
     future::Future,
     io,
     net::UdpSocket,
@@ -99,6 +98,7 @@ impl AsyncTimer for CoarseTimer {
 }
 
 /// The event loop's timer on smol. It has millisecond resolution and never fires early.
+#[derive(Debug)]
 pub struct SmolTimer {
     inner: CoarseTimer,
     origin: StdInstant,
@@ -112,11 +112,5 @@ impl Timer for SmolTimer {
 
     fn poll_fired(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.inner.poll(cx)
-    }
-}
-
-impl fmt::Debug for SmolTimer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.inner, f)
     }
 }

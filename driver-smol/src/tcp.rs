@@ -24,11 +24,7 @@ impl Tcp for SmolTcp {
         Ok(Box::new(Socket(Async::new(tcp::bind(addr)?)?)))
     }
 
-    fn connect(&self, addr: SocketAddr) -> Connecting {
-        self.connect_with(addr, ConnectOptions::default())
-    }
-
-    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+    fn connect(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
         Box::pin(async move {
             let stream = Async::new(tcp::start_connect(addr, options)?)?;
             stream.writable().await?;

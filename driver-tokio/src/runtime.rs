@@ -1,7 +1,6 @@
 //! Implements the runtime traits of the event loop and of quinn for tokio.
 
 use std::{
-    fmt,
     future::Future,
     io,
     net::UdpSocket,
@@ -114,6 +113,7 @@ impl Runtime for TokioRuntime {
 }
 
 /// The event loop's timer on tokio. It has millisecond resolution and never fires early.
+#[derive(Debug)]
 pub struct TokioTimer {
     sleep: Pin<Box<Sleep>>,
     origin: StdInstant,
@@ -142,12 +142,6 @@ impl Timer for TokioTimer {
         }
         self.armed = false;
         Poll::Ready(())
-    }
-}
-
-impl fmt::Debug for TokioTimer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TokioTimer").field("armed", &self.armed).finish_non_exhaustive()
     }
 }
 

@@ -30,11 +30,7 @@ impl Tcp for TokioTcp {
         Ok(Box::new(Socket(TcpListener::from_std(tcp::bind(addr)?)?)))
     }
 
-    fn connect(&self, addr: SocketAddr) -> Connecting {
-        self.connect_with(addr, ConnectOptions::default())
-    }
-
-    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+    fn connect(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
         Box::pin(async move {
             let stream = TcpStream::from_std(tcp::start_connect(addr, options)?)?;
             stream.writable().await?;

@@ -75,6 +75,11 @@ pub mod outlined {
     pub use crate::outlined::*;
 }
 
+/// The constants of the QUIC transport, with which tests and benchmarks compare.
+pub mod quic {
+    pub use crate::transport::quic::{config::*, mtu::MTU_MAX};
+}
+
 /// The queue of tasks that were woken.
 pub mod ready_queue {
     pub use crate::runtime::ready_queue::*;

@@ -28,7 +28,7 @@
 //! carries the bulk data of a link over UDP (`docs/spec/tcp.md`).
 //!
 //! **Authentication.** Both sides use TLS 1.3 with raw ed25519 keys, and the public key is the
-//! [`PeerId`](mosaik_proto::PeerId). A dial tries the peer's addresses `DIAL_STAGGER` apart, and
+//! [`PeerId`](mosaik_proto::PeerId). A dial tries the peer's addresses 100 ms apart, and
 //! the first handshake with the expected key wins. The dialler finishes its handshake first, so
 //! only the peer's hello message confirms that the link was accepted. Session resumption and early
 //! data are disabled.
@@ -38,8 +38,8 @@
 //! source. Once half are taken, senders must first validate their address with a QUIC Retry. A
 //! dialler that gets no permit is refused with [`BUSY`](mosaik_proto::wire::CloseCode::BUSY).
 //!
-//! **Timeouts.** An idle link sends a packet every [`KEEP_ALIVE`], and a link times out after
-//! [`IDLE_MAX`] without receiving one. Detection can take 1.5 s longer, because the first
+//! **Timeouts.** An idle link sends a packet every [`PING_INTERVAL`](mosaik_proto::limits::PING_INTERVAL), and a link times out after
+//! [`LINK_TIMEOUT`](mosaik_proto::limits::LINK_TIMEOUT) without receiving one. Detection can take 1.5 s longer, because the first
 //! keep-alive restarts the idle timer. Links through a relay use longer times. In a network of
 //! ten or more nodes, links that only carry gossip are pinged less often; see
 //! [`KeepAlive`](mosaik_proto::links::KeepAlive). Socket errors count as packet loss, so interfaces
@@ -51,10 +51,10 @@
 //!
 //! | Limit | Value |
 //! |---|---|
-//! | Channels that the peer may open | [`LINK_CHANNELS`], doubling with use up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) |
+//! | Channels that the peer may open | 32, doubling with use up to [`CHANNELS_PER_LINK`](mosaik_proto::limits::CHANNELS_PER_LINK) |
 //! | Receive window of a channel | limited by the link's window |
-//! | Receive window of the link | at least [`LINK_WINDOW`] |
-//! | Before admission | [`STRANGER_CHANNELS`], [`STRANGER_WINDOW`] |
+//! | Receive window of the link | at least 16 MiB |
+//! | Before admission | 16 channels, and a receive window of 192 KiB |
 //! | Unacknowledged bytes | up to three congestion windows, at least 64 KiB; 128 KiB more for channels that send little |
 
 pub(crate) mod start;

@@ -15,8 +15,8 @@ use std::{
 };
 
 use mosaik::{
+    __private::driver::quic::{IDLE_MAX, KEEP_ALIVE},
     discovery::EndpointAddr,
-    driver::quic::{IDLE_MAX, KEEP_ALIVE},
     proto::{limits::SILENCE_MAX, rng::Rng},
     *,
 };

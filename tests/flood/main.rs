@@ -25,8 +25,8 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use mosaik::{
+    __private::driver::quic::SEND_WINDOW,
     discovery::EndpointAddr,
-    driver::quic::SEND_WINDOW,
     proto::limits::{BATCH_BYTES, CHANNEL_DEBT, LAG_TIMEOUT, LANE_BYTES, TAIL_BYTES, WINDOW_BYTES},
     *,
 };

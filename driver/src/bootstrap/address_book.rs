@@ -11,7 +11,7 @@
 //! |---|---|---|
 //! | [`ProcessBook`] | this process | a direct call from the publisher |
 //! | [`HostBook`] | this user on this host | small files, polled twice a second at first |
-//! | [`LanBook`] | the local network | multicast DNS |
+//! | `LanBook` | the local network | multicast DNS |
 //!
 //! Nodes use [`Books`], which combines all three. In mDNS, a node with network secrets is listed
 //! under ids that derive from them instead of its network id. DNS names and the Mainline DHT yield addresses

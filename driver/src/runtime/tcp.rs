@@ -26,13 +26,7 @@ pub trait Tcp: fmt::Debug + Send + Sync + 'static {
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>>;
 
     /// Connects to an address.
-    fn connect(&self, addr: SocketAddr) -> Connecting;
-
-    /// Connects to an address with these options. The default ignores them.
-    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
-        let _ = options;
-        self.connect(addr)
-    }
+    fn connect(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting;
 }
 
 /// What must be set on a socket before it connects.

@@ -12,7 +12,7 @@ pub(crate) mod direct;
 mod handshake_limit;
 pub(crate) mod interfaces;
 mod loopback;
-mod mtu;
+pub(crate) mod mtu;
 pub(crate) mod packet_queue;
 pub(crate) mod queue_socket;
 mod relay_socket;
@@ -29,13 +29,4 @@ pub(crate) use self::{
     direct::{BulkTurn, LocalEndpoint, PolledDriver, SimulatedHost, Sockets, System},
     mtu::QUEUED_MTU_MAX,
 };
-pub use self::{
-    config::{
-        DIAL_STAGGER, DIAL_TIMEOUT, IDLE_MAX, INCOMING_BUFFER, INITIAL_RTT, KEEP_ALIVE,
-        LINK_CHANNELS, LINK_WINDOW, MTU_DISCOVERY, SEND_WINDOW, SOCKET_BUFFER, STRANGER_CHANNELS,
-        STRANGER_WINDOW,
-    },
-    congestion::CongestionControl,
-    mtu::MTU_MAX,
-    tls::ALPN,
-};
+pub use self::{congestion::CongestionControl, tls::ALPN};

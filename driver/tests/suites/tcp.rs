@@ -52,7 +52,7 @@ async fn the_segment_size_of_the_dialler_limits_both_ends() {
     let mut listener = tcp().listen(any_port([127, 0, 0, 1])).expect("a listener");
     let mut options = ConnectOptions::default();
     options.max_segment = Some(1_000);
-    let connecting = tcp().connect_with(listener.local_addr().expect("an address"), options);
+    let connecting = tcp().connect(listener.local_addr().expect("an address"), options);
     let dialled = connecting.await.expect("a connection");
     let (accepted, _) = poll_fn(|cx| listener.poll_accept(cx)).await.expect("a connection");
     for end in [dialled, accepted] {
@@ -62,7 +62,8 @@ async fn the_segment_size_of_the_dialler_limits_both_ends() {
 }
 
 async fn a_closed_port_refuses_a_connection() {
-    let error = tcp().connect(reserved_addr()).await.err().expect("no listener");
+    let error =
+        tcp().connect(reserved_addr(), ConnectOptions::default()).await.err().expect("no listener");
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
 }
 

@@ -15,8 +15,8 @@ use futures::{
 };
 use mosaik_driver::{
     conformance::StandaloneTransport,
+    internal::quic::DIAL_TIMEOUT,
     internal::{StandaloneChannel, StandaloneLink},
-    quic::DIAL_TIMEOUT,
     transport::{ChunkRead, ChunkWrite, Link, Transport},
 };
 use mosaik_proto::{

@@ -118,7 +118,11 @@ fn next_backend(
 
 /// Copies bytes in both directions until one side closes its connection.
 async fn forward(tcp: SimTcp, mut client: Box<dyn Stream>, backend: SocketAddr) {
-    let Ok(mut server) = tcp.connect(backend).await else { return };
+    let Ok(mut server) =
+        tcp.connect(backend, mosaik_driver::runtime::tcp::ConnectOptions::default()).await
+    else {
+        return;
+    };
     let mut requests = BytesMut::new();
     let mut responses = BytesMut::new();
     poll_fn(|cx| {

@@ -90,11 +90,7 @@ impl Tcp for SimTcp {
         })
     }
 
-    fn connect(&self, addr: SocketAddr) -> Connecting {
-        self.connect_with(addr, ConnectOptions::default())
-    }
-
-    fn connect_with(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
+    fn connect(&self, addr: SocketAddr, options: ConnectOptions) -> Connecting {
         let this = self.clone();
         Box::pin(async move {
             if let Some(source) = options.source {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mosaik_driver::{
     NetworkOn,
     discovery::ConfigBuilder,
-    quic::{DIAL_STAGGER, IDLE_MAX, KEEP_ALIVE},
+    internal::quic::{DIAL_STAGGER, IDLE_MAX, KEEP_ALIVE},
 };
 use mosaik_proto::{
     crypto::SecretKey,

@@ -34,7 +34,7 @@
 //!   younger than [`FAST_SCAN_PERIOD`], otherwise every [`SLOW_SCAN_INTERVAL`], and less often if there are many files. One scan serves all subscriptions. It
 //!   skips this book's own files, because the process book already knows those nodes.
 //!
-//! Only [`resolve`](AddressBook::resolve) reads on the caller's thread. It lists the directory and
+//! Only [`HostBook::resolve_in`] reads on the caller's thread. It lists the directory and
 //! reads the files of one peer.
 //!
 //! # Limits

@@ -1,6 +1,6 @@
 //! The transport's constants, and the quinn configuration built from them.
 
-use std::{io, net::IpAddr, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use mosaik_proto::{crypto::SecretKey, limits, reach::race};
 use quinn::{
@@ -69,14 +69,14 @@ pub const LINK_WINDOW: u32 = 16 * 1024 * 1024;
 
 /// The receive window of a link before the node admits it. It holds the hello message and the data
 /// sent right after it. Unadmitted peers can use at most this much memory per handshake permit.
-pub const STRANGER_WINDOW: u32 = 192 * 1024;
+pub(crate) const STRANGER_WINDOW: u32 = 192 * 1024;
 
 /// The number of channels that a peer may open before the node admits the link.
-pub const STRANGER_CHANNELS: u32 = 16;
+pub(crate) const STRANGER_CHANNELS: u32 = 16;
 
 /// The number of channels that a peer may open once it is admitted. The limit doubles when more
 /// than half are in use, up to [`CHANNELS_PER_LINK`](limits::CHANNELS_PER_LINK).
-pub const LINK_CHANNELS: u32 = 32;
+pub(crate) const LINK_CHANNELS: u32 = 32;
 
 /// The most unacknowledged bytes that a link holds on a short path. On longer ones, the window is
 /// sized to the path.
@@ -86,7 +86,7 @@ pub const SEND_WINDOW: u64 = 1024 * 1024;
 pub const SOCKET_BUFFER: usize = 2 * 1024 * 1024;
 
 /// The bytes buffered for a connection attempt until it is accepted or refused.
-pub const INCOMING_BUFFER: u64 = 16 * 1024;
+pub(crate) const INCOMING_BUFFER: u64 = 16 * 1024;
 
 /// The timeout for a whole dial, across all addresses of the peer.
 pub const DIAL_TIMEOUT: Duration = race::TIMEOUT;
@@ -102,13 +102,6 @@ pub(crate) struct Settings {
     pub(crate) memory_budget: u64,
 }
 
-impl Settings {
-    /// Returns the transport's part of the memory budget. The cores have the rest.
-    pub(super) const fn buffer_budget(&self) -> u64 {
-        self.memory_budget / 4
-    }
-}
-
 impl Default for Settings {
     fn default() -> Self {
         let congestion = CongestionControl::default();
@@ -121,9 +114,9 @@ impl Default for Settings {
 pub(crate) struct Profile<'a> {
     provider: Option<&'a CryptoProvider>,
     /// The MTU between addresses of this host, or `None` to ask the OS.
-    host_mtu: Option<u16>,
+    pub(super) host_mtu: Option<u16>,
     /// True if the program decides when the node runs.
-    catches_up: bool,
+    pub(super) catches_up: bool,
     congestion: CongestionControl,
 }
 
@@ -133,14 +126,6 @@ impl<'a> Profile<'a> {
         provider: Option<&'a CryptoProvider>,
     ) -> Self {
         Self { provider, host_mtu: None, catches_up: false, congestion }
-    }
-
-    pub(super) const fn with_host_mtu(self, mtu: u16) -> Self {
-        Self { host_mtu: Some(mtu), ..self }
-    }
-
-    pub(super) const fn with_catch_up(self) -> Self {
-        Self { catches_up: true, ..self }
     }
 
     fn controllers(self) -> Arc<dyn ControllerFactory + Send + Sync> {
@@ -163,22 +148,16 @@ pub(crate) struct PerPath<C> {
 
 impl<C> PerPath<C> {
     fn new(profile: Profile<'_>, make: impl Fn(Arc<TransportConfig>) -> C) -> Self {
-        let of = |path_kind| make(transport(path_kind, profile));
-        let (host, jumbo, other) = (of(PathKind::Host), of(PathKind::Jumbo), of(PathKind::Other));
+        let of = |path_kind| make(Arc::new(transport(path_kind, profile)));
         Self {
-            host,
-            jumbo,
+            host: of(PathKind::Host),
+            jumbo: of(PathKind::Jumbo),
             ethernet: of(PathKind::Ethernet),
             overlay: of(PathKind::Overlay),
-            other,
+            other: of(PathKind::Other),
             tunnel: make(tunnel(profile)),
             tcp: make(tcp(profile)),
         }
-    }
-
-    /// Returns the configuration for the path to a remote address.
-    pub(super) fn of(&self, remote: IpAddr) -> &C {
-        self.on(PathKind::to(remote))
     }
 
     /// Returns the configuration for a kind of path.
@@ -233,7 +212,7 @@ pub(super) fn server(
     }))
 }
 
-fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> {
+fn transport(path_kind: PathKind, profile: Profile<'_>) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_CHANNELS))
@@ -266,7 +245,7 @@ fn transport(path_kind: PathKind, profile: Profile<'_>) -> Arc<TransportConfig> 
         }
     };
     config.mtu_discovery_config((path_kind != PathKind::Other || MTU_DISCOVERY).then_some(search));
-    Arc::new(config)
+    config
 }
 
 /// Builds the configuration for connections inside a relay tunnel. Packets are large, and timeouts
@@ -275,15 +254,14 @@ fn tunnel(profile: Profile<'_>) -> Arc<TransportConfig> {
     // The outer links repair loss, and their retransmissions would look like queueing delay.
     let congestion = CongestionControl::Cubic;
     let mut config = transport(PathKind::Other, Profile { congestion, ..profile });
-    Arc::get_mut(&mut config)
-        .expect("the new configuration is not shared yet")
+    config
         .initial_mtu(limits::TUNNEL_PACKET as u16)
         // A late packet is queued in a channel, not lost. Retransmitting it early would only
         // lengthen the queue.
         .initial_rtt(4 * INITIAL_RTT)
         .keep_alive_interval(Some(2 * IDLE_MAX))
         .max_idle_timeout(Some(VarInt::from_u32(4 * IDLE_MAX.as_millis() as u32).into()));
-    config
+    Arc::new(config)
 }
 
 /// Builds the configuration for connections whose packets TCP carries.
@@ -292,9 +270,6 @@ fn tcp(profile: Profile<'_>) -> Arc<TransportConfig> {
     // A broken TCP connection loses only large packets, which looks like a reduced MTU.
     let mut search = MtuDiscoveryConfig::default();
     search.upper_bound(limits::TCP_PACKET).black_hole_cooldown(MTU_SEARCH_COOLDOWN);
-    Arc::get_mut(&mut config)
-        .expect("the new configuration is not shared yet")
-        .initial_mtu(limits::TCP_PACKET)
-        .mtu_discovery_config(Some(search));
-    config
+    config.initial_mtu(limits::TCP_PACKET).mtu_discovery_config(Some(search));
+    Arc::new(config)
 }

@@ -120,7 +120,8 @@ impl PolledDriver {
             flows: Flows::default(),
             paths: Paths::default(),
             incoming: IncomingHandshakes::new(&local),
-            windows: Windows::new(local.buffer_budget),
+            // The cores have the other three quarters.
+            windows: Windows::new(local.memory_budget / 4),
             local,
             shared: Arc::clone(shared),
             dials: Dials::default(),

@@ -1,7 +1,6 @@
 //! Limits concurrent incoming handshakes, in total and per source.
 
 use std::{
-    fmt,
     net::IpAddr,
     sync::{Arc, Mutex, OnceLock},
 };
@@ -34,7 +33,8 @@ impl From<IpAddr> for Origin {
 }
 
 /// Issues permits for incoming handshakes according to [`LinkLimits::slot`] (LINK-16).
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("{table:?}")]
 pub(super) struct Handshakes {
     table: Mutex<Table>,
     callback: OnceLock<Refused>,
@@ -105,12 +105,6 @@ impl Handshakes {
         if let Some(callback) = self.callback.get() {
             callback(code);
         }
-    }
-}
-
-impl fmt::Debug for Handshakes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        lock(&self.table).fmt(f)
     }
 }
 

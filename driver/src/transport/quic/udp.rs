@@ -186,6 +186,8 @@ impl<R: Readiness> AsyncUdpSocket for Udp<R> {
 }
 
 /// Polls a socket for writability, but waits only after a send has returned `WouldBlock`.
+#[derive(derive_more::Debug)]
+#[debug("WritablePoller {{ waits: {} }}", wait.is_some())]
 struct WritablePoller<R> {
     socket: Arc<Udp<R>>,
     wait: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
@@ -206,14 +208,6 @@ impl<R: Readiness> UdpPoller for WritablePoller<R> {
         // If the socket has filled up again in the meantime, the next send detects that.
         this.socket.full.store(false, Ordering::Relaxed);
         Poll::Ready(room)
-    }
-}
-
-impl<R> fmt::Debug for WritablePoller<R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WritablePoller")
-            .field("waits", &self.wait.is_some())
-            .finish_non_exhaustive()
     }
 }
 

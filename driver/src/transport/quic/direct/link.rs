@@ -18,7 +18,9 @@ use super::{
     scheduler::Scheduler,
 };
 use crate::transport::quic::{
-    config::LINK_WINDOW, handshake_limit::HandshakePermit, stream_limit::LimitState, tls,
+    config::{LINK_WINDOW, STRANGER_CHANNELS},
+    handshake_limit::HandshakePermit,
+    stream_limit, tls,
 };
 
 /// The interval at which an active link's round-trip time is sampled.
@@ -59,7 +61,7 @@ pub(super) struct Link {
     /// Bytes of bulk data that QUIC may hold until the peer acknowledges them.
     pub(super) send_window: u64,
     pub(super) receive_window: ReceiveWindow,
-    channel_limit: LimitState,
+    channel_limit: u32,
     /// The handshake permit of an incoming link, held until the link is admitted or closed.
     permit: Option<HandshakePermit>,
     rtt_at: Instant,
@@ -86,7 +88,7 @@ impl Link {
             scheduler: Scheduler::default(),
             send_window: MIN_SEND_WINDOW,
             receive_window: ReceiveWindow::new(now),
-            channel_limit: LimitState::default(),
+            channel_limit: STRANGER_CHANNELS,
             permit,
             rtt_at: now,
             flow,
@@ -97,7 +99,7 @@ impl Link {
     /// Raises the receive window and channel limit, and releases the handshake permit. Later calls
     /// do nothing.
     pub(super) fn admit(&mut self, conn: &mut Connection) {
-        if self.channel_limit.admit() {
+        if !self.is_admitted() {
             self.receive_window.resize(conn, LINK_WINDOW.into());
             self.allow_more(conn);
             self.permit = None;
@@ -122,7 +124,9 @@ impl Link {
     /// Raises the peer's channel limit if more than half of it is in use.
     pub(super) fn allow_more(&mut self, conn: &mut Connection) {
         let open = conn.streams().remote_open_streams(Dir::Bi) as u32;
-        if let Some(channels) = self.channel_limit.grown(open) {
+        let channels = stream_limit::for_open(open);
+        if self.is_admitted() && channels > self.channel_limit {
+            self.channel_limit = channels;
             conn.set_max_concurrent_streams(Dir::Bi, VarInt::from_u32(channels));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt, io,
+    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{
         Arc, Mutex,
@@ -44,6 +44,8 @@ use crate::{
 
 /// The part of the polled transport that is shared with tasks outside the event loop. It does not
 /// keep the node's sockets open.
+#[derive(derive_more::Debug)]
+#[debug("LocalEndpoint({:?})", lock(bound))]
 pub(crate) struct LocalEndpoint {
     pub(super) system: System,
     /// False for a simulated node without configured addresses, which has only its host's address.
@@ -55,8 +57,6 @@ pub(crate) struct LocalEndpoint {
     server: PerPath<Arc<ServerConfig>>,
     client: PerPath<ClientConfig>,
     pub(super) suite: rustls::quic::Suite,
-    /// The memory, in bytes, that links share for windows above their minimum size.
-    pub(super) buffer_budget: u64,
     /// The memory budget of the whole node, in bytes.
     pub(super) memory_budget: u64,
     host: InterfaceCache,
@@ -88,7 +88,6 @@ impl LocalEndpoint {
             server: config::server(key, profile)?,
             client: config::client(key, profile)?,
             suite: crypto::record_suite(settings.provider.as_deref()).map_err(io::Error::other)?,
-            buffer_budget: settings.buffer_budget(),
             memory_budget: settings.memory_budget,
             host: InterfaceCache::default(),
             bound: Mutex::new(original_addrs.clone()),
@@ -246,14 +245,12 @@ impl LocalEndpoint {
 
     /// Sorts UDP addresses for dialling and selects a socket for each. Unroutable addresses are
     /// omitted.
-    pub(super) fn targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
-        let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Udp);
-        addrs.filter(|addr| !self.is_own(*addr)).filter_map(|addr| self.target(addr)).collect()
-    }
-
-    /// Returns the parameters for dialling TCP addresses.
-    pub(super) fn tcp_targets(&self, addrs: Vec<SocketAddr>) -> VecDeque<DialTarget> {
-        let addrs = self.host.in_dial_order(addrs).into_iter().map(Address::Tcp);
+    pub(super) fn targets(
+        &self,
+        addrs: Vec<SocketAddr>,
+        over: fn(SocketAddr) -> Address,
+    ) -> VecDeque<DialTarget> {
+        let addrs = self.host.in_dial_order(addrs).into_iter().map(over);
         addrs.filter(|addr| !self.is_own(*addr)).filter_map(|addr| self.target(addr)).collect()
     }
 
@@ -365,11 +362,5 @@ impl LocalEndpoint {
         let socket = self.system.bind(addr)?;
         lock(&self.bound)[port] = socket.local_addr()?;
         Ok(socket)
-    }
-}
-
-impl fmt::Debug for LocalEndpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LocalEndpoint").field("bound", &lock(&self.bound)).finish_non_exhaustive()
     }
 }

@@ -5,6 +5,7 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
 use mosaik_proto::{
     ids::LinkId,
+    internal::address::Address,
     node::Event,
     reach::{Report, Request, Route},
     time::{Instant, TimerQueue},
@@ -52,13 +53,13 @@ impl PolledDriver {
                 );
             }
             Report::Punch { peer, addrs } => {
-                self.begin(DialPurpose::HolePunch(peer), self.local.targets(addrs))
+                self.begin(DialPurpose::HolePunch(peer), self.local.targets(addrs, Address::Udp))
             }
             Report::ProbeUdp { peer, addrs } => {
-                self.begin(DialPurpose::Probe(peer), self.local.targets(addrs))
+                self.begin(DialPurpose::Probe(peer), self.local.targets(addrs, Address::Udp))
             }
             Report::DialTcp { peer, addrs } => {
-                self.begin(DialPurpose::HolePunch(peer), self.local.tcp_targets(addrs))
+                self.begin(DialPurpose::HolePunch(peer), self.local.targets(addrs, Address::Tcp))
             }
             Report::Check { peer, addr } => {
                 // Without a socket the check cannot run, so no result is reported.

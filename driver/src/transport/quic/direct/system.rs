@@ -62,12 +62,10 @@ pub(crate) enum System {
 impl System {
     /// Returns the QUIC parameters for a node with these settings.
     pub(crate) fn profile<'a>(&self, settings: &'a Settings) -> Profile<'a> {
-        let profile = Profile::new(settings.congestion, settings.provider.as_deref());
-        match self {
-            Self::Real(_) => profile,
-            Self::Queued(_) => profile.with_catch_up(),
-            Self::Simulated(_) => profile.with_host_mtu(mtu::ETHERNET_MTU),
-        }
+        let mut profile = Profile::new(settings.congestion, settings.provider.as_deref());
+        profile.catches_up = matches!(self, Self::Queued(_));
+        profile.host_mtu = self.simulated().map(|_| mtu::ETHERNET_MTU);
+        profile
     }
 
     /// Returns the size of the largest packet that the node accepts.
@@ -143,7 +141,7 @@ impl System {
     /// Returns the configuration for the path to a remote address.
     pub(super) fn for_path<'a, C>(&self, configs: &'a PerPath<C>, remote: IpAddr) -> &'a C {
         match self {
-            Self::Real(_) => configs.of(remote),
+            Self::Real(_) => configs.on(PathKind::to(remote)),
             // The socket may fragment, which would defeat MTU discovery.
             Self::Queued(_) => configs.on(PathKind::Other),
             Self::Simulated(host) if host.has_jumbo_frames() => configs.on(PathKind::Jumbo),

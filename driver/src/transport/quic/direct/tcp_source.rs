@@ -39,12 +39,8 @@ impl Tcp for BoundTcp {
         self.tcp.listen(addr)
     }
 
-    fn connect(&self, addr: SocketAddr) -> Connecting {
-        self.connect_with(addr, ConnectOptions::default())
-    }
-
-    fn connect_with(&self, addr: SocketAddr, mut options: ConnectOptions) -> Connecting {
+    fn connect(&self, addr: SocketAddr, mut options: ConnectOptions) -> Connecting {
         options.source = options.source.or_else(|| self.source_for(addr));
-        self.tcp.connect_with(addr, options)
+        self.tcp.connect(addr, options)
     }
 }

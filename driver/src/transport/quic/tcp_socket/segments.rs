@@ -23,7 +23,7 @@ impl TcpSocket {
         let plan = lock(&self.segments).plan(remote);
         let options = ConnectOptions { max_segment: plan.max_segment, ..ConnectOptions::default() };
         let waker = self.ready.waker(Source::Connection(addr));
-        let mut connection = Connection::dialled(tcp.connect_with(remote, options), waker);
+        let mut connection = Connection::dialled(tcp.connect(remote, options), waker);
         connection.handshake = Handshake::new(plan);
         connection
     }

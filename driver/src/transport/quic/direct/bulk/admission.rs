@@ -148,7 +148,7 @@ impl PolledDriver {
             Via::OwnPort(port) => (self.tcp.incoming()?.await_token(&secret.token), Some(port)),
             Via::PeerPort(port) => {
                 let (addr, options) = target(conn, port);
-                (handshake::send_token(tcp.connect_with(addr, options), secret.token), None)
+                (handshake::send_token(tcp.connect(addr, options), secret.token), None)
             }
             Via::EphemeralPort => {
                 let addr = SocketAddr::new(self.local.ip_of(conn, link.source), 0);
