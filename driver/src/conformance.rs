@@ -76,7 +76,7 @@ where
 #[macro_export]
 macro_rules! conformance {
     ($harness:ty) => {
-        $crate::conformance! { @$harness;
+        $crate::conformance! { @scenarios $harness;
             link_02_connect
             link_14_refuse
             link_01_another_network
@@ -119,16 +119,10 @@ macro_rules! conformance {
             script_shutdown
         }
     };
-    (@scripts $harness:ty; $($name:ident)*) => {$(
+    (@$module:ident $harness:ty; $($name:ident)*) => {$(
         #[test]
         fn $name() {
-            $crate::conformance::run::<$harness, _>($crate::conformance::scripts::$name);
-        }
-    )*};
-    (@$harness:ty; $($name:ident)*) => {$(
-        #[test]
-        fn $name() {
-            $crate::conformance::run::<$harness, _>($crate::conformance::scenarios::$name);
+            $crate::conformance::run::<$harness, _>($crate::conformance::$module::$name);
         }
     )*};
 }

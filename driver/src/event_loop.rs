@@ -19,7 +19,6 @@
 //! the node without tasks or buffers: a round starts with the received events and ends by sending
 //! all output together.
 
-mod deferred_start;
 mod execute;
 mod exit_hook;
 mod farewell;
@@ -212,12 +211,12 @@ impl EventLoop {
 
     /// Handles node-wide input: requests, changes to the local entry, address lookups and shutdown.
     fn on_node_requests(&mut self) {
-        let end = self.requests.take();
+        let end = self.requests.shared.take(&mut self.requests.events);
         // The new entry precedes the report of its first ticket, and is dated by the clock.
-        if self.requests.queued().any(|event| reports_call_after(event, self.clock.now.mono)) {
+        if self.requests.events.iter().any(|event| reports_call_after(event, self.clock.now.mono)) {
             self.read_clocks();
         }
-        while let Some(event) = self.requests.next().or_else(|| self.reach.next()) {
+        while let Some(event) = self.requests.events.pop_front().or_else(|| self.reach.next()) {
             self.step(event);
         }
         self.own_tickets.update(&self.requests.shared, self.clock.now);

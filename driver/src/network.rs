@@ -285,7 +285,7 @@ impl Network {
                 }
                 Lifecycle::Stopped => shared.budget.proceed().await,
             }
-            stopped(shared).await;
+            shared.until_stopped().await;
         });
         async move {
             closed.await;
@@ -404,7 +404,7 @@ impl LocalNode {
                 return false;
             }
             let expired = shared.background.sleep(time);
-            matches!(select(pin!(stopped(shared)), expired).await, Either::Right(_))
+            matches!(select(pin!(shared.until_stopped()), expired).await, Either::Right(_))
         }
     }
 
@@ -424,9 +424,4 @@ impl LocalNode {
     pub fn uptime(&self) -> Duration {
         self.shared.clock.uptime()
     }
-}
-
-/// Resolves when the node has stopped.
-async fn stopped(shared: Arc<Shared>) {
-    shared.lifecycle.until(|lifecycle| (*lifecycle == Lifecycle::Stopped).then_some(())).await;
 }

@@ -24,13 +24,9 @@ impl<T> Outlined<T> {
         Self(ManuallyDrop::new(Some(value)))
     }
 
-    /// Moves the value out. A `const fn`, which cannot dereference, changes it and puts it back.
+    /// Moves the value out.
     pub(crate) const fn take(&mut self) -> T {
         ManuallyDrop::into_inner(mem::replace(&mut self.0, ManuallyDrop::new(None))).expect(TAKEN)
-    }
-
-    pub(crate) const fn put_back(&mut self, value: T) {
-        self.0 = ManuallyDrop::new(Some(value));
     }
 }
 
@@ -76,9 +72,7 @@ mod tests {
     #[test]
     fn a_value_is_dropped_once_wherever_it_is() {
         let shared = Rc::new(());
-        let mut kept = Outlined::new(Rc::clone(&shared));
-        let value = kept.take();
-        kept.put_back(value);
+        let kept = Outlined::new(Rc::clone(&shared));
         let taken = Outlined::new(Rc::clone(&kept)).take();
         assert_eq!(Rc::strong_count(&shared), 3);
         drop((kept, taken));

@@ -209,19 +209,6 @@ struct LocalState {
     validators: validators::Validators,
 }
 
-impl LocalState {
-    fn new(entry: LocalEntry, policy: Policy) -> Self {
-        Self {
-            entry: Mutex::new(entry),
-            observer: Mutex::default(),
-            policy: Mutex::new(policy),
-            limits: Mutex::default(),
-            zones: Mutex::default(),
-            validators: validators::Validators::default(),
-        }
-    }
-}
-
 impl Shared {
     pub(crate) fn new(
         entry: LocalEntry,
@@ -286,7 +273,14 @@ impl Shared {
                 search_started: Once::new(),
                 unread_sources: AtomicUsize::new(0),
             },
-            local: LocalState::new(entry, policy),
+            local: LocalState {
+                entry: Mutex::new(entry),
+                observer: Mutex::default(),
+                policy: Mutex::new(policy),
+                limits: Mutex::default(),
+                zones: Mutex::default(),
+                validators: validators::Validators::default(),
+            },
         }
     }
 
@@ -408,7 +402,7 @@ impl Shared {
 
     /// Returns `true` once shutdown has started. Call it with the entry locked, so that nothing is
     /// signed after the leave message.
-    fn has_departed(&self) -> bool {
+    pub(crate) fn has_departed(&self) -> bool {
         self.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running)
     }
 
@@ -510,9 +504,7 @@ impl Shared {
         }));
         self.post(|input| input.queries.push(query));
         let answered = pin!(answer.until(Option::take));
-        let stopped = pin!(
-            self.lifecycle.until(|lifecycle| (*lifecycle == Lifecycle::Stopped).then_some(()))
-        );
+        let stopped = pin!(self.until_stopped());
         match select(answered, stopped).await {
             Either::Left((answer, _)) => Some(answer),
             Either::Right(_) => None,
@@ -521,6 +513,16 @@ impl Shared {
 
     pub(crate) fn has_stopped(&self) -> bool {
         self.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Stopped)
+    }
+
+    /// Resolves once the node's shutdown has begun.
+    pub(crate) async fn until_stopping(&self) {
+        self.lifecycle.until(|it| (*it != Lifecycle::Running).then_some(())).await;
+    }
+
+    /// Resolves once the node's shutdown has ended.
+    pub(crate) async fn until_stopped(&self) {
+        self.lifecycle.until(|it| (*it == Lifecycle::Stopped).then_some(())).await;
     }
 
     /// Takes the pending queries.
@@ -709,10 +711,5 @@ impl Shared {
             .extend(requests.map(|(request, command)| node::Event::Discovery { request, command }));
         events.extend(input.cancelled.into_iter().map(node::Event::Cancel));
         input.end
-    }
-
-    /// Wakes the event loop at startup, to handle the requests that were queued before it ran.
-    pub(crate) fn wake_loop(&self) {
-        self.post(|_| {});
     }
 }

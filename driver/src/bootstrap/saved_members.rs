@@ -23,11 +23,7 @@ use mosaik_proto::{
 
 use self::file::Member;
 pub(crate) use self::origin::SeedAddresses;
-use crate::{
-    shared::{Lifecycle, Shared},
-    sync::watch::Watched,
-    transport::quic::interfaces,
-};
+use crate::{shared::Shared, sync::watch::Watched, transport::quic::interfaces};
 
 /// The name of the file in the data directory.
 const FILE: &str = "peers";
@@ -49,10 +45,8 @@ impl SavedMembers {
         let (shared, requests) = (Arc::clone(shared), Arc::default());
         let handle = Self { requests: Arc::clone(&requests), version: 0 };
         Some((handle, async move {
-            let stopped = shared
-                .lifecycle
-                .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()));
-            select(pin!(stopped), pin!(serve(&shared, &requests, path, seeds))).await;
+            select(pin!(shared.until_stopping()), pin!(serve(&shared, &requests, path, seeds)))
+                .await;
         }))
     }
 

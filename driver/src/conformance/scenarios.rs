@@ -17,29 +17,8 @@ use std::{ops::Range, time::Duration};
 use mosaik_proto::ids::StreamId;
 
 pub use self::{
-    cancel::{dropped_sleeps_leave_nothing, str_04_given_up_anywhere},
-    derived_ids::str_22_one_struct_in_two_programs,
-    diagnostics::{str_23_why_a_group_has_nobody, str_23_why_a_stream_has_nobody},
-    discovery::{disc_12_sync, disc_31_a_lost_peer_comes_back, disc_35_departure},
-    groups::{
-        grp_24_shutdown_with_calls_in_flight, grp_30_commands_of_all_members,
-        grp_58_a_heartbeat_of_zero, raft_04_a_leader_is_cut_off,
-    },
-    links::{link_01_another_network, link_02_connect, link_04_simultaneous_dial, link_14_refuse},
-    many_streams::link_10_more_than_a_thousand_streams,
-    shutdown::{
-        link_12_dropped_networks, node_02_shutdown_with_work_in_flight, str_13_a_thousand_handles,
-        str_27_what_was_accepted_arrives, str_61_a_shutdown_lets_a_consumer_finish,
-        str_62_a_closed_consumer_keeps_its_items,
-    },
-    streams::{
-        str_05_back_pressure, str_09_reconnect_and_resume, str_10_predicates, str_11_clock_jump,
-        str_13_accepted_items_outlive_the_producer,
-    },
-    workers::{
-        str_29_each_item_goes_to_one_worker, str_31_a_lost_link_costs_no_work,
-        str_35_a_hung_worker_loses_its_jobs,
-    },
+    cancel::*, derived_ids::*, diagnostics::*, discovery::*, groups::*, links::*, many_streams::*,
+    shutdown::*, streams::*, workers::*,
 };
 use super::{Bench, Harness};
 use crate::{

@@ -11,14 +11,11 @@ use mosaik_proto::{
     node::{Action, Event},
     streams::{Change, Owner},
     time::Now,
-    wire::CloseCode,
+    wire::{CloseCode, HEADER_LEN},
 };
 
 use super::Tap;
 use crate::sync::watch::lock;
-
-/// The size of a frame header (kind and length), in bytes.
-const HEADER: usize = 5;
 
 /// A tap that records the actions of a node as text.
 #[derive(Debug, Default)]
@@ -174,14 +171,14 @@ impl State {
             channel.named = false;
         }
         let mut kinds = Vec::new();
-        while let Some((header, rest)) = channel.rest.split_at_checked(HEADER) {
+        while let Some((header, rest)) = channel.rest.split_at_checked(HEADER_LEN) {
             let length =
                 header[1..].iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
             if rest.len() < length {
                 break;
             }
             kinds.push(header[0]);
-            channel.rest.drain(..HEADER + length);
+            channel.rest.drain(..HEADER_LEN + length);
         }
         kinds.into_iter().for_each(|kind| self.put(format_args!("channel {name}: frame {kind}")));
     }

@@ -5,7 +5,7 @@ use std::{pin::pin, sync::Arc};
 use futures_util::future::{Either, select};
 
 use super::error::Error;
-use crate::shared::{Lifecycle, Shared, catalog::Catalog};
+use crate::shared::{Shared, catalog::Catalog};
 
 /// Follows the peer catalog, like the receiver of a watch channel. Several changes may be seen as
 /// one, but none is missed.
@@ -42,9 +42,8 @@ impl CatalogWatch {
         let Self { shared, seen } = self;
         shared.budget.proceed_if_stopping().await;
         let last = *seen;
-        let ended = shared.lifecycle.until(|it| (*it != Lifecycle::Running).then_some(()));
         let changed = shared.catalog.version.until(|it| (*it != last).then_some(*it));
-        match select(pin!(ended), pin!(changed)).await {
+        match select(pin!(shared.until_stopping()), pin!(changed)).await {
             Either::Left(_) => Err(Error::ShuttingDown),
             Either::Right((version, _)) => {
                 *seen = version;

@@ -138,7 +138,6 @@ fn forbid_threads(config: &mut Config) -> Result<(), Error> {
         (sources.books.as_ref().is_some_and(Books::needs_threads), "the host's address book"),
         #[cfg(feature = "dht")]
         (sources.dht.is_some(), "the DHT"),
-        #[cfg(feature = "prometheus")]
         (config.prometheus.is_some(), "the Prometheus endpoint"),
     ];
     if let Some((_, feature)) = requested.iter().find(|(is_requested, _)| *is_requested) {

@@ -18,7 +18,7 @@ use mosaik_proto::{
 use super::task_links::TaskLinks;
 use crate::{
     runtime::DynRuntime,
-    shared::{Lifecycle, Shared},
+    shared::Shared,
     transport::{
         Endpoint, Flow,
         links::registry::Registry,
@@ -125,9 +125,9 @@ impl LinkHandler {
         self.runtime.spawn(async move {
             let Some(transport) = transport.upgrade() else { return };
             // A silent address must not keep a stopped node's port bound.
-            let stopped = shared.lifecycle.until(|it| (*it != Lifecycle::Running).then_some(()));
             let answer = pin!(transport.identify(addr, Flow::Usual));
-            if let Either::Right((answer, _)) = select(pin!(stopped), answer).await {
+            if let Either::Right((answer, _)) = select(pin!(shared.until_stopping()), answer).await
+            {
                 tracing::debug!(%addr, ?answer, "probed the address of a candidate");
                 shared.report_search(SearchEvent::Identified(probe, answer.ok()));
             }

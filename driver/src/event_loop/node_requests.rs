@@ -3,9 +3,8 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use mosaik_proto::{
-    discovery::Tombstone,
     node::{Event, NodeCore},
-    time::{Instant, Now},
+    time::Now,
 };
 
 use crate::shared::{NodeQuery, Shared};
@@ -14,7 +13,7 @@ use crate::shared::{NodeQuery, Shared};
 pub(super) struct NodeRequests {
     pub(super) shared: Arc<Shared>,
     /// Events that the node has not handled yet; empty between turns.
-    events: VecDeque<Event>,
+    pub(super) events: VecDeque<Event>,
     /// Queries from the application, deferred until earlier requests have been handled.
     queries: Vec<NodeQuery>,
     /// The last value of the gauge of reserved memory.
@@ -27,26 +26,11 @@ impl NodeRequests {
         Self { shared, events: VecDeque::new(), queries: Vec::new(), memory_reserved: 0 }
     }
 
-    /// Moves the handles' pending requests into the event queue. Returns a shutdown request, if
-    /// any, to start after them.
-    pub(super) fn take(&mut self) -> Option<(Option<Tombstone>, Instant)> {
-        self.shared.take(&mut self.events)
-    }
-
     /// Updates the gauge of reserved memory.
     pub(super) fn update_memory_gauge(&mut self, bytes: u64) {
         if std::mem::replace(&mut self.memory_reserved, bytes) != bytes {
             self.shared.metrics.memory_reserved.set(bytes as f64);
         }
-    }
-
-    pub(super) fn queued(&self) -> impl Iterator<Item = &Event> {
-        self.events.iter()
-    }
-
-    /// Returns the next queued event for the node.
-    pub(super) fn next(&mut self) -> Option<Event> {
-        self.events.pop_front()
     }
 
     /// Answers queries one pass through the inbox after they arrived, so that the node knows every

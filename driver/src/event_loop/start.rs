@@ -12,7 +12,7 @@
 //!    process has locked the data directory, this step waits for the lock, because two processes
 //!    must not act as one peer. The caller gets its [`Network`] without waiting.
 
-use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, io, mem::DropGuard, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use mosaik_proto::{
@@ -27,7 +27,7 @@ use mosaik_proto::{
 use mosaik_storage::internal::Probe;
 
 use super::{
-    EventLoop, deferred_start, link_handler, node_requests::NodeRequests, own_tickets::OwnTickets,
+    EventLoop, link_handler, node_requests::NodeRequests, own_tickets::OwnTickets,
     process_locks::ProcessLocks, timer::LoopTimer,
 };
 use crate::{
@@ -290,22 +290,12 @@ pub(crate) fn start_with(
         crate::telemetry::prometheus::serve(addr, Some(&config.network))
             .map_err(Error::Prometheus)?;
     }
-    let clock = Clock::of(&runtime);
-    let ConfigBuilder { core: discovery, events_backlog: backlog, .. } = config.discovery;
-    let catalog = CatalogMirror::new(entry.signed().clone(), &discovery, clock.clone(), backlog);
-    let services = (clock, runtime.machines(), runtime.background(), config.memory_budget);
-    let Config { policy, network, founders, peer_sources: sources, .. } = config;
-    let dir = config.identity.opened_dir;
-    let mut shared = Shared::new(entry, policy, network, services, catalog, dir, founders);
-    shared.member_options = config.member_options;
-    shared.access = config.access;
-    shared.timing = config.groups.timing;
-    shared.backoff = config.streams.backoff;
-    let shared = Arc::new(shared);
-    shared.change_limits(config.limits);
-    shared.memory.set_probe(Probe::new(config.memory_limit, runtime.has_virtual_time()));
-    guard_tickets(&shared);
-    config.secrets.reloader(&shared).into_iter().for_each(|task| runtime.spawn(task));
+    let shared = shared_state(&runtime, entry, &config);
+    let discovery = config.discovery.core;
+    let sources = config.peer_sources;
+    if let Some(task) = config.secrets.reloader(&shared) {
+        runtime.spawn(task);
+    }
     prepare_search(&shared, &discovery, &sources, has_fixed_port);
     configure_transport(&transport, &shared);
     let seed = runtime.entropy();
@@ -317,7 +307,8 @@ pub(crate) fn start_with(
     let functions = Arc::new(functions::registry::Registry::new(Arc::clone(&shared)));
     let reach = loop_handler::Handler::new(&shared, &transport, config.reach, interfaces);
     spawn_background_tasks(&runtime, &transport, reach.state(), &sources, &config.identity.key);
-    let mut books = address_books(sources.books, sources.mdns, &shared);
+    let mut books = sources.books.unwrap_or_else(|| Books::for_nodes(sources.mdns));
+    books.set_admits(shared.policy(Admits::of));
     let network = Network::new(
         Arc::clone(&shared),
         Arc::clone(reach.state()),
@@ -350,11 +341,31 @@ pub(crate) fn start_with(
     Ok(network)
 }
 
-/// Returns the node's address books, whose records tell this user's tools whom it admits.
-fn address_books(custom: Option<Books>, has_mdns: bool, shared: &Shared) -> Books {
-    let mut books = custom.unwrap_or_else(|| Books::for_nodes(has_mdns));
-    books.set_admits(shared.policy(Admits::of));
-    books
+/// Builds the state that the node's handles share with its event loop.
+fn shared_state(runtime: &DynRuntime, entry: LocalEntry, config: &Config) -> Arc<Shared> {
+    let clock = Clock::of(runtime);
+    let ConfigBuilder { core: discovery, events_backlog: backlog, .. } = &config.discovery;
+    let catalog = CatalogMirror::new(entry.signed().clone(), discovery, clock.clone(), *backlog);
+    let services = (clock, runtime.machines(), runtime.background(), config.memory_budget);
+    let dir = config.identity.opened_dir.clone();
+    let mut shared = Shared::new(
+        entry,
+        config.policy.clone(),
+        config.network,
+        services,
+        catalog,
+        dir,
+        config.founders.clone(),
+    );
+    shared.member_options = config.member_options;
+    shared.access = config.access.clone();
+    shared.timing = config.groups.timing.clone();
+    shared.backoff = config.streams.backoff;
+    let shared = Arc::new(shared);
+    shared.change_limits(config.limits);
+    shared.memory.set_probe(Probe::new(config.memory_limit, runtime.has_virtual_time()));
+    guard_tickets(&shared);
+    shared
 }
 
 /// The parts of an event loop that has not been started yet.
@@ -378,25 +389,31 @@ struct PendingLoop {
 }
 
 impl PendingLoop {
-    /// Starts the event loop now, or as soon as the node has locked its data directory.
+    /// Starts the event loop now, or as soon as the node has locked its data directory. Until then the
+    /// node is not advertised and sends nothing signed.
     fn start_when_unlocked(self) {
         if self.shared.lock_conflict().is_none() {
             return self.start();
         }
-        let runtime = self.runtime.clone();
-        let shared = Arc::clone(&self.shared);
-        let streams = Arc::clone(&self.streams.registry);
-        let functions = Arc::clone(&self.functions);
-        let groups = Arc::clone(&self.groups);
-        let eventual = Arc::clone(&self.eventual);
-        // The loop resolves the handles when it ends. If it never starts, this has to.
-        let end = move || {
-            streams.end();
-            functions.end();
-            groups.end();
-            eventual.end();
-        };
-        runtime.spawn(deferred_start::start(shared, move || self.start(), end));
+        self.runtime.clone().spawn(async move {
+            // The loop resolves the handles when it ends. If it never starts, this has to.
+            let pending = DropGuard::new(self, |pending| {
+                pending.shared.end();
+                pending.streams.registry.end();
+                pending.functions.end();
+                pending.groups.end();
+                pending.eventual.end();
+                pending.shared.stopped();
+            });
+            let shared = Arc::clone(&pending.shared);
+            if let Some(data_dir) = &shared.data_dir {
+                data_dir.retry_in_background(&shared.background);
+            }
+            shared.started().await;
+            if !shared.has_departed() {
+                DropGuard::dismiss(pending).start();
+            }
+        });
     }
 
     /// Builds the event loop and spawns it as a task.
@@ -453,7 +470,7 @@ impl PendingLoop {
             tap: self.tap,
         };
         // Handles may have queued requests already, and so has `start_with`.
-        shared.wake_loop();
+        shared.reschedule();
         task.links.accept();
         task.spawn();
     }

@@ -14,7 +14,7 @@ use mosaik_proto::{
     time::{Instant, Now, earliest},
 };
 
-use crate::{eventual, functions, groups, shared::Lifecycle, streams, telemetry::id_names};
+use crate::{eventual, functions, groups, streams, telemetry::id_names};
 
 /// The delay between a change and the review, which combines the changes of that time.
 const REVIEW_DELAY: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl VerdictLog {
     }
 
     fn list_handles(&mut self) {
-        if self.streams.shared.lifecycle.read(|lifecycle| *lifecycle != Lifecycle::Running) {
+        if self.streams.shared.has_departed() {
             return;
         }
         let mut all = self.streams.topics();

@@ -247,25 +247,11 @@ impl Config {
         self.memory_budget
     }
 
-    /// Sets the node's memory budget in bytes; see
-    /// [`with_memory_budget`](super::builder::NetworkBuilder::with_memory_budget).
-    #[must_use]
-    pub const fn with_memory_budget(mut self, bytes: u64) -> Self {
-        self.memory_budget = bytes;
-        self
-    }
-
     /// Uses these address books, unless the program has already set some.
+    #[doc(hidden)]
     #[must_use]
     pub fn or_books(mut self, books: Books) -> Self {
         self.peer_sources.books.get_or_insert(books);
-        self
-    }
-
-    /// Ignores the variables for access and the founders, on which a simulation must not depend.
-    #[must_use]
-    pub const fn without_env_secret(mut self) -> Self {
-        self.secrets.ignore_env = true;
         self
     }
 
@@ -302,6 +288,7 @@ impl Config {
 
     /// Uses this tap (an observer of events and actions), unless one is already set.
     #[cfg(feature = "conformance")]
+    #[doc(hidden)]
     #[must_use]
     pub fn or_tap(mut self, tap: Arc<dyn crate::shared::event_tap::Tap>) -> Self {
         self.tap.get_or_insert(tap);
@@ -324,6 +311,7 @@ impl Config {
             sources.dht = None;
         }
         self.prometheus = None;
-        self.without_env_secret()
+        self.secrets.ignore_env = true;
+        self
     }
 }

@@ -163,19 +163,14 @@ impl Environment {
 
     fn apply_metrics(&mut self, config: &mut Config) {
         let Some(addr) = self.value("MOSAIK_METRICS", values::metrics_addr) else { return };
-        #[cfg(feature = "prometheus")]
-        {
-            config.prometheus = Some(addr);
-            if !super::confinement::is_loopback(addr.ip()) {
-                config.access.leaves_host = Some("MOSAIK_METRICS");
-            }
-        }
-        #[cfg(not(feature = "prometheus"))]
-        {
-            _ = (config, addr);
+        if !cfg!(feature = "prometheus") {
             let text =
                 "MOSAIK_METRICS is set, but this program lacks mosaik's feature `prometheus`";
-            self.problems.push(text.into());
+            return self.problems.push(text.into());
+        }
+        config.prometheus = Some(addr);
+        if !super::confinement::is_loopback(addr.ip()) {
+            config.access.leaves_host = Some("MOSAIK_METRICS");
         }
     }
 

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use mosaik_proto::time::Instant;
 
 use super::LocalNode;
-use crate::{shared::Lifecycle, sync::watch::lock};
+use crate::sync::watch::lock;
 
 /// The methods of [`LocalNode`] for such workers.
 pub trait WorkerTasks {
@@ -38,11 +38,11 @@ impl WorkerTasks for LocalNode {
     }
 
     fn is_stopping(&self) -> bool {
-        self.shared.lifecycle.read(|now| *now != Lifecycle::Running)
+        self.shared.has_departed()
     }
 
     fn stopping(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.shared.lifecycle.until(|now| (*now != Lifecycle::Running).then_some(())))
+        Box::pin(self.shared.until_stopping())
     }
 
     fn cancels_jobs(&self) -> bool {

@@ -5,7 +5,6 @@ use std::sync::{Arc, atomic::Ordering};
 use mosaik_proto::limits;
 
 use super::inspect::reporter::{Reporter, Served};
-use crate::shared::Lifecycle;
 
 /// A guard that all clones of a `Network` share.
 pub(super) struct ShutdownGuard {
@@ -37,7 +36,7 @@ impl ShutdownGuard {
         }
         let shared = Arc::clone(&self.node.shared);
         self.node.shared.background.spawn(async move {
-            shared.lifecycle.until(|now| (*now == Lifecycle::Stopped).then_some(())).await;
+            shared.until_stopped().await;
             if count_handles() > 0 {
                 shared.warn_if_dropped();
             }
@@ -48,7 +47,7 @@ impl ShutdownGuard {
 impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         // A shutdown that has begun keeps the time that the program has given it.
-        if self.node.shared.lifecycle.read(|now| *now == Lifecycle::Running) {
+        if !self.node.shared.has_departed() {
             self.node.shared.was_dropped.store(true, Ordering::Relaxed);
             self.warn_of_open_handles();
             self.node.shared.shut_down(limits::DELIVERY);

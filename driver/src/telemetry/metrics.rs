@@ -167,17 +167,11 @@ pub(crate) struct TicketMetrics {
 
 impl TicketMetrics {
     fn new(network: &SharedString) -> Self {
-        let by_reason = |name: &'static str| {
-            let reasons = Refusal::ALL.iter().map(|refusal| (*refusal, refusal.label()));
-            ByReason::new(reasons, |reason| {
-                let labels = [("network", network.clone()), ("reason", SharedString::from(reason))];
-                counter!(name, &labels)
-            })
-        };
+        let reasons = || Refusal::ALL.iter().map(|refusal| (*refusal, refusal.label()));
         Self {
             valid: counter!("mosaik.tickets.valid", &[("network", network.clone())]),
-            refused: by_reason("mosaik.tickets.refused"),
-            cut: by_reason("mosaik.tickets.cut"),
+            refused: by_reason("mosaik.tickets.refused", network, reasons()),
+            cut: by_reason("mosaik.tickets.cut", network, reasons()),
             _known: counter!("mosaik.tickets.known"),
         }
     }
@@ -310,19 +304,25 @@ fn links_refused(network: &SharedString) -> ByReason<CloseCode> {
         (CloseCode::UNKNOWN_PEER, "unproved_key"),
         (CloseCode::VERSION_MISMATCH, "version_mismatch"),
     ];
-    ByReason::new(reasons, |reason| {
-        let labels = [("network", network.clone()), ("reason", SharedString::from(reason))];
-        counter!("mosaik.links.refused", &labels)
-    })
+    by_reason("mosaik.links.refused", network, reasons)
+}
+
+/// Registers a counter of the node for each reason.
+fn by_reason<K: PartialEq>(
+    name: &'static str,
+    network: &SharedString,
+    reasons: impl IntoIterator<Item = (K, &'static str)>,
+) -> ByReason<K> {
+    ByReason::new(
+        reasons,
+        |reason| counter!(name, "network" => network.clone(), "reason" => reason),
+    )
 }
 
 fn entries_refused(network: &SharedString) -> ByReason<&'static str> {
     let reasons =
         ["drift", "expired", "flood", "full", "limits", "network", "own", "protocol", "signature"];
-    ByReason::new(reasons.map(|reason| (reason, reason)), |reason| {
-        let labels = [("network", network.clone()), ("reason", SharedString::from(reason))];
-        counter!("mosaik.discovery.entries.refused", &labels)
-    })
+    by_reason("mosaik.discovery.entries.refused", network, reasons.map(|reason| (reason, reason)))
 }
 
 /// The counters of one stream.
@@ -351,11 +351,7 @@ pub(crate) struct StreamMetrics {
 
 impl StreamMetrics {
     pub(crate) fn connected(&self, before: usize, now: usize) {
-        if now >= before {
-            self.connected.increment((now - before) as f64);
-        } else {
-            self.connected.decrement((before - now) as f64);
-        }
+        self.connected.increment(now as f64 - before as f64);
     }
 
     /// The series appears with the first loss, so a healthy node does not export it.

@@ -57,10 +57,8 @@ impl<L: Launch> NetworkBuilder<L> {
 
     /// Declares where the node is; see
     /// [`Discovery::set_location`](crate::discovery::Discovery::set_location).
-    pub const fn with_location(mut self, location: Location) -> Self {
-        let mut config = self.config.take();
-        config.location = Some(location);
-        self.config.put_back(config);
+    pub fn with_location(mut self, location: Location) -> Self {
+        self.config.location = Some(location);
         self
     }
 

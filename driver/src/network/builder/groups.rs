@@ -37,11 +37,9 @@ impl<L: Launch> NetworkBuilder<L> {
     /// The call makes one difference. The indexes of a new group start at the time in microseconds,
     /// so that they keep rising even if all copies of its data were lost. On a node that is confined
     /// to its host, a group with your own state machine counts from 1 instead, unless you call this.
-    pub const fn with_autopilot(mut self) -> Self {
-        let mut config = self.config.take();
-        config.member_options.autopilot = true;
-        config.member_options.begins_with_gap = true;
-        self.config.put_back(config);
+    pub fn with_autopilot(mut self) -> Self {
+        self.config.member_options.autopilot = true;
+        self.config.member_options.begins_with_gap = true;
         self
     }
 
@@ -54,10 +52,8 @@ impl<L: Launch> NetworkBuilder<L> {
     ///
     /// The rules that protect data still hold: durable members take the votes of diskless ones, and
     /// unreachable voters are replaced.
-    pub const fn without_autopilot(mut self) -> Self {
-        let mut config = self.config.take();
-        config.member_options.autopilot = false;
-        self.config.put_back(config);
+    pub fn without_autopilot(mut self) -> Self {
+        self.config.member_options.autopilot = false;
         self
     }
 
@@ -79,10 +75,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// # }
     /// ```
     #[doc(alias("initial_cluster_state", "join_only"))]
-    pub const fn with_existing_network(mut self) -> Self {
-        let mut config = self.config.take();
-        config.member_options.existing_network = true;
-        self.config.put_back(config);
+    pub fn with_existing_network(mut self) -> Self {
+        self.config.member_options.existing_network = true;
         self
     }
 
@@ -120,10 +114,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// Makes all groups and eventual collections take a snapshot after `after` bytes of log, and
     /// keep `tail` bytes of it. For simulations, which are too short to reach the defaults.
     #[doc(hidden)]
-    pub const fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
-        let mut config = self.config.take();
-        config.log_bytes = Some((after, tail));
-        self.config.put_back(config);
+    pub fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
+        self.config.log_bytes = Some((after, tail));
         self
     }
 }

@@ -7,7 +7,9 @@ use super::*;
 const SECRET: &str = "8d1f0c6b7a52e94311fe02cd59b7a6e3";
 
 fn config() -> Config {
-    Config::new("app".into()).without_env_secret()
+    let mut config = Config::new("app".into());
+    config.secrets.ignore_env = true;
+    config
 }
 
 /// Applies the variables between two parts of a program's configuration.

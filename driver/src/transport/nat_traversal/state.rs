@@ -13,7 +13,7 @@ use mosaik_proto::{reach::Reachability, time::Instant};
 
 use crate::{
     runtime::DynTimer,
-    shared::{Lifecycle, Shared, reread::SourceTasks},
+    shared::{Shared, reread::SourceTasks},
     sync::watch::{Watched, lock},
 };
 
@@ -68,7 +68,7 @@ impl ReachState {
 
     /// Returns true until the node starts to shut down.
     pub(crate) fn is_running(&self) -> bool {
-        self.shared.lifecycle.read(|lifecycle| *lifecycle == Lifecycle::Running)
+        !self.shared.has_departed()
     }
 
     /// Resolves when the status changes, the deadline passes, or the node starts to shut down.
@@ -79,11 +79,7 @@ impl ReachState {
         deadline: Option<Instant>,
     ) {
         timer.arm(deadline);
-        let ended = pin!(
-            self.shared
-                .lifecycle
-                .until(|lifecycle| (*lifecycle != Lifecycle::Running).then_some(()))
-        );
+        let ended = pin!(self.shared.until_stopping());
         select(changed, select(ended, poll_fn(|cx| timer.poll_fired(cx)))).await;
     }
 
