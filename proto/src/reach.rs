@@ -162,7 +162,7 @@ impl ReachCore {
                 self.is_confined = config.is_confined;
                 self.udp = UdpHistory::new(&config);
                 self.relay = Relay::new(config.relay_rate);
-                self.publisher.begin(config.first_advert(&interfaces));
+                self.publisher.told = config.first_advert(&interfaces);
                 self.addresses = Addresses::new(&config, &interfaces);
                 self.review(cx);
             }
@@ -180,7 +180,7 @@ impl ReachCore {
                 self.on_arriving(link, peer, side, route, cx);
             }
             Request::ArrivingOverTcp { link, peer, side, remote } => {
-                self.on_arriving_over_tcp(link, peer, side, remote, cx);
+                self.track(link, peer, side, Route::Direct { remote, local: None }, Way::Tcp, cx);
             }
             Request::ArrivingInSeparateFlow { link, peer, route } => {
                 self.on_arriving_in_separate_flow(link, peer, route, cx);

@@ -61,32 +61,14 @@ pub trait Peers {
     fn is_alone(&self) -> bool;
     /// Returns the number of peers in the catalog.
     fn count(&self) -> usize;
-
     /// Returns true if this node listens at `addr` on its own host.
-    #[doc(hidden)]
-    fn is_local(&self, addr: Address) -> bool {
-        addr.udp().is_some_and(|addr| self.local().addrs.contains(&addr))
-    }
-
+    fn is_local(&self, addr: Address) -> bool;
     /// Returns true if `addr` is said to be forwarded to this node.
-    #[doc(hidden)]
-    fn is_external(&self, addr: Address) -> bool {
-        let _ = addr;
-        false
-    }
-
+    fn is_external(&self, addr: Address) -> bool;
     /// Returns true if an external address was configured for TCP, and not only inferred from UDP.
-    #[doc(hidden)]
-    fn has_external_tcp(&self) -> bool {
-        false
-    }
-
+    fn has_external_tcp(&self) -> bool;
     /// Returns true if the record of `peer` has `addr`, or `None` if there is no record yet.
-    #[doc(hidden)]
-    fn advertises(&self, peer: &PeerId, addr: Address) -> Option<bool> {
-        let _ = (peer, addr);
-        Some(true)
-    }
+    fn advertises(&self, peer: &PeerId, addr: Address) -> Option<bool>;
 }
 
 /// An input to the [`SeedFinder`].
@@ -112,7 +94,6 @@ pub enum Operation {
     /// Find out which peer listens at this address.
     Identify(SocketAddr),
     /// Like [`Identify`](Self::Identify), from a new UDP socket or in a new TCP connection.
-    #[doc(hidden)]
     IdentifyInNewFlow(SocketAddr),
     /// Pass the seed's new state to the node.
     Update(NamedSeed),
@@ -181,7 +162,6 @@ impl SeedFinder {
 
     /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
     /// execute [`Operation::IdentifyInNewFlow`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_new_flows(mut self) -> Self {
         self.has_new_flows = true;
@@ -189,7 +169,6 @@ impl SeedFinder {
     }
 
     /// Returns an address of the seed with its transport.
-    #[doc(hidden)]
     #[must_use]
     pub fn address(&self, addr: SocketAddr) -> Address {
         if self.seed.name.contains(TCP_PREFIX) { Address::Tcp(addr) } else { Address::Udp(addr) }

@@ -44,8 +44,6 @@ pub struct Catalog {
     down_peers: BTreeSet<(Instant, PeerId)>,
     /// The peers with a visible signed record, which may be few among many that are gone.
     visible: BTreeSet<PeerId>,
-    /// The size of `visible`, which a `const fn` cannot read.
-    visible_count: usize,
     /// The wrapping sum of all [`weight`]s, which is equal for equal catalogs.
     fingerprint: u128,
     /// The peer of each stored item, including this node's record.
@@ -142,7 +140,6 @@ impl Catalog {
             ended: BTreeSet::new(),
             down_peers: BTreeSet::new(),
             visible: BTreeSet::new(),
-            visible_count: 0,
             fingerprint: 0,
             by_hash: BTreeMap::new(),
             zones: None,
@@ -219,8 +216,8 @@ impl Catalog {
 
     /// Returns the number of other peers with a visible signed record.
     #[must_use]
-    pub const fn signed_count(&self) -> usize {
-        self.visible_count
+    pub fn signed_count(&self) -> usize {
+        self.visible.len()
     }
 
     /// Returns the number of unsigned records.
@@ -576,7 +573,6 @@ impl Catalog {
 
     fn set_visible(&mut self, peer: PeerId, visible: bool) {
         _ = if visible { self.visible.insert(peer) } else { self.visible.remove(&peer) };
-        self.visible_count = self.visible.len();
     }
 
     fn remove(&mut self, peer: &PeerId) {

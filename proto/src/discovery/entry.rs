@@ -249,8 +249,7 @@ impl PeerEntry {
     /// fingerprint.
     pub fn stream_types(&self) -> impl Iterator<Item = (StreamId, TypeMark)> {
         self.0.functions.types().filter_map(|(mark, begin)| {
-            let mut least = [0; 32];
-            least[..begin.len()].copy_from_slice(begin);
+            let least = super::known_data::padded(begin);
             let stream = *self.0.streams.range(StreamId::from_bytes(least)..).next()?;
             stream.as_bytes().starts_with(begin).then_some((stream, mark))
         })
@@ -594,14 +593,14 @@ impl UnverifiedEntry {
 
 impl Serialize for UnverifiedEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (BytesField(&self.payload), self.signature).serialize(serializer)
+        (&self.payload, self.signature).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for UnverifiedEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (payload, signature) = <(OwnedBytes, Signature)>::deserialize(deserializer)?;
-        Self::from_parts(payload.0, signature).map_err(D::Error::custom)
+        let (payload, signature) = <(Bytes, Signature)>::deserialize(deserializer)?;
+        Self::from_parts(payload, signature).map_err(D::Error::custom)
     }
 }
 
@@ -619,14 +618,3 @@ impl<'de> Deserialize<'de> for SignedPeerEntry {
             .ok_or_else(|| D::Error::custom("the peer record has an invalid signature"))
     }
 }
-
-struct BytesField<'a>(&'a [u8]);
-
-impl Serialize for BytesField<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(self.0)
-    }
-}
-
-#[derive(Deserialize)]
-struct OwnedBytes(Bytes);

@@ -12,7 +12,7 @@ use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
 
-use super::{access::Access, location::Location};
+use super::{access::Access, known_data::padded, location::Location};
 use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
 
 /// The prefix of every extension. A real function id has this prefix with probability 2^-64.
@@ -209,20 +209,14 @@ impl Functions {
     /// Returns the protocol features listed in the extensions.
     pub(super) fn abilities(&self) -> Abilities {
         self.of_kind(ABILITIES).fold(Abilities::NONE, |all, content| {
-            let mut bits = [0; 16];
-            bits.copy_from_slice(&content[..16]);
-            all.and(Abilities(u128::from_le_bytes(bits)))
+            all.and(Abilities(u128::from_le_bytes(padded(&content[..16]))))
         })
     }
 
     /// Replaces the extension that lists protocol features, omitting it if there are none.
     pub(super) fn set_abilities(&mut self, abilities: Abilities) {
-        self.notes.retain(|note| note.as_bytes()[MAGIC.len()] != ABILITIES);
-        if abilities != Abilities::NONE {
-            let mut content = [0; CONTENT];
-            content[..16].copy_from_slice(&abilities.0.to_le_bytes());
-            self.notes.insert(note(ABILITIES, content));
-        }
+        let bytes = (abilities != Abilities::NONE).then(|| abilities.0.to_le_bytes());
+        self.set_kind(ABILITIES, bytes.iter().map(|bytes| padded(bytes)));
     }
 
     /// Decodes the NAT and relay information from the extensions.
@@ -255,12 +249,9 @@ impl Functions {
     }
 
     fn set_fragments(&mut self, kind: u8, bytes: &[u8]) {
-        let fragments = (0..=u8::MAX).zip(bytes.chunks(CONTENT - 1)).map(|(number, piece)| {
-            let mut content = [0; CONTENT];
-            content[0] = number;
-            content[1..=piece.len()].copy_from_slice(piece);
-            content
-        });
+        let fragments = (0..=u8::MAX)
+            .zip(bytes.chunks(CONTENT - 1))
+            .map(|(number, piece)| padded(&[&[number], piece].concat()));
         self.set_kind(kind, fragments);
     }
 
@@ -269,12 +260,7 @@ impl Functions {
     }
 
     pub(super) fn set_location(&mut self, location: Option<Location>) {
-        self.notes.retain(|note| kind(note) != LOCATION);
-        if let Some(bytes) = location.map(Location::to_bytes) {
-            let mut content = [0; CONTENT];
-            content[..bytes.len()].copy_from_slice(&bytes);
-            self.notes.insert(note(LOCATION, content));
-        }
+        self.set_kind(LOCATION, location.iter().map(|location| padded(&location.to_bytes())));
     }
 
     /// Sets or removes the extension with a stream's item type.
@@ -408,9 +394,7 @@ impl<const KIND: u8, const N: usize> Prefixes<KIND, N> {
     /// Returns a prefix of the id's hash. Ids are hashed first because numeric ids share their
     /// leading bytes.
     fn prefix(id: &Digest) -> [u8; N] {
-        let mut prefix = [0; N];
-        prefix.copy_from_slice(&id.hashed().as_bytes()[..N]);
-        prefix
+        padded(&id.hashed().as_bytes()[..N])
     }
 }
 

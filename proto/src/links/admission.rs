@@ -228,10 +228,10 @@ pub(super) fn check_hello(
     // has signed.
     let hello = match Hello::check(payload, &cx.shared.network, &link.peer) {
         Ok(hello) => hello,
-        Err(hello::Refusal(CloseCode::PROTOCOL_VIOLATION)) => {
+        Err(CloseCode::PROTOCOL_VIOLATION) => {
             return Err(Close::Violation(link.id));
         }
-        Err(hello::Refusal(code)) => return Err(Close::Refusal(link.id, code)),
+        Err(code) => return Err(Close::Refusal(link.id, code)),
     };
     check_policy(link.id, hello.entry.entry(), cx)?;
     if hello.entry.is_delegate() && !has_room_for_delegate(&hello.entry, links, cx) {

@@ -39,7 +39,6 @@ pub enum Input {
     /// The transport has a new estimate of the round-trip time.
     LinkRtt { link: LinkId, rtt: Duration },
     /// The path has become longer, and this is its round-trip time without a queue.
-    #[doc(hidden)]
     MinRtt { link: LinkId, rtt: Duration },
     /// A probe has measured the round-trip time.
     Measured { link: LinkId, rtt: Duration },
@@ -72,7 +71,6 @@ pub enum Input {
     Open { link: LinkId, channel: ChannelId, protocol: Protocol },
     /// A channel carries calls or jobs, or a relayed link that may have some. They would run again if a
     /// change of path closed it (LINK-41).
-    #[doc(hidden)]
     CarriesCalls(ChannelId),
     /// Another core writes to one of its channels.
     Write { channel: ChannelId, head: Head, body: Bytes },
@@ -91,7 +89,6 @@ pub enum Input {
     /// The node's seeds while it has not reached enough of them, and `None` afterwards (LINK-27).
     AwaitedSeeds(Option<BTreeSet<PeerId>>),
     /// A timer of the node has fired this long after its deadline (LINK-42).
-    #[doc(hidden)]
     Lag(Duration),
 }
 

@@ -35,10 +35,6 @@ pub(super) fn local_limit(kind: u8, limit: u32, hello_bytes: u32) -> u32 {
     if kind == HELLO { limit.min(hello_bytes) } else { limit }
 }
 
-/// The close code with which a hello is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Refusal(pub(super) CloseCode);
-
 /// Orders the hellos of one peer, and with them its connections (LINK-05).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct HelloVersion {
@@ -68,20 +64,20 @@ impl Hello {
         payload: &[u8],
         network: &NetworkId,
         peer: &PeerId,
-    ) -> Result<Self, Refusal> {
-        let violation = |_| Refusal(CloseCode::PROTOCOL_VIOLATION);
+    ) -> Result<Self, CloseCode> {
+        let violation = |_| CloseCode::PROTOCOL_VIOLATION;
         let (version, rest) = wire::decode_first::<u16>(payload).map_err(violation)?;
-        (version == PROTOCOL_VERSION).ok_or(Refusal(CloseCode::VERSION_MISMATCH))?;
+        (version == PROTOCOL_VERSION).ok_or(CloseCode::VERSION_MISMATCH)?;
         let (theirs, rest) = wire::decode_first::<NetworkId>(rest).map_err(violation)?;
-        (theirs == *network).ok_or(Refusal(CloseCode::DIFFERENT_NETWORK))?;
+        (theirs == *network).ok_or(CloseCode::DIFFERENT_NETWORK)?;
         let (serial, entry) = wire::decode::<(u64, UnverifiedEntry)>(rest).map_err(violation)?;
         let claimed = entry.claimed();
         let fits = claimed.id() == *peer
             && claimed.network_id() == network
             && claimed.check_limits().is_ok();
         let entry = fits.then_some(entry).and_then(UnverifiedEntry::verify);
-        let entry = entry.ok_or(Refusal(CloseCode::PROTOCOL_VIOLATION))?;
-        entry.abilities().has(Abilities::BASELINE).ok_or(Refusal(CloseCode::VERSION_MISMATCH))?;
+        let entry = entry.ok_or(CloseCode::PROTOCOL_VIOLATION)?;
+        entry.abilities().has(Abilities::BASELINE).ok_or(CloseCode::VERSION_MISMATCH)?;
         let version = HelloVersion { incarnation: entry.update_version().incarnation, serial };
         Ok(Self { version, entry })
     }

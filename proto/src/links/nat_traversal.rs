@@ -18,7 +18,6 @@ pub enum Steer {
     Invite { link: LinkId, replaces: Option<LinkId> },
     /// Like `Invite`, where `replaces` still works. With `trial`, the new connection must first
     /// carry data.
-    #[doc(hidden)]
     Upgrade { link: LinkId, replaces: LinkId, trial: bool },
     /// Close the next connection that is reported.
     Refuse(LinkId),

@@ -35,16 +35,10 @@ pub(super) struct Publisher {
     pub(super) via: Vec<PeerId>,
     /// The rate limit for entry updates, each of which is gossiped to every member.
     pub(super) changes: Bucket,
-    told: Advert,
+    pub(super) told: Advert,
     status: Reachability,
     reviewed: Instant,
     next_search: Instant,
-}
-
-impl Publisher {
-    pub(super) fn begin(&mut self, told: Advert) {
-        self.told = told;
-    }
 }
 
 impl Config {
@@ -197,7 +191,7 @@ impl ReachCore {
 
     /// Returns true if this node needed TCP to reach a peer, and accepts no TCP itself (TCP-05).
     fn only_dials_tcp(&self) -> bool {
-        !self.addresses.listens_on_tcp() && self.neighbours.iter().any(|(_, it)| it.way == Way::Tcp)
+        !self.addresses.listens_on_tcp() && self.neighbours.has_tcp()
     }
 
     /// Connects to a random relay from the catalog. In a large network no neighbour may be one.

@@ -45,7 +45,6 @@ impl Flow {
 
     /// Tracks a link over TCP, whose connection may be dropped silently (TCP-22). It waits longer,
     /// so that the probes which an idle leader receives count as traffic that has not stopped.
-    #[doc(hidden)]
     #[must_use]
     pub fn over_tcp() -> Self {
         Self { is_over_tcp: true, ..Self::default() }

@@ -187,18 +187,6 @@ impl ReachCore {
         self.track(link, peer, side, route, way, cx);
     }
 
-    pub(super) fn on_arriving_over_tcp(
-        &mut self,
-        link: LinkId,
-        peer: PeerId,
-        side: Side,
-        remote: SocketAddr,
-        cx: &mut Cx<'_>,
-    ) {
-        let route = Route::Direct { remote, local: None };
-        self.track(link, peer, side, route, Way::Tcp, cx);
-    }
-
     pub(super) fn on_arriving_in_separate_flow(
         &mut self,
         link: LinkId,
@@ -212,7 +200,7 @@ impl ReachCore {
         }
     }
 
-    fn track(
+    pub(super) fn track(
         &mut self,
         link: LinkId,
         peer: PeerId,
@@ -412,10 +400,7 @@ impl ReachCore {
 
     /// Handles a peer's migration by telling it its new observed address (REACH-01).
     pub(super) fn on_migrated(&mut self, link: LinkId, to: SocketAddr, cx: &mut Cx<'_>) {
-        let peer = self.neighbours.by_link.get(&link);
-        let Some(neighbour) = peer.and_then(|peer| self.neighbours.all.get_mut(peer)) else {
-            return;
-        };
+        let Some((_, neighbour)) = self.neighbours.of_link(link) else { return };
         if let Route::Direct { remote, .. } = &mut neighbour.route {
             *remote = to;
             if neighbour.try_charge(limits::CHECK_SPACING, cx.now) {
@@ -425,8 +410,7 @@ impl ReachCore {
     }
 
     pub(super) fn on_bulk_over_tcp(&mut self, link: LinkId, active: bool, cx: &Cx<'_>) {
-        let peer = self.neighbours.by_link.get(&link);
-        if let Some(neighbour) = peer.and_then(|peer| self.neighbours.all.get_mut(peer)) {
+        if let Some((_, neighbour)) = self.neighbours.of_link(link) {
             neighbour.bulk_over_tcp = active;
             self.review_soon(cx);
         }

@@ -34,6 +34,22 @@ impl Peers for OneSeed {
     fn count(&self) -> usize {
         self.linked.into()
     }
+
+    fn is_local(&self, addr: Address) -> bool {
+        addr.udp().is_some_and(|addr| self.local.addrs.contains(&addr))
+    }
+
+    fn is_external(&self, _: Address) -> bool {
+        false
+    }
+
+    fn has_external_tcp(&self) -> bool {
+        false
+    }
+
+    fn advertises(&self, _: &PeerId, _: Address) -> Option<bool> {
+        Some(true)
+    }
 }
 
 /// A simulated driver whose lookups and probes complete immediately. Those in new flows all fail.

@@ -26,7 +26,6 @@ impl Invariants for Catalog {
         }
         let indexed = self.visible.len() + self.down_peers.len() + self.ended.len();
         assert_eq!(indexed, self.records.len(), "indexed records");
-        assert_eq!(self.visible_count, self.visible.len(), "visible records");
         assert_eq!(self.fingerprint, fingerprint, "the catalog's fingerprint");
         assert!(!self.records.contains_key(&self.me), "INV-DISC-11: this node is its own peer");
 
