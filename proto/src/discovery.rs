@@ -9,7 +9,7 @@
 //!
 //! - **State** is a CRDT, the [`Catalog`]. For each peer the highest version wins, and a signed
 //!   leave message ([`Tombstone`]) beats the record of the same version. Two catalogs merge in an
-//!   anti-entropy *sync* of two round trips ([`frames`]): list the versions, request what is
+//!   anti-entropy *sync* of two round trips (`frames.rs`): list the versions, request what is
 //!   missing, send it, confirm.
 //! - **Gossip** forwards each newly accepted item once to every neighbour. Queues hold peer ids
 //!   instead of items, so updates coalesce on slow connections and memory stays bounded.
@@ -92,7 +92,7 @@ pub(crate) mod entry;
 mod events;
 mod extensions;
 mod forward;
-pub mod frames;
+pub(crate) mod frames;
 mod invariants;
 mod join;
 pub(crate) mod known_data;
@@ -101,11 +101,11 @@ mod local_record;
 mod location;
 mod merge;
 pub(crate) mod monitoring_clients;
-mod obstacles;
+pub(crate) mod obstacles;
 mod overlay;
 mod parts;
 mod peer_info;
-mod peer_search;
+pub(crate) mod peer_search;
 mod publish;
 mod pull;
 mod redials;
@@ -127,26 +127,23 @@ pub(crate) mod validate;
 mod zone_only;
 mod zones;
 
-pub(crate) use self::validate::Verifier;
 pub use self::{
     access::Access,
     address::{EndpointAddr, ParseEndpointAddrError},
     candidate::{Candidate, CandidateSource, Probe},
     catalog::Catalog,
     config::Config,
-    entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry, UnverifiedEntry},
+    entry::{PeerEntry, PeerEntryVersion, SignedPeerEntry},
     events::{Change, Command, CommandError, Counter, Env, Input, News, Output},
     extensions::Abilities,
     local_record::{Draft, EntryError, LocalEntry},
     location::{InvalidLocation, Location},
-    obstacles::SearchObstacles,
     peer_info::PeerInfo,
-    peer_search::{SearchEvent, SearchStatus},
+    peer_search::SearchEvent,
     rejection::Refused,
     seeds::{MissingSeeds, NamedSeed, SeedAnswer},
     stored_group::StoredGroup,
     tombstone::Tombstone,
-    validate::EntryRules,
     zones::Presence,
 };
 use self::{
@@ -155,6 +152,12 @@ use self::{
     context::{Cx, Shared},
     parts::Parts,
     timer::Timer,
+};
+pub(crate) use self::{
+    entry::UnverifiedEntry,
+    obstacles::SearchObstacles,
+    peer_search::SearchStatus,
+    validate::{EntryRules, Verifier},
 };
 use crate::{
     core::{Core, Outbox},

@@ -1,17 +1,16 @@
 //! Identifiers: peer ids, digests, and the numeric handles that cores and drivers share.
 
 mod digest;
-mod hex;
+pub(crate) mod hex;
 mod order;
 mod peer;
 mod type_fingerprint;
 
 use core::fmt;
 
-pub(crate) use self::hex::trim;
+pub(crate) use self::hex::{Hex, trim};
 pub use self::{
     digest::{Digest, ParseDigestError},
-    hex::Hex,
     peer::{ParsePeerIdError, PeerId},
     type_fingerprint::TypeMark,
 };

@@ -19,13 +19,15 @@ pub use crate::{
         store_marks::LOST_STORE,
         write_history::WriteHistory,
     },
+    ids::hex::Hex,
     links::{
         accept_queue::{AcceptQueue, Turn},
+        link_limits::HandshakeSlot,
         rtt_monitor::{RttMonitor, RttReport},
     },
     node::verdict::Verdict,
     raft::placement::Placement,
-    reach::transports::Transports,
+    reach::{address_votes::is_private, flow::Flow, transports::Transports},
     safety::{
         closed_stores, deletion, expiry_check, holder_wait, lease, readiness, redundancy, step_once,
     },
@@ -34,8 +36,10 @@ pub use crate::{
         layouts::Layouts,
     },
     streams::records::same_credentials,
+    tickets::check_cache::Recent,
     wire::{
         codec::encoded_len,
+        frame::{FrameError, FrameReader, header},
         slices::{RECEIVE_BUFFER_BYTES, unpin_chunks},
     },
 };
@@ -83,6 +87,11 @@ pub mod admission {
     pub use crate::admission::*;
 }
 
+/// The schedules of the address books.
+pub mod books {
+    pub use crate::books::*;
+}
+
 /// When obsolete data is worth a snapshot.
 pub mod compaction {
     pub use crate::compaction::*;
@@ -96,6 +105,24 @@ pub mod delegation {
 /// The client of the Mainline DHT.
 pub mod dht {
     pub use crate::books::dht::{ext::*, rpc::*};
+}
+
+/// The frames of discovery, its checks of records, and the status of its search.
+pub mod discovery {
+    pub use crate::discovery::{
+        entry::UnverifiedEntry, obstacles::SearchObstacles, peer_search::SearchStatus,
+        validate::EntryRules,
+    };
+
+    /// The kinds of frames.
+    pub mod frames {
+        pub use crate::discovery::frames::*;
+    }
+}
+
+/// The mapping of a port on the router.
+pub mod gateway {
+    pub use crate::gateway::*;
 }
 
 /// The checks of invariants.

@@ -22,10 +22,10 @@
 //! 10. [`eventual`]: conflict-free collections (CRDTs), which need no leader.
 //! 11. [`node`]: combines the cores. `node/route.rs` turns each core's actions into events for the
 //!     others. Some cores also use each other's types and read-only views, such as the catalog.
-//! 12. Optional parts: [`books`] (peer lookup in a DHT), [`gateway`] (port mapping), [`trace`]
-//!     (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
+//! 12. Optional parts: [`trace`] (distributed tracing), and [`inspect`] and [`why`] (diagnostics).
 //!
 //! The folder `safety` decides when a lock is lost, a deletion may proceed, and a node is redundant or ready.
+//! The folders `books` and `gateway` schedule the built-in driver's peer lookups and port mappings.
 //! The folder `support` has the small building blocks that several cores use.
 //! The folder `collections` has the state machines of the built-in collections, which only the
 //! built-in driver can host.
@@ -41,7 +41,7 @@ extern crate alloc;
 
 mod admission;
 mod authorization;
-pub mod books;
+mod books;
 #[doc(hidden)]
 pub mod collections;
 mod compaction;
@@ -52,7 +52,7 @@ pub mod crypto;
 pub mod discovery;
 pub mod eventual;
 pub mod functions;
-pub mod gateway;
+mod gateway;
 pub mod groups;
 #[doc(hidden)]
 #[cfg(feature = "host")]

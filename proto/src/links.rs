@@ -76,7 +76,7 @@ mod hello;
 mod invariants;
 mod keep_alive;
 mod link;
-mod link_limits;
+pub(crate) mod link_limits;
 mod nat_traversal;
 mod own_record;
 mod pacing;
@@ -95,7 +95,7 @@ use bytes::Bytes;
 
 pub use self::events::{Counter, Env, Input, Output};
 pub use self::keep_alive::{KeepAlive, KeepAliveAction, KeepAliveTimer};
-pub use self::link_limits::{HandshakeSlot, LimitsError, LinkLimits};
+pub use self::link_limits::{LimitsError, LinkLimits};
 pub use self::nat_traversal::Steer;
 pub use self::policy::Policy;
 pub use self::secrets::{SecretError, SecretWarning, Secrets};
@@ -178,7 +178,7 @@ impl LinksCore {
 
     /// Sets the seeds, which are dialled without backoff while they are wanted.
     #[must_use]
-    pub fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
+    pub(crate) fn with_seeds(mut self, seeds: impl Iterator<Item = PeerId>) -> Self {
         self.parts.dialer.set_seeds(seeds.take(limits::SEED_DIALS).collect());
         self
     }

@@ -41,14 +41,14 @@
 //!
 //! References: `docs/spec/reach.md`, RFC 4787 (NAT behaviour) and RFC 8445 (candidate types).
 
-mod address_votes;
+pub(crate) mod address_votes;
 mod addresses;
 pub(crate) mod advertisement;
 mod confinement;
 mod connect_attempts;
 mod context;
 mod events;
-pub mod flow;
+pub(crate) mod flow;
 pub(crate) mod frames;
 mod hole_punching;
 mod introductions;
@@ -65,7 +65,7 @@ mod status;
 mod tests;
 pub(crate) mod transports;
 
-pub use self::address_votes::is_private;
+pub(crate) use self::address_votes::is_private;
 use self::{
     addresses::Addresses,
     advertisement::Publisher,

@@ -4,7 +4,7 @@
 //! [`TicketValidator`] must accept at least one ticket of its class, and the earliest resulting
 //! expiration applies. Validators run inside the event loop, so they must not block or perform I/O.
 
-mod check_cache;
+pub(crate) mod check_cache;
 mod deadlines;
 mod expiration;
 mod refusal;
@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::deadlines::TicketDeadlines;
 pub use self::{
-    check_cache::Recent,
     expiration::Expiration,
     refusal::Refusal,
     validator::{InvalidTicket, TicketValidator, Verdict, Weakness, judge_all, validate_all},

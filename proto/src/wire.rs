@@ -14,7 +14,7 @@
 //! +------+---------------+-----------------+
 //! ```
 //!
-//! Data arrives in chunks with arbitrary boundaries, and [`FrameReader`] reassembles the frames.
+//! Data arrives in chunks with arbitrary boundaries, and `FrameReader` reassembles the frames.
 //! Its buffer grows with the bytes received, never with the length that a peer declared (WIRE-03).
 //! Payloads are encoded with postcard and must have no trailing bytes (WIRE-04). Signatures and
 //! hashes cover the received bytes rather than a re-encoding, because postcard is not canonical
@@ -24,13 +24,14 @@
 
 mod close;
 pub(crate) mod codec;
-mod frame;
+pub(crate) mod frame;
 pub(crate) mod slices;
 
+pub(crate) use self::frame::{FrameError, FrameReader, header};
 pub use self::{
     close::CloseCode,
     codec::{DecodeError, decode, decode_first, encode, encode_into},
-    frame::{Frame, FrameError, FrameReader, HEADER_LEN, Head, header},
+    frame::{Frame, HEADER_LEN, Head},
 };
 use crate::ids::ChannelId;
 

@@ -9,7 +9,7 @@ use mosaik::{
     collections::{Map, eventual},
     driver::transport::{ChunkRead as _, Link as _, Transport as _},
     network::RelayMode,
-    proto::{node, time::Now, wire},
+    proto::{internal::FrameReader, node, time::Now},
     tickets::{Hs256, Jwt, JwtTicketBuilder},
     *,
 };
@@ -146,7 +146,7 @@ async fn a_stranger_that_is_dialled_gets_the_record_unless_there_is_a_secret() -
         // The node sends one frame after the channel's first byte, and then waits.
         let has_frame = |bytes: Vec<u8>| {
             let mut bytes = Bytes::from(bytes.get(1..).unwrap_or_default().to_vec());
-            matches!(wire::FrameReader::new().read(&mut bytes, |_| Some(u32::MAX)), Ok(Some(_)))
+            matches!(FrameReader::new().read(&mut bytes, |_| Some(u32::MAX)), Ok(Some(_)))
         };
         let mut chunks = Vec::<Bytes>::new();
         while !has_frame(chunks.concat()) {

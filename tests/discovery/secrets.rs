@@ -8,10 +8,7 @@ use mosaik::{
     declare::{function, stream},
     driver::transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
     network::{Error, LinkLimits, Reason, RelayMode, SecretError},
-    proto::{
-        links::DownReason,
-        wire::{Head, header},
-    },
+    proto::{internal::header, links::DownReason, wire::Head},
     *,
 };
 use mosaik_driver::internal::StandaloneLink;

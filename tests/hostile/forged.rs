@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use mosaik::{
     driver::transport::Link as _,
     proto::{
-        discovery::{PeerEntryVersion, frames::*},
+        discovery::PeerEntryVersion,
+        internal::discovery::frames::*,
         limits,
         time::UnixMillis,
         wire::{self, Frame},

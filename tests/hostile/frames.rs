@@ -4,9 +4,7 @@
 use mosaik::{
     network::LinkLimits,
     proto::{
-        discovery::{PeerEntryVersion, frames::*},
-        limits,
-        links::DownReason,
+        discovery::PeerEntryVersion, internal::discovery::frames::*, limits, links::DownReason,
         wire,
     },
     *,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, future::join_all, stream};
 use mosaik::{
     network::LinkLimits,
-    proto::{discovery::frames, limits},
+    proto::{internal::discovery::frames, limits},
     *,
 };
 use mosaik_testkit::{alone::in_own_process, eventually, size::pick, soon, timeout};

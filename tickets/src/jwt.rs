@@ -7,8 +7,8 @@ use mosaik_host::internal::text;
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, PeerId, TicketClass, UniqueId},
-    internal::validators::RevocationStore,
-    tickets::{Expiration, InvalidTicket, Recent, Refusal, Ticket, TicketValidator, Weakness},
+    internal::{Recent, validators::RevocationStore},
+    tickets::{Expiration, InvalidTicket, Refusal, Ticket, TicketValidator, Weakness},
     time::UnixMillis,
 };
 use serde::Serialize;

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use mosaik_bench_support::steps::{Case, Steps};
 use mosaik_proto::{
     Core as _, Outbox,
-    discovery::{Config, DiscoveryCore, Env, Input, LocalEntry, Output, frames},
+    discovery::{Config, DiscoveryCore, Env, Input, LocalEntry, Output},
     ids::{LinkId, PeerId, Side},
+    internal::discovery::frames,
     links::Paths,
     rng::Rng,
     wire,

@@ -1,5 +1,5 @@
 //! Peer discovery through the Mainline DHT (feature `dht`): a background task that executes the
-//! operations scheduled by [`mosaik_proto::books::dht`].
+//! operations scheduled by [`mosaik_proto::internal::books::dht`].
 
 mod client;
 mod record;
@@ -15,8 +15,10 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::select, stream::FuturesUnordered};
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
-    books::dht::{Env, Event, Operation, Schedule},
-    internal::dht::guest_schedule,
+    internal::{
+        books::dht::{Env, Event, Operation, Schedule},
+        dht::guest_schedule,
+    },
     limits,
     rng::Rng,
 };

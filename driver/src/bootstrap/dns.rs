@@ -14,9 +14,11 @@ use futures_util::{
 };
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
-    books::dns::{Event, Operation, Peers, SeedFinder},
     discovery::{EndpointAddr, SearchEvent, SignedPeerEntry},
-    internal::address::Address,
+    internal::{
+        address::Address,
+        books::dns::{Event, Operation, Peers, SeedFinder},
+    },
 };
 
 use super::seed::Name;

@@ -10,10 +10,8 @@ use std::{
 
 use mosaik_proto::{
     NetworkId, PeerId,
-    discovery::{
-        Change, Config, EntryRules, News, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry,
-    },
-    internal::sorted::SortedMap,
+    discovery::{Change, Config, News, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry},
+    internal::{discovery::EntryRules, sorted::SortedMap},
     limits,
     time::{Instant, UnixMillis},
 };

@@ -1,5 +1,5 @@
 //! Port mapping: a background task that executes the operations chosen by
-//! [`mosaik_proto::gateway`].
+//! [`mosaik_proto::internal::gateway`].
 //!
 //! Requests to the gateway are rare, so each one is a blocking job with its own socket.
 
@@ -14,7 +14,7 @@ use std::{io, net::UdpSocket, pin::pin, sync::Arc, time::Duration};
 use futures_util::future::select;
 use mosaik_proto::{
     Core as _, Outbox,
-    gateway::{Config, Env, Event, Mapper, Operation, PORT, Route},
+    internal::gateway::{Config, Env, Event, Mapper, Operation, PORT, Route},
     links::Policy,
     rng::Rng,
 };

@@ -7,8 +7,11 @@ use mosaik::{
     inspect::GUEST,
     json::{Audience, ErrorKind, internal::is_delegate_accepted},
     proto::{
-        discovery::{LocalEntry, UnverifiedEntry},
-        internal::delegation::{authorized_id, delegate},
+        discovery::LocalEntry,
+        internal::{
+            delegation::{authorized_id, delegate},
+            discovery::UnverifiedEntry,
+        },
         time::UnixMillis,
         wire,
     },

@@ -227,6 +227,7 @@ impl Catalog {
     }
 
     /// Returns the number of peers stored, including those that are down, purged or have left.
+    #[doc(hidden)]
     #[must_use]
     pub fn held_count(&self) -> usize {
         self.records.len()
@@ -242,6 +243,7 @@ impl Catalog {
     }
 
     /// Returns the version at which this node marked a peer as down, if it did.
+    #[doc(hidden)]
     #[must_use]
     pub fn given_up(&self, peer: &PeerId) -> Option<PeerEntryVersion> {
         let record = self.records.get(peer)?;

@@ -483,6 +483,7 @@ impl SignedPeerEntry {
     }
 
     /// Converts the record to the form in which it is sent.
+    #[doc(hidden)]
     #[must_use]
     pub fn to_unverified(&self) -> UnverifiedEntry {
         UnverifiedEntry {

@@ -42,7 +42,7 @@ pub enum Input {
     /// true if the authenticated peer reported that it is in a different network.
     Unreachable { peer: PeerId, foreign: bool },
     /// A discovery frame arrived on the control channel of an admitted connection. Its kind is one
-    /// of those in [`frames`](super::frames), and its size has been checked.
+    /// of those in `docs/spec/discovery.md`, and its size has been checked.
     Frame { peer: PeerId, link: LinkId, kind: u8, payload: Bytes },
     /// The transport accepted bytes from the control channel's send queue. Each [`Output::Send`]
     /// counts with its payload and [`HEADER_LEN`](crate::wire::HEADER_LEN).
@@ -65,6 +65,7 @@ pub enum Input {
     /// Progress of the search that precedes the bootstrap of a group.
     Search(SearchEvent),
     /// Asks for an [`Output::Search`], if the status of the search has changed.
+    #[doc(hidden)]
     ReviewSearch,
     /// The host was suspended for this long, which the monotonic clock has not counted (DISC-45).
     Suspended(Duration),
@@ -138,8 +139,10 @@ pub enum Output {
     Role(LinkId, LinkRole),
     /// Asks for an [`Input::ReviewSearch`] once all other outputs have been handled. The other cores
     /// then know the peers that a search has found before they learn of its end.
+    #[doc(hidden)]
     SearchDue,
     /// Tells the other cores what they have to wait for before they bootstrap.
+    #[doc(hidden)]
     Search(Box<SearchStatus>),
 }
 

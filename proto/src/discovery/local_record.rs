@@ -150,11 +150,13 @@ impl Draft<'_> {
     }
 
     /// Removes the key fingerprints of all groups, to make room in the record.
+    #[doc(hidden)]
     pub fn clear_group_keys(&mut self) {
         self.0.functions.clear_keys();
     }
 
     /// Sets or removes the key fingerprint of an advertised group.
+    #[doc(hidden)]
     pub fn set_group_key(&mut self, group: &GroupId, trace: Option<[u8; 11]>) {
         self.0.functions.set_group_key(group, trace);
     }
@@ -210,7 +212,7 @@ impl LocalEntry {
         self.fields.address.id
     }
 
-    /// Returns the most recently signed record. It lacks streams [listed](Self::list_stream) since
+    /// Returns the most recently signed record. It lacks streams listed since
     /// then.
     #[must_use]
     pub const fn signed(&self) -> &SignedPeerEntry {
@@ -260,6 +262,7 @@ impl LocalEntry {
     ///
     /// # Errors
     /// Returns [`EntryError`] and leaves the record unchanged if it would exceed a limit.
+    #[doc(hidden)]
     pub fn list_stream(
         &mut self,
         stream: StreamId,
@@ -286,6 +289,7 @@ impl LocalEntry {
 
     /// Removes a stream like [`Draft::remove_stream`], but defers signing to
     /// [`sign_streams`](Self::sign_streams).
+    #[doc(hidden)]
     pub fn unlist_stream(&mut self, stream: &StreamId) {
         Draft(&mut self.fields).remove_stream(stream);
         self.unsigned = true;
@@ -293,6 +297,7 @@ impl LocalEntry {
 
     /// Signs the record if streams were added or removed since the last signature. Returns true if
     /// so, in which case the record must be passed to the node.
+    #[doc(hidden)]
     pub fn sign_streams(&mut self, now: UnixMillis) -> bool {
         let unsigned = self.unsigned;
         if unsigned {

@@ -122,6 +122,7 @@ impl LinkLimits {
     /// if it is alone, and otherwise half of what the others left. One address can therefore never
     /// take all slots, yet many clients behind one NAT have plenty. (Dynamic thresholds, Choudhury
     /// and Hahne 1998.)
+    #[doc(hidden)]
     #[must_use]
     pub const fn slot(&self, taken: usize, of_source: usize) -> HandshakeSlot {
         let free = self.handshakes.saturating_sub(taken);

@@ -103,6 +103,7 @@ impl Policy {
     }
 
     /// Removes all ticket requirements.
+    #[doc(hidden)]
     pub fn forget_tickets(&mut self) {
         self.validators.clear();
     }
@@ -114,6 +115,7 @@ impl Policy {
     }
 
     /// True unless the peer is on the deny list.
+    #[doc(hidden)]
     #[must_use]
     pub fn may_try(&self, peer: &PeerId) -> bool {
         !self.denied.contains(peer)

@@ -26,6 +26,7 @@ const LAGS_PER_RESPONSE: u32 = 4;
 ///
 /// Each lag counts a little, so that every timeout ends. A long one counts in full, because the peer
 /// has given up meanwhile.
+#[doc(hidden)]
 #[must_use]
 pub fn lost_time(lag: Duration) -> Duration {
     if lag < TIMEOUT { lag.saturating_sub(limits::LAG_MIN) } else { Duration::ZERO }

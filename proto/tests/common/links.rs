@@ -9,10 +9,11 @@ use mosaik_proto::{
     Core, CoreId, NetworkId, Outbox, PeerId,
     discovery::{Catalog, SignedPeerEntry},
     ids::{ChannelId, LinkId, Side},
+    internal::{FrameReader, header},
     links::{Counter, DialError, Env, Input, LinksCore, Output},
     rng::Rng,
     time::{Instant, Now},
-    wire::{self, FrameReader, PROTOCOL_VERSION, Protocol, header},
+    wire::{self, PROTOCOL_VERSION, Protocol},
 };
 
 use super::{

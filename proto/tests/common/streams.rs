@@ -18,6 +18,7 @@ use mosaik_proto::{
         ChannelId, ConsumerId, LinkId, ProducerId, Side, StreamId, SubscriptionId, TicketClass,
         UniqueId,
     },
+    internal::FrameReader,
     links::{DownReason, Path, Paths},
     rng::Rng,
     streams::{
@@ -26,7 +27,7 @@ use mosaik_proto::{
     },
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator},
     time::{Instant, Now, UnixMillis},
-    wire::{self, FrameReader},
+    wire,
 };
 
 use self::formatting::{condition, request, show_change, show_pair, show_report};

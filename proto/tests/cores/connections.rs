@@ -5,10 +5,9 @@ use std::{net::SocketAddr, time::Duration};
 use bytes::Bytes;
 use mosaik_proto::{
     Core as _, CoreId, PeerId,
-    discovery::{
-        self, Abilities, Catalog, Command, DiscoveryCore, EndpointAddr, SearchEvent, frames,
-    },
+    discovery::{self, Abilities, Catalog, Command, DiscoveryCore, EndpointAddr, SearchEvent},
     ids::{ChannelId, LinkId, RequestId, Side},
+    internal::discovery::frames,
     links::{
         self, ChannelEvent, DialError, DownReason, KeepAlive, LinkLimits, LinkRole, LinksCore,
         Path, Paths, Policy, Steer,
@@ -228,7 +227,7 @@ fn nat_traversal_dials_and_introduces() {
     // A `CALL` frame, in which `b` asks for an introduction to `c`.
     let channel = ChannelId::driver(1);
     let party = wire::encode(&(id("c"), None::<SocketAddr>, true, false, false));
-    let call = [&wire::header(51, party.len() as u32)[..], &party].concat();
+    let call = [&mosaik_proto::internal::header(51, party.len() as u32)[..], &party].concat();
     send(Input::Channel(channel, ChannelEvent::Accepted(id("b"))));
     find!(
         send(Input::Channel(channel, ChannelEvent::Data(call.into()))),

@@ -1,8 +1,9 @@
 //! Tests discovery between hosts whose wall clocks are skewed.
 
 use mosaik_proto::{
-    discovery::{Config, Input, LocalEntry, PeerEntryVersion, frames},
+    discovery::{Config, Input, LocalEntry, PeerEntryVersion},
     ids::Tag,
+    internal::discovery::frames,
     time::UnixMillis,
     wire,
 };

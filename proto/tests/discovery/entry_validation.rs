@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
-    discovery::{
-        Command, Config, Input, LocalEntry, PeerEntryVersion, SignedPeerEntry, Tombstone, frames,
-    },
+    discovery::{Command, Config, Input, LocalEntry, PeerEntryVersion, SignedPeerEntry, Tombstone},
     ids::{LinkId, Side},
+    internal::discovery::frames,
     time::UnixMillis,
     wire::{self, CloseCode},
 };

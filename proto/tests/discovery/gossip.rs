@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Command, CommandError, Config, EndpointAddr, Input, News, frames},
+    discovery::{Command, CommandError, Config, EndpointAddr, Input, News},
     inspect::GUEST,
+    internal::discovery::frames,
     limits,
 };
 use mosaik_testkit::size;

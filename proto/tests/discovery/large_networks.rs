@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::{Command, Config, Input, LocalEntry, frames},
+    discovery::{Command, Config, Input, LocalEntry},
     inspect::GUEST,
+    internal::discovery::frames,
     limits,
     wire::{self, CloseCode},
 };

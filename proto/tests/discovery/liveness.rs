@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use mosaik_proto::{
-    discovery::{Config, Input, LocalEntry, News, PeerEntryVersion, Tombstone, frames},
+    discovery::{Config, Input, LocalEntry, News, PeerEntryVersion, Tombstone},
+    internal::discovery::frames,
     limits,
     links::DownReason,
     wire,

@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{
-    discovery::{LocalEntry, frames},
-    ids::LinkId,
-    limits, wire,
-};
+use mosaik_proto::{discovery::LocalEntry, ids::LinkId, internal::discovery::frames, limits, wire};
 
 use crate::harness::{World, forged, items, key, network};
 

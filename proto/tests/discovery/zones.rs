@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
-    discovery::{Config, Input, PeerEntry, Presence, frames},
+    discovery::{Config, Input, PeerEntry, Presence},
     ids::{StreamId, TicketClass, UniqueId},
+    internal::discovery::frames,
     limits,
     tickets::{Expiration, InvalidTicket, Ticket, TicketValidator, Zone},
 };

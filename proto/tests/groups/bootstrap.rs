@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use mosaik_proto::{
     Core as _, Outbox,
-    discovery::{self, DiscoveryCore, SearchEvent, SearchObstacles},
+    discovery::{self, DiscoveryCore, SearchEvent},
     groups::{Blocked, Input, MemberOptions, MissingSeeds, SearchInput},
     ids::RequestId,
+    internal::discovery::SearchObstacles,
     links::Paths,
     rng::Rng,
     time::{Instant, Now, UnixMillis},

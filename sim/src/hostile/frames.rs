@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
-    discovery::{PeerEntryVersion, SignedPeerEntry, Tombstone, frames as discovery},
+    discovery::{PeerEntryVersion, SignedPeerEntry, Tombstone},
     ids::StreamId,
+    internal::{discovery::frames as discovery, header},
     streams::item,
-    wire::{self, PROTOCOL_VERSION, header},
+    wire::{self, PROTOCOL_VERSION},
 };
 
 pub(super) use discovery::{ALARM, CLOCK, ITEMS, SUSPECT};

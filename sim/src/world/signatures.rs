@@ -5,8 +5,8 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::{SignedPeerEntry, UnverifiedEntry},
-    internal::sorted::SortedMap,
+    discovery::SignedPeerEntry,
+    internal::{discovery::UnverifiedEntry, sorted::SortedMap},
     wire,
 };
 

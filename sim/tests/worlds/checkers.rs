@@ -10,11 +10,12 @@ use mosaik_proto::{
     discovery::{Change, LocalEntry, PeerEntryVersion},
     groups::{GroupConfig, Input, Output},
     ids::{ChannelId, ConsumerId, LinkId, ProducerId, StreamId, SubscriptionId},
+    internal::header,
     limits,
     node::{Action, Event},
     streams::ProducerConfig,
     time::{Instant, UnixMillis},
-    wire::{Head, Protocol, header},
+    wire::{Head, Protocol},
 };
 use mosaik_sim::{
     HostId,

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use dcap_qvl::{QeIdentity, QuoteCollateralV3, TcbInfo};
-use mosaik_proto::{ids::Hex, time::UnixMillis};
+use mosaik_proto::{internal::Hex, time::UnixMillis};
 use x509_cert::{certificate::Rfc5280, crl::CertificateList, der::Decode};
 
 use super::{QuoteError, collateral_signatures::RootKey, collateral_store::Platform, yaml};

@@ -1,6 +1,6 @@
 //! The errors of quote verification.
 
-use mosaik_proto::{ids::Hex, tickets::Refusal};
+use mosaik_proto::{internal::Hex, tickets::Refusal};
 
 use super::{TcbStatus, quote::QUOTE_BYTES};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metrics::{Gauge, gauge};
-use mosaik_proto::{ids::Hex, tickets::Expiration, time::UnixMillis};
+use mosaik_proto::{internal::Hex, tickets::Expiration, time::UnixMillis};
 
 /// How long before its expiry collateral causes warnings.
 const WARN_BEFORE: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use mosaik_proto::ids::Hex;
+use mosaik_proto::internal::Hex;
 
 /// The content of a measurement register: a SHA-384 hash.
 #[derive(

@@ -13,8 +13,8 @@ use mosaik_proto::{
     PeerId, UniqueId,
     discovery::PeerEntry,
     ids::{Digest, TicketClass},
-    internal::expiring::ExpiringInput,
-    tickets::{Expiration, InvalidTicket, Recent, Refusal, TicketValidator, Weakness},
+    internal::{Recent, expiring::ExpiringInput},
+    tickets::{Expiration, InvalidTicket, Refusal, TicketValidator, Weakness},
     time::UnixMillis,
 };
 

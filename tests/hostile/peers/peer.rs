@@ -6,8 +6,9 @@ use mosaik::{
     Bytes, CloseCode, Criteria, Network, NetworkId, PeerId, SecretKey, StreamId,
     driver::transport::{ChunkRead as _, ChunkWrite as _, Link as _, Transport as _},
     proto::{
+        internal::{FrameReader, header},
         links::{DialError, DownReason},
-        wire::{self, Frame, FrameReader, Head, PROTOCOL_VERSION, header},
+        wire::{self, Frame, Head, PROTOCOL_VERSION},
     },
 };
 use mosaik_driver::conformance::StandaloneTransport;

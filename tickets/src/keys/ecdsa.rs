@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use jsonwebtoken::Algorithm;
-use mosaik_proto::ids::{Digest, Hex};
+use mosaik_proto::{ids::Digest, internal::Hex};
 use p256::elliptic_curve::sec1::ToSec1Point as _;
 use ring::{rand::SystemRandom, signature as ring_signature};
 

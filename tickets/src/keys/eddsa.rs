@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use ed25519_dalek::Signer as _;
 use jsonwebtoken::Algorithm;
-use mosaik_proto::ids::{Digest, Hex};
+use mosaik_proto::{ids::Digest, internal::Hex};
 
 use super::{
     KeyError, SigningKey, VerifyingKey, encoding,

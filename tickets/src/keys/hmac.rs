@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use jsonwebtoken::Algorithm;
-use mosaik_proto::ids::{Digest, Hex};
+use mosaik_proto::{ids::Digest, internal::Hex};
 use ring::{digest, hmac};
 
 use super::{

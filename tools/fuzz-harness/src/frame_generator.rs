@@ -5,8 +5,9 @@ use mosaik_proto::{
     NetworkId, PeerId,
     discovery::PeerEntryVersion,
     ids::StreamId,
+    internal::header,
     streams::{Criteria, item},
-    wire::{PROTOCOL_VERSION, encode, header},
+    wire::{PROTOCOL_VERSION, encode},
 };
 
 use super::{

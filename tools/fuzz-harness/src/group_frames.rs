@@ -6,7 +6,8 @@ use mosaik_proto::{
     Digest, PeerId,
     groups::Input as Call,
     ids::{ChannelId, RequestId},
-    wire::{encode, header},
+    internal::header,
+    wire::encode,
 };
 
 use super::{

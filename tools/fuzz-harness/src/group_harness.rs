@@ -11,12 +11,13 @@ use mosaik_proto::{
     discovery::{Catalog, LocalEntry},
     groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, InstallFault, Output},
     ids::{ChannelId, LinkId, Side},
+    internal::FrameReader,
     limits,
     links::{DownReason, Path, Paths},
     raft::LogIndex,
     rng::Rng,
     time::{Instant, Now, UnixMillis},
-    wire::{FrameReader, decode_first},
+    wire::decode_first,
 };
 
 use super::peers::{WALL, network};

@@ -3,9 +3,13 @@
 use bytes::Bytes;
 use mosaik_proto::{
     NetworkId, PeerId,
-    discovery::{EndpointAddr, PeerEntryVersion, Tombstone, UnverifiedEntry, frames},
+    discovery::{EndpointAddr, PeerEntryVersion, Tombstone},
+    internal::{
+        FrameError, FrameReader,
+        discovery::{UnverifiedEntry, frames},
+    },
     streams::{Criteria, item},
-    wire::{CloseCode, Frame, FrameError, FrameReader, HEADER_LEN, decode, encode},
+    wire::{CloseCode, Frame, HEADER_LEN, decode, encode},
 };
 use serde::{Serialize, de::DeserializeOwned};
 

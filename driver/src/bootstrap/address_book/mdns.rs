@@ -27,11 +27,13 @@ use std::{
 use mdns_sd::{DaemonStatus, Receiver, RecvTimeoutError, ServiceDaemon, ServiceEvent};
 use mosaik_proto::{
     NetworkId, PeerId,
-    books::{
-        is_listed_on_lan,
-        mdns::{Browse, Operation},
+    internal::{
+        books::{
+            is_listed_on_lan,
+            mdns::{Browse, Operation},
+        },
+        sorted::SortedMap,
     },
-    internal::sorted::SortedMap,
     limits, time,
 };
 

@@ -12,10 +12,12 @@ use futures_util::future::join_all;
 use mainline::MutableItem;
 use mosaik_proto::{
     PeerId,
-    books::dht::{Event, Operation, Record, info_hash},
     crypto::SecretKey,
     discovery::{Candidate, CandidateSource, EndpointAddr, SearchEvent},
-    internal::dht::{DhtId, Lookup, Subject, Write, client_id, listing},
+    internal::{
+        books::dht::{Event, Operation, Record, info_hash},
+        dht::{DhtId, Lookup, Subject, Write, client_id, listing},
+    },
     rng::Rng,
     time::Instant,
 };

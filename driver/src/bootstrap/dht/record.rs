@@ -5,7 +5,7 @@
 //!                                 TXT  via=<peer id>
 //! ```
 
-use mosaik_proto::{PeerId, books::dht::Record, limits};
+use mosaik_proto::{PeerId, internal::books::dht::Record, limits};
 use simple_dns::{
     CLASS, Name, Packet, ResourceRecord,
     rdata::{RData, TXT},

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use mosaik_proto::gateway::{PORT, Route};
+use mosaik_proto::internal::gateway::{PORT, Route};
 
 /// Returns the default route on Linux, macOS, the BSDs and Windows. Blocks.
 pub(super) fn find() -> Option<Route> {

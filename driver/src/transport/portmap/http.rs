@@ -7,7 +7,7 @@ use std::{
 };
 
 use httparse::{EMPTY_HEADER, Response, Status};
-use mosaik_proto::gateway::Failure;
+use mosaik_proto::internal::gateway::Failure;
 
 /// The maximum size of a response. Device descriptions are a few kilobytes.
 const RESPONSE_BYTES: usize = 256 * 1024;

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_proto::gateway::{Failure, Mapping, Route};
+use mosaik_proto::internal::gateway::{Failure, Mapping, Route};
 use roxmltree::{Document, Node, ParsingOptions};
 
 use super::http;

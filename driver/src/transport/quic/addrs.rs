@@ -6,7 +6,10 @@ use std::{
     sync::Mutex,
 };
 
-use mosaik_proto::{internal::sorted::sort_by_key, limits, reach::is_private};
+use mosaik_proto::{
+    internal::{is_private, sorted::sort_by_key},
+    limits,
+};
 
 use super::{
     interfaces::{self, HostAddr},

@@ -6,8 +6,8 @@ use std::{
 };
 
 use mosaik_proto::{
-    internal::sorted::SortedMap,
-    links::{HandshakeSlot, LinkLimits},
+    internal::{HandshakeSlot, sorted::SortedMap},
+    links::LinkLimits,
     wire::CloseCode,
 };
 

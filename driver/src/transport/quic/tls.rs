@@ -10,7 +10,7 @@
 use std::{any::Any, sync::Arc};
 
 use ed25519_dalek::VerifyingKey;
-use mosaik_proto::{PeerId, crypto::SecretKey, ids::Hex};
+use mosaik_proto::{PeerId, crypto::SecretKey, internal::Hex};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
     PeerIncompatible, ServerConfig, SignatureScheme,

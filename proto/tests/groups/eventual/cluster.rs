@@ -16,10 +16,11 @@ use mosaik_proto::{
     },
     groups::GroupKey,
     ids::GroupId,
+    internal::header,
     links::{DownReason, Paths},
     rng::Rng,
     time::{Instant, Now, UnixMillis},
-    wire::{CloseCode, header},
+    wire::CloseCode,
 };
 use mosaik_testkit::{
     net::{End, Network, written},

@@ -5,9 +5,10 @@ use std::time::Duration;
 use mosaik_proto::{
     collections::Blob,
     eventual::{Input, ReplicaId, State, Write, WriteError},
+    internal::header,
     limits,
     time::UnixMillis,
-    wire::{CloseCode, header},
+    wire::CloseCode,
 };
 
 use super::{

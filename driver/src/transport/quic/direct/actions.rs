@@ -4,9 +4,10 @@ use bytes::Bytes;
 use mosaik_proto::{
     PeerId,
     ids::{ChannelId, LinkId, Side},
+    internal::Flow,
     links::{DownReason, KeepAlive},
     node::Event,
-    reach::{Request, Route, flow::Flow},
+    reach::{Request, Route},
     wire::{CloseCode, Head, Protocol},
 };
 use quinn::Dir;

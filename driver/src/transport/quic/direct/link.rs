@@ -5,8 +5,7 @@ use std::{collections::VecDeque, net::IpAddr, time::Duration};
 use mosaik_proto::{
     PeerId,
     ids::{ChannelId, Side},
-    internal::sorted::SortedMap,
-    reach::flow::Flow,
+    internal::{Flow, sorted::SortedMap},
     time::Instant,
 };
 use quinn::{Dir, StreamId, VarInt};
