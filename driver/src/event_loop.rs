@@ -53,7 +53,6 @@ use self::{node_requests::NodeRequests, shutdown::Shutdown, timer::LoopTimer};
 use crate::{
     bootstrap, eventual, functions, groups,
     network::host_secrets::HostSecrets,
-    runtime::Runtime,
     streams,
     sync::event_source::Source,
     transport::{

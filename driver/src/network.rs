@@ -97,11 +97,7 @@ pub struct Network {
     _shutdown_guard: Arc<ShutdownGuard>,
     local: LocalNode,
     discovery: Discovery,
-    streams: Streams,
-    functions: Functions,
-    groups: Groups,
     admission: Admission,
-    reach: Arc<ReachState>,
     reporter: Arc<Reporter>,
 }
 
@@ -118,7 +114,7 @@ impl Network {
         let reporter = Arc::new(Reporter {
             inspection,
             shared: Arc::clone(&shared),
-            reach: Arc::clone(&reach),
+            reach,
             streams,
             functions: Functions { registry: functions },
             eventual: Arc::new(eventual::Registry::new(&groups)),
@@ -127,11 +123,7 @@ impl Network {
         Self {
             local: LocalNode { shared: Arc::clone(&shared) },
             discovery: Discovery { shared: Arc::clone(&shared) },
-            streams: reporter.streams.clone(),
-            functions: reporter.functions.clone(),
-            groups: reporter.groups.clone(),
             admission: Admission { shared: Arc::clone(&shared) },
-            reach,
             _shutdown_guard: Arc::new(ShutdownGuard::new(&reporter)),
             reporter,
             shared,
@@ -158,20 +150,20 @@ impl Network {
 
     /// Returns the streams (pub/sub) API, which creates producers and consumers.
     #[must_use]
-    pub const fn streams(&self) -> &Streams {
-        &self.streams
+    pub fn streams(&self) -> &Streams {
+        &self.reporter.streams
     }
 
     /// Returns the functions (RPC) API, which creates handlers and callers.
     #[must_use]
-    pub const fn functions(&self) -> &Functions {
-        &self.functions
+    pub fn functions(&self) -> &Functions {
+        &self.reporter.functions
     }
 
     /// Returns the groups API, which joins Raft clusters that replicate a state machine.
     #[must_use]
-    pub const fn groups(&self) -> &Groups {
-        &self.groups
+    pub fn groups(&self) -> &Groups {
+        &self.reporter.groups
     }
 
     /// Returns the admission rules, which decide which peers may connect to this node.
@@ -184,7 +176,7 @@ impl Network {
     /// of its connections takes. The `Display` output includes the reason.
     #[must_use]
     pub fn reachability(&self) -> Reachability {
-        self.reach.status.read(Reachability::clone)
+        self.reporter.reach.status.read(Reachability::clone)
     }
 
     /// Resolves when peers can connect to this node. Cancel safe.
@@ -272,7 +264,7 @@ impl Network {
     /// Resolves when the node has stopped, for any reason. Does not start a shutdown. Cancel safe.
     pub fn closed(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let shared = Arc::clone(&self.shared);
-        let streams = Arc::downgrade(&self.streams.registry);
+        let streams = Arc::downgrade(&self.streams().registry);
         // As a trait object, it is compiled here instead of in each application.
         let closed: groups::GroupFuture<()> = Box::pin(async move {
             match shared.lifecycle.read(|lifecycle| *lifecycle) {

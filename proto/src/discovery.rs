@@ -154,10 +154,8 @@ use self::{
     timer::Timer,
 };
 pub(crate) use self::{
-    entry::UnverifiedEntry,
-    obstacles::SearchObstacles,
-    peer_search::SearchStatus,
-    validate::{EntryRules, Verifier},
+    entry::UnverifiedEntry, obstacles::SearchObstacles, peer_search::SearchStatus,
+    validate::Verifier,
 };
 use crate::{
     core::{Core, Outbox},

@@ -102,11 +102,6 @@ pub mod delegation {
     pub use crate::discovery::entry::delegation::{authorized_id, delegate};
 }
 
-/// The client of the Mainline DHT.
-pub mod dht {
-    pub use crate::books::dht::{ext::*, rpc::*};
-}
-
 /// The frames of discovery, its checks of records, and the status of its search.
 pub mod discovery {
     pub use crate::discovery::{

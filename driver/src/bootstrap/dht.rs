@@ -15,10 +15,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::select, stream::FuturesUnordered};
 use mosaik_proto::{
     Core as _, Outbox, PeerId,
-    internal::{
-        books::dht::{Env, Event, Operation, Schedule},
-        dht::guest_schedule,
-    },
+    internal::books::dht::{Env, Event, Operation, Schedule},
     limits,
     rng::Rng,
 };
@@ -96,7 +93,7 @@ async fn serve_rereads(runtime: &DynRuntime, state: &ReachState, client: &Client
 }
 
 async fn follow_schedule(runtime: &DynRuntime, state: &ReachState, client: &Client) {
-    let new = if state.shared.me().is_guest() { guest_schedule } else { Schedule::new };
+    let new = if state.shared.me().is_guest() { Schedule::for_guest } else { Schedule::new };
     let mut schedule = new(Rng::new(runtime.entropy()), runtime.mono());
     let (mut timer, mut out, mut running) =
         (runtime.timer(), Outbox::new(), FuturesUnordered::new());

@@ -16,11 +16,7 @@ use mosaik_host::internal::{process, simulation};
 use mosaik_proto::{groups::NodeInput, node::Event};
 
 use super::{EVENTS, EventLoop, exit_hook::ExitHook};
-use crate::{
-    runtime::{Machines, Runtime as _},
-    sync::watch::lock,
-    transport::quic::PolledDriver,
-};
+use crate::{runtime::Machines, sync::watch::lock, transport::quic::PolledDriver};
 
 /// How long the peers get to acknowledge the farewell. It is sent at once; the wait serves for a
 /// full congestion window and for retransmissions.

@@ -38,7 +38,7 @@ impl Network {
         let name = name.as_ref();
         let key = GroupKey::from_secret(name);
         let shared = &self.shared;
-        let mut groups = self.groups.registry.named(&key, name);
+        let mut groups = self.groups().registry.named(&key, name);
         groups.extend(self.eventual().named(&key, name));
         let question = Question { name: name.to_owned(), groups, key: key.trace() };
         let mut in_zones = shared.zones(|zones| zones.ids_of(&name.into()));
@@ -51,13 +51,13 @@ impl Network {
                 name.clone_into(&mut nothing.name);
                 nothing
             });
-        why.over_tcp = self.reach.status.read(|status| {
+        why.over_tcp = self.reporter.reach.status.read(|status| {
             status.links.iter().filter(|(_, way)| **way == Way::Tcp).map(|it| *it.0).collect()
         });
         for topic in &mut why.topics {
             if let What::Joined(group) = &topic.what {
                 let lines =
-                    self.groups.registry.problem(group).into_iter().chain(topic.problem.take());
+                    self.groups().registry.problem(group).into_iter().chain(topic.problem.take());
                 topic.problem = lines.reduce(|problem, recovery| format!("{problem}\n{recovery}"));
             } else if let What::Replicates(collection) = &topic.what {
                 let problem = self.eventual().fault(collection).or_else(|| topic.problem.take());
@@ -65,7 +65,7 @@ impl Network {
                 topic.problem = lines.reduce(|problem, warning| format!("{problem}\n{warning}"));
             } else if let What::Consumes(id) | What::Serves(id) = &topic.what {
                 let mut handles = self.streams().registry.topics();
-                handles.extend(self.functions.registry.topics());
+                handles.extend(self.functions().registry.topics());
                 let problem =
                     handles.into_iter().filter(|it| it.id == *id).find_map(|it| it.problem);
                 topic.problem = problem.map(|(_, text)| text).or_else(|| topic.problem.take());

@@ -53,14 +53,14 @@ impl Network {
     /// }
     /// ```
     pub fn readiness(&self) -> Result<(), NotReady> {
-        check(&self.groups.registry)
+        check(&self.groups().registry)
     }
 
     /// Makes `/ready` at this address answer for the node, until it has stopped.
     #[cfg(feature = "prometheus")]
     pub(crate) fn serve_readiness(&self, addr: Option<std::net::SocketAddr>) {
         if let Some(addr) = addr {
-            probes::add(addr, std::sync::Arc::downgrade(&self.groups.registry));
+            probes::add(addr, std::sync::Arc::downgrade(&self.groups().registry));
         }
     }
 }
@@ -74,7 +74,7 @@ pub trait NetworkDraining {
 
 impl NetworkDraining for Network {
     fn begin_draining(&self) {
-        self.groups.registry.shared.is_draining.change(|is_draining| *is_draining = true);
+        self.groups().registry.shared.is_draining.change(|is_draining| *is_draining = true);
     }
 }
 

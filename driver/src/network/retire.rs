@@ -38,9 +38,9 @@ impl Network {
     /// # }
     /// ```
     pub async fn retire(&self) -> Result<(), RetireNodeError> {
-        let functions = Arc::clone(&self.functions.registry);
+        let functions = Arc::clone(&self.functions().registry);
         let suspension = Suspension::begin(functions, |time| self.local.sleep(time)).await;
-        let admins = self.groups.admins();
+        let admins = self.groups().admins();
         let results = join_all(admins.iter().map(Admin::retire)).await;
         let results = admins.into_iter().zip(results);
         let failed: Vec<_> =
@@ -75,6 +75,6 @@ impl Network {
 
     pub(crate) async fn audit(&self) -> Audit<'_> {
         self.shared.budget.proceed_if_stopping().await;
-        Audit::begin(&self.groups.registry, &**self.eventual()).await
+        Audit::begin(&self.groups().registry, &**self.eventual()).await
     }
 }

@@ -8,11 +8,11 @@ use std::{
 use mosaik_proto::time::{Instant, Now};
 use mosaik_storage::internal::pool;
 
-use super::{DynRuntime, Runtime};
+use super::DynRuntime;
 use crate::sync::scheduler::Scheduler;
 
 /// A type-erased handle of the runtime's monotonic and wall clocks.
-#[derive(Clone, derive_more::Debug)]
+#[derive(Clone, derive_more::Debug, derive_more::Deref)]
 #[debug("Clock")]
 pub(crate) struct Clock(DynRuntime);
 
@@ -31,21 +31,6 @@ impl Clock {
     /// Reads the monotonic clock and the wall clock.
     pub(crate) fn now(&self) -> Now {
         self.0.now()
-    }
-
-    /// Reads only the monotonic clock, which costs half as much as reading both.
-    pub(crate) fn mono(&self) -> Instant {
-        self.0.mono()
-    }
-
-    /// See [`Runtime::current_task`].
-    pub(crate) fn current_task(&self) -> Option<u64> {
-        self.0.current_task()
-    }
-
-    /// See [`Runtime::uptime`].
-    pub(crate) fn uptime(&self) -> Duration {
-        self.0.uptime()
     }
 }
 
@@ -85,7 +70,7 @@ impl Scheduler for Clock {
 struct Frozen;
 
 #[cfg(test)]
-impl Runtime for Frozen {
+impl super::Runtime for Frozen {
     type Timer = Self;
 
     fn now(&self) -> Now {

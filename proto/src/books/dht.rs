@@ -4,8 +4,7 @@
 //! This core runs separately from the [`NodeCore`](crate::node::NodeCore) and only decides when to act. The
 //! module `rpc` implements the DHT protocol.
 
-pub(crate) mod ext;
-pub(crate) mod rpc;
+pub mod rpc;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +24,9 @@ use crate::{
     time::{Instant, TimerQueue},
 };
 
+/// The time before a guest's first packet. Each command of a script is a new process, so only this
+/// keeps a loop of commands below the DHT's rate limit.
+const GUEST_DELAY: Duration = Duration::from_millis(750);
 /// The first pauses between lookups, and between the retries of a write.
 const QUICK_PAUSE_SECONDS: [u64; 3] = [5, 10, 15];
 /// The later pauses, give or take a quarter. A node finds its new address within one, and its peers
@@ -131,7 +133,6 @@ pub enum Event {
 
 /// What a lookup has shown of this node's own announcement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Listing {
     /// The IP address at which the DHT sees this host.
     own_ip: Option<Ipv4Addr>,
@@ -139,6 +140,20 @@ pub struct Listing {
     has_own: bool,
     /// The number of announced addresses.
     addrs: usize,
+}
+
+impl Listing {
+    /// Summarizes a lookup that has found `addrs`, and whose responders see this host at `own_ip`.
+    #[must_use]
+    pub fn new(
+        addrs: &BTreeSet<SocketAddr>,
+        own_ip: Option<Ipv4Addr>,
+        reach: &Reachability,
+    ) -> Self {
+        let port = dialable(reach).find(SocketAddr::is_ipv4).map(|addr| addr.port());
+        let has_own = own_ip.zip(port).is_some_and(|own| addrs.contains(&own.into()));
+        Self { own_ip, has_own, addrs: addrs.len() }
+    }
 }
 
 /// An operation on the DHT.
@@ -220,6 +235,16 @@ impl Schedule {
             sought: SortedMap::new(),
             unread: Vec::new(),
         }
+    }
+
+    /// Creates the schedule of a guest, which only reads.
+    #[must_use]
+    pub fn for_guest(rng: Rng, now: Instant) -> Self {
+        let mut schedule = Self { is_guest: true, ..Self::new(rng, now) };
+        for timer in [Timer::LookUp, Timer::Resolve] {
+            schedule.timers.set(timer, Some(now + GUEST_DELAY));
+        }
+        schedule
     }
 
     /// Schedules operations earlier if the node's addresses or connectivity have changed.

@@ -1,6 +1,6 @@
 //! The place on Earth that a node declares in its record.
 
-use core::{f64::consts::FRAC_PI_2, fmt};
+use core::f64::consts::FRAC_PI_2;
 
 /// Coordinates are stored in these parts of a degree, which are about a centimetre.
 const PARTS: f64 = 1e7;
@@ -8,7 +8,8 @@ const PARTS: f64 = 1e7;
 const EARTH_RADIUS: f64 = 6_371_009.0;
 
 /// A latitude and a longitude. Each node declares its own, and nothing verifies it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash)]
+#[debug("Location({:?}, {:?})", self.latitude(), self.longitude())]
 pub struct Location {
     latitude: i32,
     longitude: i32,
@@ -70,12 +71,6 @@ impl Location {
     pub(super) fn from_bytes([a, b, c, d, e, f, g, h]: [u8; 8]) -> Option<Self> {
         let degrees = |bytes| f64::from(i32::from_le_bytes(bytes)) / PARTS;
         Self::new(degrees([a, b, c, d]), degrees([e, f, g, h])).ok()
-    }
-}
-
-impl fmt::Debug for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Location").field(&self.latitude()).field(&self.longitude()).finish()
     }
 }
 

@@ -119,8 +119,8 @@ impl Intake {
         clocks: &mut Clocks,
         cx: &mut Cx<'_>,
     ) -> Result<SignedPeerEntry, Refused> {
-        let peer = candidate.id();
-        let version = candidate.version();
+        let peer = candidate.claimed().id();
+        let version = candidate.claimed().update_version();
         let admitted = self.validator(kept, clocks, cx).entry(candidate);
         let entry = admitted.inspect_err(|refused| {
             if *refused == Refused::Drift {

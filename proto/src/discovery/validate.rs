@@ -7,7 +7,7 @@ use super::{
     catalog::age, rejection::Refused,
 };
 use crate::{
-    ids::{NetworkId, PeerId},
+    ids::NetworkId,
     limits,
     time::{Now, UnixMillis},
     wire,
@@ -27,18 +27,11 @@ pub(super) enum Candidate {
 }
 
 impl Candidate {
-    /// Returns the id of the peer that the record describes.
-    pub(super) fn id(&self) -> PeerId {
+    /// Returns the record, whose signature may not have been verified.
+    pub(super) fn claimed(&self) -> &PeerEntry {
         match self {
-            Self::Claimed(entry) => entry.id(),
-            Self::Signed(entry) => entry.id(),
-        }
-    }
-
-    pub(super) fn version(&self) -> PeerEntryVersion {
-        match self {
-            Self::Claimed(entry) => entry.claimed().update_version(),
-            Self::Signed(entry) => entry.update_version(),
+            Self::Claimed(entry) => entry.claimed(),
+            Self::Signed(entry) => entry.entry(),
         }
     }
 }
@@ -75,7 +68,7 @@ impl Validator<'_> {
             drift: if own { Duration::MAX } else { self.drift },
         };
         rules.check(claimed, bytes, || match self.catalog.rank(&peer) {
-            _ if own && !self.is_clash(&candidate) => Err(Refused::Own { above: None }),
+            _ if own && !self.is_clash(claimed) => Err(Refused::Own { above: None }),
             Some(rank) if !own && known(rank) => Err(Refused::Known),
             _ => Ok(()),
         })?;
@@ -120,12 +113,8 @@ impl Validator<'_> {
 
     /// Returns true if a record with this node's key is newer than the local one, or differs at the
     /// same version.
-    fn is_clash(self, candidate: &Candidate) -> bool {
+    fn is_clash(self, claimed: &PeerEntry) -> bool {
         let Some(local) = self.catalog.local() else { return false };
-        let claimed = match candidate {
-            Candidate::Claimed(entry) => entry.claimed(),
-            Candidate::Signed(entry) => entry.entry(),
-        };
         let ours = local.update_version();
         let version = claimed.update_version();
         version > ours || (version == ours && claimed != local.entry())

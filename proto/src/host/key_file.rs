@@ -52,15 +52,14 @@ impl SecretKey {
     pub fn load(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref();
         let read = read(path).map_err(|error| at(path, "cannot read the secret key", &error));
-        let key = parse(&read?).map_err(|what| {
+        parse(&read?).map_err(|what| {
             let text = format!(
                 "{} does not contain a secret key: {what}. The file was not modified; restore it \
                  from a backup, or move it away to start with a new peer id",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
-        })?;
-        Ok(key)
+        })
     }
 }
 

@@ -100,9 +100,7 @@ impl TypeMark {
 }
 
 fn first<const N: usize>(digest: Digest) -> [u8; N] {
-    let mut bytes = [0; N];
-    bytes.copy_from_slice(&digest.as_bytes()[..N]);
-    bytes
+    core::array::from_fn(|at| digest.as_bytes()[at])
 }
 
 /// Splits a type path into the name without modules and the list of crates that it mentions.

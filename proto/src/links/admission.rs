@@ -23,7 +23,7 @@
 use super::{
     Counter, DownReason, Output, Steer,
     context::{Close, Cx, Shared, Timer, Verdict},
-    hello::{self, Hello},
+    hello::Hello,
     link::{Link, LinkTable, Phase},
 };
 use crate::{

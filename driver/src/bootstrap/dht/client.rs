@@ -14,9 +14,9 @@ use mosaik_proto::{
     PeerId,
     crypto::SecretKey,
     discovery::{Candidate, CandidateSource, EndpointAddr, SearchEvent},
-    internal::{
-        books::dht::{Event, Operation, Record, info_hash},
-        dht::{DhtId, Lookup, Subject, Write, client_id, listing},
+    internal::books::dht::{
+        Event, Listing, Operation, Record, info_hash,
+        rpc::{DhtId, Lookup, Subject, Write, client_id},
     },
     rng::Rng,
     time::Instant,
@@ -144,7 +144,7 @@ impl Client {
         let addrs: BTreeSet<_> =
             searches.iter().flat_map(|it| it.lookup.announced()).copied().collect();
         let own_ip = searches.iter().find_map(|it| it.lookup.own_ip());
-        let listing = self.node.status.read(|reach| listing(&addrs, own_ip, reach));
+        let listing = self.node.status.read(|reach| Listing::new(&addrs, own_ip, reach));
         tracing::debug!(?listing, "looked up the network in the DHT");
         lock(&self.memory).searches = searches;
         let earlier = lock(&self.memory).found.replace(addrs.clone());

@@ -11,7 +11,7 @@ use std::{
 
 use mosaik_proto::{
     Core, Outbox,
-    internal::dht::{Env, Event, Pacer, Packet},
+    internal::books::dht::rpc::{Env, Event, Pacer, Packet},
     time::Instant,
 };
 

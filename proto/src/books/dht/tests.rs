@@ -46,7 +46,7 @@ impl Host {
         let mut out = Outbox::new();
         self.schedule.handle(env, event, &mut out);
         if out.iter().any(|action| *action == Operation::LookUp) {
-            let listing = ext::listing(&self.announcements, self.own_ip, &self.reach);
+            let listing = Listing::new(&self.announcements, self.own_ip, &self.reach);
             let event =
                 if self.own_ip.is_some() { Event::Listed(listing) } else { Event::LookedUp };
             self.schedule.handle(env, event, &mut out);
@@ -258,7 +258,7 @@ fn reach_35_hosts_behind_one_address_spread_their_lookups() {
 #[test]
 fn reach_35_a_guest_waits_briefly_and_only_reads() {
     let mut host = Host::behind_nat(0, 1);
-    host.schedule = ext::guest_schedule(Rng::new([0; 32]), host.now);
+    host.schedule = Schedule::for_guest(Rng::new([0; 32]), host.now);
     host.reach.stated.insert(addr("198.18.0.1:4400"));
     assert!(host.step(Event::Wanted(PEER)).is_empty());
     let mut next = || {

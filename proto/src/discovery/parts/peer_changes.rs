@@ -57,7 +57,7 @@ impl Parts {
         source: Source,
         cx: &mut Cx<'_>,
     ) -> Result<(), Refused> {
-        let peer = candidate.id();
+        let peer = candidate.claimed().id();
         let kept = cx.connections.is_linked(&peer) || self.topology.is_configured(&peer, cx);
         let link = source.link();
         let admitted = self.intake.admit_entry(candidate, link, kept, &mut self.clocks, cx);
