@@ -37,7 +37,7 @@ pub(crate) async fn watch(
     reach: Arc<ReachState>,
     name: Name,
 ) {
-    let mut finder = SeedFinder::new(name.unresolved()).with_new_flows();
+    let mut finder = SeedFinder::new(name.unresolved());
     let mut out = Outbox::new();
     let (mut timer, mut running) = (runtime.timer(), FuturesUnordered::new());
     let (mut event, mut moves) = (Event::Changed, 0);

@@ -114,8 +114,6 @@ pub struct SeedFinder {
     present: BTreeSet<PeerId>,
     /// The addresses that have answered, each of which may lead to several peers.
     samplers: SortedMap<SocketAddr, Sampler>,
-    /// True if the driver executes [`Operation::IdentifyInNewFlow`].
-    has_new_flows: bool,
     resolving: bool,
     /// The number of running probes of each address that has any.
     probes: SortedMap<SocketAddr, usize>,
@@ -148,7 +146,6 @@ impl SeedFinder {
             seed,
             present: BTreeSet::new(),
             samplers: SortedMap::new(),
-            has_new_flows: false,
             resolving: false,
             probes: SortedMap::new(),
             throttle: Some(Throttle::new()),
@@ -158,14 +155,6 @@ impl SeedFinder {
             lookups: None,
             next_check: Instant::ZERO,
         }
-    }
-
-    /// Makes the finder look for several peers at one address (DISC-64), for which the driver must
-    /// execute [`Operation::IdentifyInNewFlow`].
-    #[must_use]
-    pub fn with_new_flows(mut self) -> Self {
-        self.has_new_flows = true;
-        self
     }
 
     /// Returns an address of the seed with its transport.
@@ -310,7 +299,7 @@ impl SeedFinder {
     }
 
     fn probe_in_new_flows(&mut self, addr: SocketAddr, count: usize, out: &mut Outbox<Operation>) {
-        if self.has_new_flows && count > 0 && self.may_probe() {
+        if count > 0 && self.may_probe() {
             *self.probes.entry(addr).or_default() += count;
             out.extend(core::iter::repeat_n(Operation::IdentifyInNewFlow(addr), count));
         }
@@ -323,7 +312,7 @@ impl SeedFinder {
         peers: &dyn Peers,
         out: &mut Outbox<Operation>,
     ) -> Option<Instant> {
-        if !self.has_new_flows || self.seed.pinned.is_some() {
+        if self.seed.pinned.is_some() {
             return None;
         }
         for addr in self.samplers.keys().copied().collect::<Vec<_>>() {
@@ -365,7 +354,7 @@ impl SeedFinder {
     fn record(&mut self, now: Instant, addr: SocketAddr, peer: PeerId, peers: &dyn Peers) {
         let me = peers.local().id;
         let is_local = peers.is_local(self.address(addr));
-        let before = self.answer(addr).filter(|before| *before != me && self.has_new_flows);
+        let before = self.answer(addr).filter(|before| *before != me);
         let sampler = self.samplers.entry(addr).or_insert_with(|| Sampler::new(now));
         let is_chosen = match self.seed.pinned {
             Some(pinned) if pinned != peer => {
@@ -383,8 +372,7 @@ impl SeedFinder {
             }
         };
         // Set with the answer, so that no group bootstraps between two updates.
-        self.seed.is_sampling |=
-            self.has_new_flows && self.seed.pinned.is_none() && sampler.delays_bootstrap(now);
+        self.seed.is_sampling |= self.seed.pinned.is_none() && sampler.delays_bootstrap(now);
         let Some(answer) = self.seed.addrs.as_mut().and_then(|all| all.get_mut(&addr)) else {
             return;
         };

@@ -52,13 +52,14 @@ impl Peers for OneSeed {
     }
 }
 
-/// A simulated driver whose lookups and probes complete immediately. Those in new flows all fail.
+/// A simulated driver whose lookups and probes complete immediately.
 struct Host {
     finder: SeedFinder,
     peers: OneSeed,
     now: Instant,
     resolves_to: SocketAddr,
     probe_result: Result<PeerId, DialError>,
+    drops_new_flows: bool,
 }
 
 impl Host {
@@ -70,6 +71,7 @@ impl Host {
             now: Instant::ZERO,
             resolves_to: addr(resolves_to),
             probe_result,
+            drops_new_flows: false,
         }
     }
 
@@ -83,9 +85,11 @@ impl Host {
                 for operation in out.drain() {
                     events.extend(match operation {
                         Operation::Resolve => Some(Event::Resolved(Ok(vec![self.resolves_to]))),
-                        Operation::Identify(at) => Some(Event::Identified(at, self.probe_result)),
-                        Operation::IdentifyInNewFlow(at) => {
+                        Operation::IdentifyInNewFlow(at) if self.drops_new_flows => {
                             Some(Event::Identified(at, Err(DialError::Timeout)))
+                        }
+                        Operation::Identify(at) | Operation::IdentifyInNewFlow(at) => {
+                            Some(Event::Identified(at, self.probe_result))
                         }
                         _ => None,
                     });
@@ -157,7 +161,7 @@ fn disc_64_a_sample_ends_if_only_the_usual_flow_is_answered() {
     let me = PeerId::from_bytes([2; 32]);
     for (usual_flow, may_hide_peers) in [(Ok(me), false), (Err(DialError::Timeout), true)] {
         let mut host = Host::new("192.0.2.2:1", usual_flow);
-        host.finder = SeedFinder::new(NamedSeed::new("seed:1".into(), None)).with_new_flows();
+        host.drops_new_flows = true;
         let at = host.resolves_to;
         for event in [Event::Changed, Event::Resolved(Ok(vec![at]))] {
             host.finder.handle((host.now, &host.peers), event, &mut Outbox::new());
