@@ -209,6 +209,19 @@ struct LocalState {
     validators: validators::Validators,
 }
 
+impl LocalState {
+    fn new(entry: LocalEntry, policy: Policy) -> Self {
+        Self {
+            entry: Mutex::new(entry),
+            observer: Mutex::default(),
+            policy: Mutex::new(policy),
+            limits: Mutex::default(),
+            zones: Mutex::default(),
+            validators: validators::Validators::default(),
+        }
+    }
+}
+
 impl Shared {
     pub(crate) fn new(
         entry: LocalEntry,
@@ -273,14 +286,7 @@ impl Shared {
                 search_started: Once::new(),
                 unread_sources: AtomicUsize::new(0),
             },
-            local: LocalState {
-                entry: Mutex::new(entry),
-                observer: Mutex::default(),
-                policy: Mutex::new(policy),
-                limits: Mutex::default(),
-                zones: Mutex::default(),
-                validators: validators::Validators::default(),
-            },
+            local: LocalState::new(entry, policy),
         }
     }
 

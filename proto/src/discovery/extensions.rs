@@ -12,7 +12,7 @@ use core::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
 
-use super::{access::Access, known_data::padded, location::Location};
+use super::{access::Access, location::Location};
 use crate::ids::{Digest, FunctionId, GroupId, StreamId, TypeMark};
 
 /// The prefix of every extension. A real function id has this prefix with probability 2^-64.
@@ -442,6 +442,11 @@ impl<'de> Deserialize<'de> for Functions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         BTreeSet::deserialize(deserializer).map(Self::from)
     }
+}
+
+/// Truncates the bytes, or fills them up with zeros.
+pub(crate) fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
+    core::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use super::extensions::padded;
 use super::{
     Abilities, Draft, PeerEntry,
     extensions::{CONTENT, DEPARTED_STORE, KEPT_STORES},
@@ -157,9 +158,4 @@ pub fn set_kept_stores(draft: &mut Draft<'_>, tags: &[StoreTag]) {
 /// GRP-168: lists the stores of departed peers.
 pub fn set_departed_stores(draft: &mut Draft<'_>, stores: &[KnownStore]) {
     draft.0.functions.set_kind(DEPARTED_STORE, stores.iter().map(KnownStore::encode));
-}
-
-/// Truncates the bytes, or fills them up with zeros.
-pub(crate) fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
-    core::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0))
 }
