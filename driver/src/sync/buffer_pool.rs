@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::{primitives::Mutex, watch::lock};
 
@@ -10,6 +10,10 @@ use super::{primitives::Mutex, watch::lock};
 pub(crate) const POOLED_BYTES: usize = 16 * 1024;
 /// The granularity of pooled capacities.
 const STEP_BYTES: usize = 4 * 1024;
+/// The unused bytes before a new buffer. Allocators start all large blocks at the same offset in a
+/// page, so an item would be copied to just a length prefix behind its own offset. At distances of
+/// 1 to 31 bytes, `rep movsb`, and so glibc's `memcpy`, is ten times slower on AMD processors.
+const SKEW_BYTES: usize = 256;
 /// The pool keeps one of this many shares of the node's memory budget.
 const BUDGET_SHARES: u64 = 64;
 
@@ -41,7 +45,11 @@ impl BufferPool {
             return free.remove(at);
         }
         drop(free);
-        BytesMut::with_capacity(capacity.next_multiple_of(STEP_BYTES))
+        let mut buffer =
+            BytesMut::with_capacity(SKEW_BYTES + capacity.next_multiple_of(STEP_BYTES));
+        buffer.resize(SKEW_BYTES, 0);
+        buffer.advance(SKEW_BYTES);
+        buffer
     }
 
     /// Moves the contents of `buffer` to one with this capacity.
