@@ -5,7 +5,7 @@
 //!
 //! | part | state |
 //! |---|---|
-//! | [`Eligibility`] | which connected members get the log, and which may vote |
+//! | [`eligibility`] | none: it tells Raft which connected members get the log, and which may vote |
 //! | [`Failover`] | the leader that is being probed |
 //! | [`Inquiries`] | the questions about replicas that may be dead |
 //! | [`LeaderBalance`] | when this member may hand its leadership to the preferred voter |
@@ -58,8 +58,8 @@ mod worker_rooms;
 use alloc::vec::Vec;
 
 use self::{
-    deletion::Deletion, eligibility::Eligibility, failover::Failover, halting::Halting,
-    inquiries::Inquiries, leader_balance::LeaderBalance, log_on_disk::LogOnDisk, log_tail::LogTail,
+    deletion::Deletion, failover::Failover, halting::Halting, inquiries::Inquiries,
+    leader_balance::LeaderBalance, log_on_disk::LogOnDisk, log_tail::LogTail,
     memory_credit::MemoryCredit, memory_rooms::MemoryRooms, postponement::Postponement,
     readiness::Readiness, reclaim::Reclaim, recovery::Recovery,
     redundancy_checks::RedundancyChecks, removals::Removals, repair::Repair,
@@ -260,7 +260,7 @@ impl Group {
                 self.end_session(session, &removal, cx)
             }
             MachineInput::RequireAbilities { abilities } => {
-                Eligibility::require(member, abilities, cx)
+                eligibility::require(member, abilities, cx)
             }
             MachineInput::DataDeleted => self.reclaim.on_data_deleted(member),
         }
@@ -304,7 +304,7 @@ impl Group {
             }
             AdminInput::SkipPast { request, index } => member.skip_past(request, index, cx),
             AdminInput::CheckAbilities { request, abilities } => {
-                member.reply(request, Eligibility::check(member, abilities, cx), cx);
+                member.reply(request, eligibility::check(member, abilities, cx), cx);
             }
             AdminInput::Compact(request) => self.reclaim.compact(member, request, cx),
             AdminInput::Salvage(request) => Recovery::salvage(member, request, cx),
@@ -420,7 +420,7 @@ impl Group {
         self.removals.request_removals(member, cx);
         self.session_ends.settle(member, cx);
         member.limit_votes(cx);
-        Eligibility::review_learners(member, cx);
+        eligibility::review_learners(member, cx);
         self.credit.update(member);
         self.halting.resume(member, &self.credit, &self.recovery, cx);
         // Compaction makes room in the log, and a marker must get it before new commands do.
@@ -467,7 +467,7 @@ impl Group {
             member.changes |= Changes::CLUSTER_AND_STATUS;
             member.cluster.note_members(&member.config, &member.bonds, cx);
             self.deletion.note_outdated_voters(member, cx);
-            Eligibility::link_members(member, cx);
+            eligibility::link_members(member, cx);
         }
     }
 

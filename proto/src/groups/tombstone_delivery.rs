@@ -37,11 +37,6 @@ impl Cx<'_> {
         self.env.catalog.local().is_some_and(|ours| ours.abilities().has(Abilities::DELETION))
     }
 
-    /// True if the peer is known not to support deletion. A peer without a record does not count.
-    pub(super) fn lacks_deletion(&self, peer: &PeerId) -> bool {
-        self.lacks(peer, Abilities::DELETION)
-    }
-
     /// True if both this node and the peer advertise [`Abilities::LOG_ENDS`].
     pub(super) fn reads_log_ends(&self, peer: &PeerId) -> bool {
         self.has_ability(peer, Abilities::LOG_ENDS)

@@ -7,7 +7,7 @@ mod pings;
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use self::{claims::Claims, closed_stores::Patience, pings::Pings};
-use super::eligibility::Eligibility;
+use super::eligibility;
 use crate::{
     discovery::Abilities,
     groups::{
@@ -91,7 +91,7 @@ impl Deletion {
             }
             DeletionInput::Ping(request, peer) => self.pings.send(member, request, peer, cx),
             DeletionInput::Require => {
-                Eligibility::require(member, member.required.and(Abilities::DELETION), cx);
+                eligibility::require(member, member.required.and(Abilities::DELETION), cx);
             }
             DeletionInput::Claim(peer, claim) => self.claims.push(peer, claim),
         }
@@ -102,7 +102,8 @@ impl Deletion {
         let Some(raft) = member.cluster.raft().filter(|_| cx.deletes()) else { return };
         let known = core::mem::take(&mut self.outdated);
         let outdated = |peer: &PeerId| {
-            cx.lacks_deletion(peer) || known.contains(peer) && !cx.supports_deletion(peer)
+            cx.lacks(peer, Abilities::DELETION)
+                || known.contains(peer) && !cx.supports_deletion(peer)
         };
         let voters = raft.membership().replicas();
         self.outdated = voters.iter().map(|id| id.peer).filter(outdated).collect();
@@ -328,7 +329,8 @@ impl Deletion {
     }
 
     fn check_versions(&self, member: &LocalMember, cx: &Cx<'_>) -> Result<(), OperatorError> {
-        let connected = member.bonds.peers().map(|(peer, _)| peer).find(|it| cx.lacks_deletion(it));
+        let mut peers = member.bonds.peers().map(|(peer, _)| peer);
+        let connected = peers.find(|it| cx.lacks(it, Abilities::DELETION));
         let voter = self.outdated.iter().copied().find(|it| !cx.supports_deletion(it));
         let outdated = (!cx.deletes()).then_some(cx.me).or(connected).or(voter);
         outdated.map_or(Ok(()), |peer| Err(OperatorError::Outdated(peer)))

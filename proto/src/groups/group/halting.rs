@@ -6,7 +6,7 @@
 use core::time::Duration;
 
 use super::{
-    eligibility::Eligibility,
+    eligibility,
     memory_credit::MemoryCredit,
     memory_rooms::{QuorumNeed, lacks_quorum},
     recovery::Recovery,
@@ -252,7 +252,7 @@ impl Halting {
         member.changes |= Changes::STATUS;
         member.update_rejection();
         member.commands.on_halt(halt);
-        Eligibility::place_members(member, cx);
+        eligibility::place_members(member, cx);
     }
 
     fn halt(&mut self, member: &LocalMember, cause: Cause, now: Instant) {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Group, eligibility::Eligibility, inquiries::Inquiries, readiness::Readiness,
+    Group, eligibility, inquiries::Inquiries, readiness::Readiness,
     redundancy_checks::RedundancyChecks,
 };
 use crate::{
@@ -72,7 +72,7 @@ impl Group {
                 }
                 self.inquiries.on_bonds_changed();
                 Inquiries::on_newcomer(&self.member, cx);
-                Eligibility::warn_if_outdated(&self.member, &peer, cx);
+                eligibility::warn_if_outdated(&self.member, &peer, cx);
                 self.member.on_announcement(peer, cx);
             }
             BondEvent::Changed(peer) => {
@@ -195,7 +195,7 @@ impl Group {
                     member.snapshots.retention.end_hold(&peer);
                 }
                 member.changes |= Changes::STATUS;
-                Eligibility::place_members(member, cx);
+                eligibility::place_members(member, cx);
             }
             Signal::Sessions(state) => self.session_ends.on_sessions(member, peer, state, cx.now()),
             Signal::Check(id) => RedundancyChecks::on_check(member, peer, id),
