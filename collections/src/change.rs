@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     vec::Vec,
 };
@@ -13,9 +14,9 @@ use futures_util::{
     stream,
 };
 use mosaik_driver::{
-    groups::{self, Admin, Blocked, Index},
+    groups::{Blocked, Index},
     internal::{
-        AdminRestore, Budget,
+        Budget, LocalMember,
         journal::{Backlog, Progress, SharedJournal},
     },
 };
@@ -237,9 +238,7 @@ pub(crate) type Decode<At, Raw, K, V> = fn(&At, &Raw) -> Result<(K, V), Undecoda
 /// The [`Handle`] of any collection whose encoded entries are those of `C`.
 pub(crate) trait Source<C: Content>: Send + Sync {
     fn when(&self) -> &When;
-    fn group_when(&self) -> &groups::When;
-    fn admin(&self) -> Admin;
-    fn version(&self) -> Version;
+    fn member(&self) -> &Arc<LocalMember>;
     /// Calls `read` once, with the local replica and the index of its last applied command.
     fn read_replica(&self, read: &mut dyn FnMut(&ReplicaView<'_, C>, Index));
 }
@@ -267,16 +266,8 @@ impl<C: Content, T: Content<At = C::At, Raw = C::Raw>> Source<C> for Handle<T> {
         self.when()
     }
 
-    fn group_when(&self) -> &groups::When {
-        self.group_when()
-    }
-
-    fn admin(&self) -> Admin {
-        self.admin()
-    }
-
-    fn version(&self) -> Version {
-        self.version()
+    fn member(&self) -> &Arc<LocalMember> {
+        self.member()
     }
 
     fn read_replica(&self, read: &mut dyn FnMut(&ReplicaView<'_, C>, Index)) {
@@ -337,7 +328,7 @@ pub(crate) fn watch<C: Content>(
     since: Option<Version>,
 ) -> Changes<C::Key, C::Value> {
     let when = collection.when().clone();
-    let budget = collection.group_when().budget().for_handle().with_backlog();
+    let budget = collection.member().budget().for_handle().with_backlog();
     let watcher = Watcher::<C>::new(Box::new(collection), since, None);
     let backlog = watcher.backlog.clone();
     let parts = watcher.into_steps().map(|step| {
@@ -419,12 +410,13 @@ impl<C: Content> Watcher<C> {
                         Some(subscriber) => {
                             was_woken = true;
                             Either::Left(
-                                subscriber.woken(|| self.collection.version().0 != self.reported),
+                                subscriber
+                                    .woken(|| self.collection.member().applied() != self.reported),
                             )
                         }
                         None => Either::Right(OptionFuture::from(written).map(drop)),
                     };
-                    let closed = self.collection.group_when().closed();
+                    let closed = self.collection.when().group().closed();
                     if let Either::Right(_) = select(changed, closed).await {
                         return None;
                     }
@@ -432,14 +424,11 @@ impl<C: Content> Watcher<C> {
                 // Either this replica is behind, or the version belongs to a discarded log.
                 // Catching up with the leader tells which.
                 Found::Ahead => {
-                    let (online, closed) = (
-                        self.collection.group_when().online(),
-                        self.collection.group_when().closed(),
-                    );
-                    if let Either::Right(_) = select(online, closed).await {
+                    let group = self.collection.when().group();
+                    if let Either::Right(_) = select(group.online(), group.closed()).await {
                         return None;
                     }
-                    caught_up = self.collection.admin().sync().await.is_ok();
+                    caught_up = self.collection.member().admin().sync().await.is_ok();
                 }
             }
         }
@@ -465,9 +454,9 @@ impl<C: Content> Watcher<C> {
     fn check(&mut self, caught_up: bool) -> Found<C> {
         let Self { collection, bookmark, generation, resumed, next, backlog, subscriber, .. } =
             self;
-        let admin = collection.admin();
+        let member = collection.member();
         // A replica that is catching up may not have reached the gap that invalidates the version.
-        let unsure = *resumed && admin.status().blocked == Some(Blocked::CatchingUp);
+        let unsure = *resumed && member.status().blocked == Some(Blocked::CatchingUp);
         collection.read_with(|replica, at| {
             let seen = &mut bookmark.seen;
             let same = *generation == replica.generation;
@@ -477,9 +466,9 @@ impl<C: Content> Watcher<C> {
             }
             // The content is as empty after the gap before the first write as it was before.
             if seen.is_zero() {
-                *seen = admin.when().start_index().min(at);
+                *seen = collection.when().group().start_index().min(at);
             }
-            let (restored, copied) = admin.restore_marks();
+            let (restored, copied) = member.restore_marks();
             let ambiguous = std::mem::take(resumed) && copied.is_some_and(|last| *seen > last);
             let continuous = same && !ambiguous && (restored..=at).contains(seen);
             if let Some(subscriber) = subscriber {

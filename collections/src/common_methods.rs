@@ -1,6 +1,6 @@
 //! Macros that generate the constructors and methods common to all collection types.
 
-use crate::{OpenError, StoreTransaction};
+use crate::OpenError;
 
 /// A collection that may be part of a store.
 pub trait InStore {
@@ -140,7 +140,7 @@ macro_rules! collection {
             /// Returns the id of the group that replicates the collection.
             #[must_use]
             pub fn group_id(&self) -> &GroupId {
-                self.0.group_id()
+                self.0.member().id()
             }
         }
 

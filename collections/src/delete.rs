@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures_util::future::{Either, select};
 use mosaik_driver::{
     groups::{Group, GroupFuture, Index, OperatorError},
-    internal::{AdminHolders, WriteContext},
+    internal::WriteContext,
 };
 use mosaik_proto::{
     collections::{Blob, Lease},
@@ -83,7 +83,7 @@ pub(crate) fn delete_for_cli(
 /// GRP-132: fails if the store's data is on nodes that have it closed. The read that follows reports
 /// any other problem.
 async fn check_open(group: &Group<StoreMachine>) -> Result<(), DeleteError> {
-    match group.admin().check_open().await {
+    match group.member().check_open().await {
         Err(error @ OperatorError::NotOpen { .. }) => Err(DeleteError::Group(error)),
         _ => Ok(()),
     }
@@ -96,7 +96,7 @@ async fn submit(
     part: Option<Part>,
     since: Index,
 ) -> Result<Version, DeleteError> {
-    group.admin().check_deletion().await.map_err(DeleteError::Group)?;
+    group.member().check_deletion().await.map_err(DeleteError::Group)?;
     if let Some(deleted) = wait_for_holders(group, &prefix, part).await {
         return Ok(Version(deleted));
     }
@@ -118,8 +118,7 @@ async fn wait_for_release(group: &Group<StoreMachine>, prefix: &Blob) {
     let is_held = |machine: &StoreMachine| {
         machine.revoked_holder(prefix).is_some_and(|it| matches!(it.lease, Lease::While(_)))
     };
-    let admin = group.admin();
-    let mut limit = pin!(admin.pause(limits::LEASE_AGAIN));
+    let mut limit = pin!(group.member().pause(limits::LEASE_AGAIN));
     loop {
         let changed = group.when().committed().changed();
         if !group.read(is_held) {
@@ -144,6 +143,6 @@ async fn wait_for_holders(
         let of = |(_, part): &(Blob, Part)| machine.deleted_after(*part, began);
         entries.iter().map(of).collect::<Option<Vec<_>>>()?.into_iter().max()
     };
-    group.admin().wait_for_holders(|| group.read(|it| it.holders_of(prefix, part))).await;
+    group.member().wait_for_holders(|| group.read(|it| it.holders_of(prefix, part))).await;
     group.read(deleted)
 }

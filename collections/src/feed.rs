@@ -72,7 +72,7 @@ pub(crate) fn feed<C: Content, K: Send + 'static, V: Send + 'static>(
     since: Version,
     ticks: Ticks,
 ) -> Feed<K, V> {
-    let budget = collection.group_when().budget().for_handle();
+    let budget = collection.member().budget().for_handle();
     let watcher = Watcher::new(collection, Some(since), Some(Subscriber::new(selection, ticks)));
     limited(budget, watcher.into_steps().map(move |step| events(step, decode)))
 }

@@ -6,15 +6,14 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
-    internal::{AdminSessions, WriteOptions, WriteScope},
+    internal::{LocalMember, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
-    PeerId,
     collections::{
         Blob, Lease, Session,
         table::{Command, Condition, Step},
     },
-    ids::{GroupId, StoreId},
+    ids::StoreId,
 };
 
 use crate::{
@@ -26,7 +25,7 @@ use crate::{
     },
     delete::{DeleteError, delete_bound},
     held::Held,
-    key::{Difference, EncodeError, bounds_or_none, encode_key, encode_value},
+    key::{Difference, EncodeError, bounds_or_none, encode_key},
     key_index::KeyIndex,
     key_order::{Keys, Order},
     origin::Origin,
@@ -69,40 +68,38 @@ pub(crate) fn sync(admin: &Admin) -> GroupFuture<Result<Version, SyncError>> {
 }
 
 /// Like [`Handle::sync`], but leaves the wait for a new group's founders to the write.
-pub(crate) async fn sync_before_write(admin: &Admin, when: &When) -> Result<(), SyncError> {
-    admin.sync_unless_new().await?;
+pub(crate) async fn sync_before_write(member: &LocalMember, when: &When) -> Result<(), SyncError> {
+    member.sync_unless_new().await?;
     when.blocked().map_or(Ok(()), |why| Err(SyncError::Unavailable(why)))
 }
 
 /// Like [`sync_before_write`], with the error of the write.
-pub(crate) async fn sync_for_write(admin: &Admin, when: &When) -> Result<(), Error<()>> {
-    sync_before_write(admin, when).await.map_err(|why| match why {
+pub(crate) async fn sync_for_write(member: &LocalMember, when: &When) -> Result<(), Error<()>> {
+    sync_before_write(member, when).await.map_err(|why| match why {
         SyncError::Closed => Error::NetworkDown,
         why => Error::Unavailable((), why.to_string()),
     })
 }
 
 /// See [`Handle::available`].
-fn available(when: &When, admin: &Admin, version: &dyn Fn() -> Version) -> Result<(), ReadError> {
-    let blocked = when.blocked().or_else(|| match &admin.status().blocked {
+fn available(member: &LocalMember, when: &When) -> Result<(), ReadError> {
+    let blocked = when.blocked().or_else(|| match &member.status().blocked {
         Some(why @ (Blocked::Fenced(_) | Blocked::NameTaken | Blocked::TooManyGroups)) => {
             Some(why.clone())
         }
         // A store that fails after it was loaded leaves the content readable.
-        Some(failed @ Blocked::StoreFailed(_)) if version().is_zero() => Some(failed.clone()),
+        Some(failed @ Blocked::StoreFailed(_)) if member.applied().is_zero() => {
+            Some(failed.clone())
+        }
         _ => None,
     });
     blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
 }
 
 /// See [`Handle::readable`].
-pub(crate) fn readable(
-    when: &When,
-    admin: &Admin,
-    version: &dyn Fn() -> Version,
-) -> Result<(), ReadError> {
-    let is_loaded = admin.when().is_loaded();
-    available(when, admin, version)?;
+pub(crate) fn readable(member: &LocalMember, when: &When) -> Result<(), ReadError> {
+    let is_loaded = when.group().is_loaded();
+    available(member, when)?;
     if is_loaded { Ok(()) } else { Err(ReadError::Unavailable(Blocked::Loading)) }
 }
 
@@ -123,7 +120,7 @@ impl<C: Content> Handle<C> {
         group.on_find_lock_leases(|replica| replica.content().lock_lease().into_iter().collect());
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
-            group.admin().announce_session(group.read(Replica::session));
+            group.member().announce_session(group.read(Replica::session));
         }
         let when = When::new(group.when());
         Self { peer: origin.peer, location: Location::Standalone(group), when, origin }
@@ -211,17 +208,15 @@ impl<C: Content> Handle<C> {
     }
 
     /// Returns the conditions of the underlying group.
-    pub(crate) fn group_when(&self) -> &groups::When {
-        match &self.location {
-            Location::Standalone(group) => group.when(),
-            Location::Store(group, ..) => group.when(),
-        }
+    pub(crate) const fn group_when(&self) -> &groups::When {
+        self.when.group()
     }
 
-    pub(crate) fn group_id(&self) -> &GroupId {
+    /// Returns the interface to the driver.
+    pub(crate) const fn member(&self) -> &Arc<LocalMember> {
         match &self.location {
-            Location::Standalone(group) => group.id(),
-            Location::Store(group, ..) => group.id(),
+            Location::Standalone(group) => group.member(),
+            Location::Store(group, ..) => group.member(),
         }
     }
 
@@ -235,10 +230,7 @@ impl<C: Content> Handle<C> {
     }
 
     pub(crate) fn version(&self) -> Version {
-        Version(match &self.location {
-            Location::Standalone(group) => group.committed(),
-            Location::Store(group, ..) => group.committed(),
-        })
+        Version(self.member().applied())
     }
 
     /// Calls `f` with the content of the local replica.
@@ -265,12 +257,12 @@ impl<C: Content> Handle<C> {
 
     /// Fails if the content is missing because this replica cannot serve it.
     pub(crate) fn available(&self) -> Result<(), ReadError> {
-        available(&self.when, &self.admin(), &|| self.version())
+        available(self.member(), &self.when)
     }
 
     /// COL-54: like [`available`](Self::available), but also fails until the replica is loaded.
     fn readable(&self) -> Result<(), ReadError> {
-        readable(&self.when, &self.admin(), &|| self.version())
+        readable(self.member(), &self.when)
     }
 
     /// Decodes the entry that `find` returns, outside the lock.
@@ -317,10 +309,7 @@ impl<C: Content> Handle<C> {
     }
 
     pub(crate) fn admin(&self) -> Admin {
-        match &self.location {
-            Location::Standalone(group) => group.admin(),
-            Location::Store(group, ..) => group.admin(),
-        }
+        self.member().admin()
     }
 
     /// Makes the member call the upkeep of this collection soon.
@@ -328,7 +317,7 @@ impl<C: Content> Handle<C> {
         if let Some((group, binding)) = self.store() {
             group.read(|machine| machine.make_due(binding.part(machine)));
         }
-        self.admin().request_upkeep();
+        self.member().request_upkeep();
     }
 
     /// MEM-20: returns the reason for refusing a command that hands an item to its caller. A member
@@ -354,12 +343,8 @@ impl<C: Content> Handle<C> {
     fn prepare_now(&self, command: &mut Result<C::Command, EncodeError>) -> bool {
         let Ok(unprepared) = command else { return false };
         let needs_replica = C::prepares() || C::compares(unprepared);
-        let is_held = match &self.location {
-            Location::Standalone(group) => needs_replica && group.must_hold(),
-            Location::Store(group, part, _) => {
-                (needs_replica || !part.is_declared()) && group.must_hold()
-            }
-        };
+        let is_held = (needs_replica || self.store().is_some_and(|(_, part)| !part.is_declared()))
+            && self.member().must_hold();
         if needs_replica
             && !is_held
             && let Err(error) = self.prepare(unprepared)
@@ -409,10 +394,7 @@ impl<C: Content> Handle<C> {
         &self,
         error: Error<T>,
     ) -> WriteFuture<T, R> {
-        match &self.location {
-            Location::Standalone(group) => unsent(group, self.scope(), error),
-            Location::Store(group, ..) => unsent(group, self.scope(), error),
-        }
+        unsent(self.member(), self.scope(), error)
     }
 
     /// Queues a command whose failure is not reported to the application.
@@ -429,7 +411,7 @@ impl<C: Content> Handle<C> {
 
     /// GRP-158: returns true if even an empty write has to be sent.
     pub(crate) fn may_report(&self) -> bool {
-        self.admin().may_report(self.scope())
+        self.member().may_report(self.scope())
     }
 
     /// Like [`write`](Self::write), for several elements. Empty input writes nothing and returns
@@ -441,7 +423,7 @@ impl<C: Content> Handle<C> {
     ) -> WriteFuture<Vec<T>> {
         if input.is_empty() && !self.may_report() {
             let version = self.version();
-            return finished(self.group_when(), move || Ok(version));
+            return finished(self.member(), move || Ok(version));
         }
         self.write(input, command)
     }

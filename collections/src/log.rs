@@ -203,7 +203,7 @@ impl<T: Value> Log<T, true> {
     pub fn set_max_age(&self, age: impl Into<Option<Duration>>) -> WriteFuture<()> {
         let (log, max_ms) = (self.0.clone(), age.into().map(millis));
         Box::pin(async move {
-            sync_for_write(&log.admin(), log.when()).await?;
+            sync_for_write(log.member(), log.when()).await?;
             // LOG-10: release 0.1.7 would skip the command.
             if log.read(|content| content.log.leases().is_none()) {
                 if max_ms.is_none() {
@@ -213,7 +213,7 @@ impl<T: Value> Log<T, true> {
                 if log.read(|content| content.log.digest() == 0) {
                     log.write((), Ok(Command::Open)).await?;
                 }
-                let checked = log.admin().check_abilities(LOG_AGES).await;
+                let checked = log.member().check_abilities(LOG_AGES).await;
                 checked.map_err(|why| Error::Unavailable((), why.to_string()))?;
             }
             log.write((), Ok(Command::SetMaxAge(max_ms))).await

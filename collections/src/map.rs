@@ -125,7 +125,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     #[doc(hidden)]
     pub fn lifetime(&self, key: &K) -> Option<(Option<Lease>, Option<Duration>)> {
         let key = self.0.stored_key(search_key(key).ok()?);
-        let now = self.admin().now();
+        let now = self.0.member().now();
         self.0.read(|entries| {
             entries.table.get(&key)?;
             let lease = entries.table.leased(&key).map(|leased| leased.lease);

@@ -61,7 +61,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     /// # }
     /// ```
     pub async fn await_value(&self) -> T {
-        self.0.group_when().budget().proceed().await;
+        self.0.member().budget().proceed().await;
         loop {
             // Subscribe before reading, so that no write is missed in between.
             let updated = self.when().updated();
@@ -78,7 +78,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     /// [`ReadError`] if the value cannot be decoded or the collection is unavailable.
     pub async fn try_await_value(&self) -> Result<T, ReadError> {
         let group = self.0.group_when();
-        group.budget().proceed().await;
+        self.0.member().budget().proceed().await;
         loop {
             let (changed, before) = (self.when().changed(), self.admin().status());
             let changed = match self.try_get() {

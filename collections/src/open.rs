@@ -3,14 +3,23 @@
 use std::{
     future::ready,
     pin::{Pin, pin},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::future::{Either, select};
-use mosaik_driver::{groups::Blocked, internal::WriteContext};
+use mosaik_driver::{
+    groups::Blocked,
+    internal::{LocalMember, WriteContext},
+};
 use mosaik_proto::groups::Rejection;
 
-use crate::{Admin, Error, SyncError, When, content::Content, handle::Handle, write::WriteFuture};
+use crate::{
+    Error, SyncError, When,
+    content::Content,
+    handle::{Handle, sync_before_write},
+    write::WriteFuture,
+};
 
 /// The time between two attempts to create a collection while the other members start.
 const RETRY: Duration = Duration::from_millis(250);
@@ -73,7 +82,7 @@ impl<C: Content> Handle<C> {
         let Some((_, binding)) = self.store() else { return Ok(()) };
         let Some(open) = C::OPEN.filter(|_| self.writes()) else { return Ok(()) };
         let creation = Creation {
-            admin: self.admin(),
+            member: self.member(),
             when: self.when(),
             exists: &|| binding.has_data(),
             write: &|| self.write((), Ok(open(&binding.reported_name()))),
@@ -84,7 +93,7 @@ impl<C: Content> Handle<C> {
 
 /// A write that is needed once.
 pub(crate) struct Creation<'a> {
-    pub(crate) admin: Admin,
+    pub(crate) member: &'a Arc<LocalMember>,
     pub(crate) when: &'a When,
     /// Returns true if the local replica has the effect of the write.
     pub(crate) exists: &'a (dyn Fn() -> bool + Sync),
@@ -93,18 +102,18 @@ pub(crate) struct Creation<'a> {
 
 impl Creation<'_> {
     pub(crate) async fn run(self) -> Result<(), OpenError> {
-        self.admin.when().budget().proceed().await;
+        self.member.budget().proceed().await;
         // Hosts start in any order, so a program must not fail for being the first.
-        let is_starting = self.admin.when().first_online().is_none();
+        let is_starting = self.when.group().first_online().is_none();
         loop {
             let result = self.attempt().await;
             // After a deadline, no attempt could succeed.
-            let has_time = self.admin.time_left() != Some(Duration::ZERO);
+            let has_time = self.member.time_left() != Some(Duration::ZERO);
             match result {
                 Err(error) if is_starting && has_time && error.awaits_members() => {}
                 result => return result,
             }
-            self.admin.pause(RETRY).await;
+            self.member.pause(RETRY).await;
         }
     }
 
@@ -133,15 +142,9 @@ impl Creation<'_> {
     /// A large store takes longer to load or to fetch than one linearizable read may wait.
     async fn sync_after_catching_up(&self) -> Result<(), SyncError> {
         loop {
-            match self.admin.sync_unless_new().await {
+            match sync_before_write(self.member, self.when).await {
                 Err(SyncError::Unavailable(Blocked::Loading | Blocked::CatchingUp)) => {}
-                Err(error) => return Err(error),
-                Ok(()) => {
-                    return self
-                        .when
-                        .blocked()
-                        .map_or(Ok(()), |why| Err(SyncError::Unavailable(why)));
-                }
+                result => return result,
             }
         }
     }

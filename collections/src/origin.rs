@@ -5,7 +5,6 @@ use std::sync::Arc;
 use mosaik_driver::{
     Network,
     groups::{Group, GroupBuilder, GroupKey, Groups, StateMachine},
-    internal::AdminSessions,
 };
 use mosaik_proto::{PeerId, collections::Session, ids::StoreId};
 
@@ -72,7 +71,7 @@ impl Origin {
         group.read(|machine| _ = machine.handles().when.set(group.when().clone()));
         group.read(|machine| _ = machine.handles().config.get_or_init(|| self.config.clone()));
         if self.writes {
-            group.admin().announce_session(group.read(StoreMachine::session));
+            group.member().announce_session(group.read(StoreMachine::session));
         }
         group.on_delete_collection(delete_for_cli);
         group.on_find_hidden(StoreMachine::hiding_collections);

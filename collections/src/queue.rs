@@ -120,7 +120,7 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
     /// Counts the jobs and workers in the local replica, which may be stale.
     #[must_use]
     pub fn stats(&self) -> QueueStats {
-        let now = self.admin().wall_time();
+        let now = self.0.member().wall_time();
         self.0.read(|jobs| QueueStats::new(&jobs.queue, now))
     }
 
@@ -266,7 +266,7 @@ impl<T: Value> Queue<T, true> {
     /// From now on, all members refuse data that this node has no memory for, unless its memory limit
     /// is lower than the voters'.
     pub fn worker(&self, slots: usize) -> Worker<T> {
-        self.admin().announce_worker();
+        self.0.member().announce_worker();
         Worker::new(&self.0, slots.try_into().unwrap_or(u32::MAX), self.1.max_bytes)
     }
 
@@ -276,7 +276,7 @@ impl<T: Value> Queue<T, true> {
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn revive(&self, id: JobId) -> WriteFuture<JobId, Option<JobId>> {
-        let command = Command::Revive { ids: vec![id], now: self.admin().wall_time() };
+        let command = Command::Revive { ids: vec![id], now: self.0.member().wall_time() };
         call(&self.0, id, Ok(command), |_, ids| Some(ids.first().copied()))
     }
 
@@ -290,7 +290,7 @@ impl<T: Value> Queue<T, true> {
     }
 
     pub(crate) fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
-        let now = self.admin().wall_time();
+        let now = self.0.member().wall_time();
         let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<Vec<_>, _>>()?;
         // Only a gated queue remembers a job's key for a replacement or a successor (QUE-29).
         if jobs.iter().any(|job| job.once.is_some()) {
@@ -320,7 +320,7 @@ impl<T: Value> Queue<T, true> {
     #[doc(hidden)]
     pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
         if matches!(command, Command::Take { .. }) {
-            self.admin().announce_worker();
+            self.0.member().announce_worker();
             self.0.pass_gate();
         }
         self.0.call((), Ok(command), |version, answer, ()| match answer {

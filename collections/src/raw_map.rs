@@ -45,7 +45,7 @@ impl RawMap {
 
     /// See [`Map::admin`].
     pub fn admin(&self) -> Admin {
-        self.0.admin()
+        self.0.member().admin()
     }
 
     /// See [`Map::when`].
@@ -55,7 +55,7 @@ impl RawMap {
 
     /// See [`Map::version`].
     pub fn version(&self) -> Version {
-        self.0.version()
+        Version(self.0.member().applied())
     }
 
     /// Returns the bytes with which a value is stored.
@@ -71,7 +71,7 @@ impl RawMap {
 
     /// Returns the entries within the bounds (JSON-68), and the table that has their leases.
     pub fn list(&self, bounds: &Bounds) -> Result<(Table, Snapshot), ReadError> {
-        readable(self.when(), &self.admin(), &|| self.version())?;
+        readable(self.0.member(), self.when())?;
         Ok(self.0.list(bounds))
     }
 
@@ -95,9 +95,9 @@ impl RawMap {
     pub fn write(&self, command: Command) -> WriteFuture<()> {
         let is_empty = matches!(&command, Command::Insert(entries) if entries.is_empty())
             || matches!(&command, Command::Remove(keys) if keys.is_empty());
-        if is_empty && !self.admin().may_report(self.0.scope()) {
+        if is_empty && !self.0.member().may_report(self.0.scope()) {
             let version = self.version();
-            return finished(self.0.group_when(), move || Ok(version));
+            return finished(self.0.member(), move || Ok(version));
         }
         self.0.write(command)
     }

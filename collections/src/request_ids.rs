@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use mosaik_driver::{
     Datum,
     groups::{Group, Index},
-    internal::{GroupCalls, WriteOptions},
+    internal::WriteOptions,
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, Table, table::Condition},
@@ -210,7 +210,7 @@ impl Attempt {
         if self.has_record() {
             return Ok(true);
         }
-        let now = self.group().admin().wall_time();
+        let now = self.group().member().wall_time();
         match self.read(|table| table::eviction(table, now)) {
             Some(eviction) => execute(self.group(), eviction).await.map(|()| true),
             None => Ok(!self.read(table::is_full)),
@@ -353,8 +353,8 @@ impl Attempt {
     /// Returns the condition that the record is unchanged, and the step that replaces it.
     fn replacement(&self, mut progress: Progress) -> (Condition, Bytes) {
         let request = &self.0.request;
-        let admin = self.group().admin();
-        let writer = (self.group().read(StoreMachine::session), admin.next_serial());
+        let member = self.group().member();
+        let writer = (self.group().read(StoreMachine::session), member.next_serial());
         let mut source = None;
         if matches!(progress, Progress::Done(_)) {
             let binding = &self.0.binding;
@@ -368,7 +368,7 @@ impl Attempt {
         let record = Blob::from(wire::encode(&record));
         let mut state = self.state();
         state.proposed = Some(record.clone());
-        table::replacement(request, state.seen.clone(), record, admin.wall_time())
+        table::replacement(request, state.seen.clone(), record, member.wall_time())
     }
 
     fn read<R>(&self, f: impl FnOnce(&Table) -> R) -> R {

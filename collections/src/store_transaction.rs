@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
     groups::Group,
-    internal::{GroupCalls, WriteOptions, WriteScope},
+    internal::{WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     collections::{Exchanged, register, sequence, table},
@@ -240,7 +240,7 @@ impl Inner {
         let mut targets = Targets::default();
         let mut command = self.command(&mut targets)?;
         attempt.inspect(|attempt| attempt.record(&mut command));
-        let held = if self.group.must_hold() {
+        let held = if self.group.member().must_hold() {
             targets.hold(&command, options)
         } else {
             targets.prepare(&mut command)?;
@@ -368,7 +368,13 @@ impl StoreTransaction {
         let attempt = Attempt::of(&self.0.group);
         let (sent, held) = match self.0.submission(attempt.as_ref(), &mut options) {
             Ok((command, held)) => (self.0.group.call_with(&scope, command, options), held),
-            Err(refusal) => return unsent(&self.0.group.clone(), &scope, refusal.into_error(self)),
+            Err(refusal) => {
+                return unsent(
+                    &Arc::clone(self.0.group.member()),
+                    &scope,
+                    refusal.into_error(self),
+                );
+            }
         };
         let generations: Vec<_> = self.0.bindings().map(|it| Arc::clone(&it.generation)).collect();
         let deleted = move |version| generations.iter().any(|it| it.ended_before(version));

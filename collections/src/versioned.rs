@@ -152,7 +152,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
 pub(crate) async fn enable_versions(map: &dyn AnyMap) -> Result<(), VersionError> {
     let has_versions = || map.read_table(Table::has_versions);
     if !has_versions() {
-        sync_before_write(&map.admin(), map.when()).await.map_err(VersionError::Unavailable)?;
+        sync_before_write(map.member(), map.when()).await.map_err(VersionError::Unavailable)?;
     }
     if has_versions() {
         return Ok(());

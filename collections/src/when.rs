@@ -31,6 +31,11 @@ impl When {
         Self(when.clone(), Arc::downgrade(binding), Some(Arc::clone(&binding.generation)))
     }
 
+    /// Returns the conditions of the underlying group.
+    pub(crate) const fn group(&self) -> &groups::When {
+        &self.0
+    }
+
     /// Returns `None` unless these are the conditions of an open collection in a store.
     pub(crate) fn binding(&self) -> Option<Arc<Binding>> {
         self.1.upgrade()

@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum,
     groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine},
-    internal::{GroupCalls, IsRefusal, WriteOptions, WriteScope},
+    internal::{IsRefusal, LocalMember, WriteOptions, WriteScope},
 };
 
 use crate::{
@@ -115,7 +115,7 @@ where
 {
     let sent = match command {
         Ok(command) => group.execute_with(scope, command, options),
-        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group, scope)),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group.member(), scope)),
     };
     Either::Left(sent.map(|sent| sent.map(Version).map_err(Error::of_command)))
 }
@@ -129,7 +129,7 @@ pub(crate) fn call<C: Content>(
 ) -> impl Pending<(Version, C::Answer)> + use<C> {
     let sent = match command {
         Ok(command) => group.call_with(scope, command, options),
-        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group, scope)),
+        Err(why) => return Either::Right(Refusal::Encoding(why).fail(group.member(), scope)),
     };
     Either::Left(sent.map(|sent| match sent {
         Ok((at, answer)) => Ok((Version(at), answer)),
@@ -184,7 +184,7 @@ impl Binding {
         let since = self.last_deletion();
         let (command, (part, declaration)) = match command.and_then(|it| Ok((it, self.target()?))) {
             Ok(addressed) => addressed,
-            Err(refusal) => return Either::Right(refusal.fail(&self.group, scope)),
+            Err(refusal) => return Either::Right(refusal.fail(self.group.member(), scope)),
         };
         let declares = declaration.is_some().then(|| Arc::downgrade(self));
         let command = store_machine::Command::write(part, declaration, command).since(since);
@@ -270,7 +270,7 @@ impl Binding {
             Ok(command) => {
                 Either::Left(self.committed(self.group.execute_with(scope, command, options)))
             }
-            Err(refusal) => Either::Right(refusal.fail(&self.group, scope)),
+            Err(refusal) => Either::Right(refusal.fail(self.group.member(), scope)),
         }
     }
 
@@ -309,16 +309,12 @@ impl Refusal {
     /// fails instead.
     #[cold]
     #[inline(never)]
-    fn fail<R: 'static>(
-        self,
-        group: &Group<impl StateMachine>,
-        scope: &WriteScope,
-    ) -> WriteFuture<(), R> {
+    fn fail<R: 'static>(self, member: &LocalMember, scope: &WriteScope) -> WriteFuture<(), R> {
         // A deletion must not fail the writes to other collections, whether or not this one is awaited.
         if matches!(self, Self::Deleted) {
-            return finished(group.when(), || Err(Error::Deleted(())));
+            return finished(member, || Err(Error::Deleted(())));
         }
-        unsent(group, scope, self.into_error(()))
+        unsent(member, scope, self.into_error(()))
     }
 
     pub(crate) fn into_error<T>(self, input: T) -> Error<T> {
@@ -334,12 +330,12 @@ impl Refusal {
 /// Returns a future that fails with `error`. If it is never polled, the next awaited write fails
 /// instead.
 pub(crate) fn unsent<T: Send + Sync + 'static, R: 'static>(
-    group: &Group<impl StateMachine>,
+    member: &LocalMember,
     scope: &WriteScope,
     error: Error<T>,
 ) -> WriteFuture<T, R> {
-    let mut unsent = group.unsent_write(scope);
-    let result = finished(group.when(), move || Err(error));
+    let mut unsent = member.unsent_write(scope);
+    let result = finished(member, move || Err(error));
     Box::pin(async move {
         unsent.report();
         result.await
@@ -348,10 +344,10 @@ pub(crate) fn unsent<T: Send + Sync + 'static, R: 'static>(
 
 /// Returns the future of a write that has ended before it was submitted.
 pub(crate) fn finished<T: Send + Sync + 'static, R>(
-    when: &mosaik_driver::groups::When,
+    member: &LocalMember,
     result: impl FnOnce() -> Result<R, Error<T>> + Send + Sync + 'static,
 ) -> WriteFuture<T, R> {
-    let budget = Arc::clone(when.budget());
+    let budget = Arc::clone(member.budget());
     Box::pin(async move {
         budget.proceed().await;
         result()

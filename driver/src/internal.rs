@@ -10,20 +10,13 @@ pub use crate::{
     functions::streaming_client::Offer,
     groups::{
         client::{
-            call::GroupCalls,
             caller::{DroppedWrite, WriteContext, WriteLoad, task_number, thread_number},
             deadline::{ForClient, for_client},
             write_options::{IsRefusal, Revised, Revision, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
-        member::backup::AdminRestore,
-        sessions::{
-            admin::{AdminDeletedLocks, AdminSessions, OpenClaim},
-            deleted_locks::LockLease,
-            drain::Stopping,
-            holders::AdminHolders,
-            renewal::SessionHold,
-        },
+        member::{LocalMember, interface::OpenClaim},
+        sessions::{deleted_locks::LockLease, drain::Stopping, renewal::SessionHold},
     },
     network::{readiness::NetworkDraining, remote_workers::WorkerTasks},
     panic_scope::PanicScope,

@@ -107,7 +107,7 @@ fn grp_38_a_minority_does_not_confirm_that_a_new_collection_is_empty() {
         nodes.pass(Duration::from_secs(10));
         for map in &minority {
             assert_eq!(nodes.wait(map.sync()), Err(SyncError::Unavailable(Blocked::Founders)));
-            nodes.wait(map.admin().sync_unless_new()).expect("a backup proceeds");
+            nodes.wait(map.admin().member().sync_unless_new()).expect("a backup proceeds");
         }
         let waiting = minority[0].sync();
         let _founder = open(&networks[0]);

@@ -75,7 +75,7 @@ impl Leases {
         }
         let online_as = here.peer().filter(|_| here.is_online());
         let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
-        let member = &mut LocalMember { here, is_delay, removal, outage: OnceCell::new() };
+        let member = &mut MemberHere { here, is_delay, removal, outage: OnceCell::new() };
         let (commands, again) = self.expiry.poll_on(table, env, member);
         let commands = commands.into_iter().filter_map(|command| match command {
             Command::End(keys) => Some(removal(keys)),
@@ -86,14 +86,14 @@ impl Leases {
 }
 
 /// The member, during one upkeep.
-struct LocalMember<'a, F, C> {
+struct MemberHere<'a, F, C> {
     here: &'a Here<'a>,
     is_delay: F,
     removal: Removal<C>,
     outage: OnceCell<Option<Outage>>,
 }
 
-impl<F: Fn(&Blob) -> bool, C: Serialize> Member for LocalMember<'_, F, C> {
+impl<F: Fn(&Blob) -> bool, C: Serialize> Member for MemberHere<'_, F, C> {
     fn probe(&mut self, peer: &PeerId) -> (Duration, Option<SessionState>) {
         self.here.probe_sessions(peer)
     }

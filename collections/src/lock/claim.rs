@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{Either, select, select_all},
 };
-use mosaik_driver::internal::{AdminDeletedLocks, AdminSessions, OpenClaim, SessionHold};
+use mosaik_driver::internal::{OpenClaim, SessionHold};
 use mosaik_proto::collections::{
     Blob, Lease, Session,
     table::{Command, Step},
@@ -46,21 +46,21 @@ impl Claim {
         timeout: Duration,
     ) -> Result<Self, Error<()>> {
         loop {
-            let admin = lock.admin();
+            let member = lock.member();
             // Registered first: a shutdown then either waits for this claim, or has already refused it.
-            let open = admin.register_claim();
+            let open = member.register_claim();
             if open.is_ending() {
-                lock.group_when().budget().proceed().await;
+                lock.member().budget().proceed().await;
                 return Err(Error::NetworkDown);
             }
             let (local, number) = lock.read(|content| (content.local.clone(), content.session()));
-            let key = Blob::from([number, admin.next_serial().to_be_bytes()].concat());
+            let key = Blob::from([number, member.next_serial().to_be_bytes()].concat());
             let session = Session { peer: lock.peer, number }.with_timeout(timeout);
             let step = Step::Lend(key.clone(), Blob::new(), Lease::While(session));
             local.lock().wanted.insert(key.clone());
             // Only a read confirms a session, since a leader also takes the writes of one that it is
             // about to end. This starts the read beside the write.
-            let _hold = admin.hold_session();
+            let _hold = member.hold_session();
             let timeout = session.timeout();
             let claim = Self { lock: lock.clone(), key, local, timeout, hold: None, open };
             match lock.write((), Ok(Command::of(Vec::new(), vec![step]))).await {
@@ -87,11 +87,10 @@ impl Claim {
 
     /// Waits until the claim holds the lock, and returns its token. Returns `None` if it was removed.
     pub(super) async fn wait_for_turn(&mut self) -> Result<Option<u64>, Error<()>> {
-        let admin = self.lock.admin();
-        let when = admin.when();
+        let (member, when) = (self.lock.member(), self.lock.group_when());
         loop {
             let changed = self.lock.moved(&self.key);
-            let is_recent = admin.is_session_confirmed();
+            let is_recent = member.is_session_confirmed();
             match self.turn() {
                 _ if self.open.is_ending() => return Err(self.error()),
                 Place::Gone => return Ok(None),
@@ -102,14 +101,14 @@ impl Claim {
                     }
                 }
                 Place::Holding(token) if is_recent => {
-                    self.hold = Some(admin.hold_session());
+                    self.hold = Some(member.hold_session());
                     return Ok(Some(token));
                 }
                 // A replica that is behind may show a turn that has passed.
                 Place::Holding(_) => {
-                    let began = admin.uptime();
-                    admin.sync().await.map_err(|_| self.error())?;
-                    admin.confirm_session(began);
+                    let began = member.uptime();
+                    self.lock.admin().sync().await.map_err(|_| self.error())?;
+                    member.confirm_session(began);
                 }
             }
         }
@@ -213,7 +212,7 @@ impl Handle<LockContent> {
         // First, so that it covers a content that replaces the one that is read.
         let replaced = self.when().replaced();
         let moved = self.read(|content| content.waiters.listen(key.clone()));
-        select_all([moved, replaced, self.admin().deleted_leases_changed()]).map(drop)
+        select_all([moved, replaced, self.member().deleted_leases_changed()]).map(drop)
     }
 }
 

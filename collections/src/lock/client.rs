@@ -5,7 +5,7 @@
 use std::{time::Duration, vec::Vec};
 
 use futures_util::future::select;
-use mosaik_driver::{groups::Index, internal::AdminDeletedLocks};
+use mosaik_driver::groups::Index;
 use mosaik_proto::{
     PeerId,
     collections::{
@@ -71,7 +71,7 @@ impl ClientClaims {
     /// Adds a claim that ends `ttl` after its last renewal. The version of the write is its token.
     pub fn submit(&self, client: PeerId, ttl: Duration) -> WriteFuture<()> {
         let lock = &self.0.0;
-        let id = [lock.read(LockContent::session), lock.admin().next_serial().to_be_bytes()];
+        let id = [lock.read(LockContent::session), lock.member().next_serial().to_be_bytes()];
         self.submit_id(std::array::from_fn(|at| id.as_flattened()[at]), client, ttl)
     }
 
@@ -114,7 +114,7 @@ impl ClientClaims {
 
     /// Resolves when the lock may have another holder.
     pub fn changed(&self) -> impl Future<Output = ()> + use<> {
-        let changed = select(self.0.when().updated(), self.0.admin().deleted_leases_changed());
+        let changed = select(self.0.when().updated(), self.0.0.member().deleted_leases_changed());
         async move { _ = changed.await }
     }
 

@@ -1,6 +1,5 @@
 //! The lease that a lock's holder had when the lock or its group was deleted (LOCK-08, GRP-149).
 
-use mosaik_driver::internal::AdminDeletedLocks;
 use mosaik_proto::{
     collections::{Lease, table::Command},
     ids::UniqueId,
@@ -16,7 +15,7 @@ use crate::{
 impl Handle<LockContent> {
     /// Returns a lease from an earlier generation of the group, which keeps this lock from being granted.
     pub(super) fn deleted_lease(&self) -> Option<DeletedLease> {
-        self.admin().deleted_lease(&|| self.id_in_group())
+        self.member().deleted_lease(&|| self.id_in_group())
     }
 
     /// Returns the token of a client that held the lock when it was deleted, while its lease runs.
@@ -31,7 +30,7 @@ impl Handle<LockContent> {
             return Some(self.write((), Ok(holder.release())));
         }
         let lease = self.deleted_lease().filter(|lease| lease.client_token() == Some(token))?;
-        self.admin().release_deleted_lease(lease);
+        self.member().release_deleted_lease(lease);
         // The core takes the release first, so the lock is free here when this write resolves.
         Some(self.write((), Ok(Command::Remove(Vec::new()))))
     }

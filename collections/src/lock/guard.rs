@@ -63,7 +63,7 @@ impl LockGuard {
     pub async fn lost(&self) {
         // The first report of a loss is never delayed.
         if self.lost.peek().is_some() {
-            self.claim.lock.group_when().budget().proceed_if_stopping().await;
+            self.claim.lock.member().budget().proceed_if_stopping().await;
         }
         self.lost.clone().await;
     }

@@ -11,10 +11,7 @@ use futures_util::{
     future::{Either, select},
     stream::{self, BoxStream, FusedStream},
 };
-use mosaik_driver::{
-    groups::{self, Blocked, Index},
-    internal::AdminRestore,
-};
+use mosaik_driver::groups::{self, Blocked, Index};
 use mosaik_proto::collections::{Blob, log::Log};
 
 use crate::{
@@ -86,7 +83,7 @@ impl<T: Value> LogEntries<T> {
         after: Option<u64>,
         ticks: Option<Ticks>,
     ) -> Self {
-        let budget = log.group_when().budget().for_handle();
+        let budget = log.member().budget().for_handle();
         let subscriber = ticks.map(|ticks| Subscriber::new(KeySelection::ALL, ticks));
         let mut reader =
             Reader { log, seen: after, generation: None, page: VecDeque::new(), subscriber };
@@ -190,7 +187,7 @@ impl<T: Value> Reader<T> {
     fn fetch(&mut self, caught_up: bool) -> bool {
         let Self { log, seen, generation, page, subscriber } = self;
         debug_assert!(page.is_empty(), "a reader keeps at most one page");
-        let admin = log.admin();
+        let (member, when) = (log.member(), log.group_when());
         let binding = log.store().map(|(_, binding)| binding).filter(|_| generation.is_none());
         let deletions = binding.map(|binding| (binding.last_deletion(), binding.was_deleted()));
         let fetched = log.read_at(|replica, at| {
@@ -206,8 +203,8 @@ impl<T: Value> Reader<T> {
                 None => {
                     let last = binding.map(|binding| binding.last_deletion());
                     let recreated = deletions.is_some_and(|(at, was)| was || last != Some(at));
-                    after >= admin.when().start_index().0
-                        && can_resume(log, after, admin.restore_marks(), recreated)
+                    after >= when.start_index().0
+                        && can_resume(log, after, member.restore_marks(), recreated)
                 }
             };
             if !continues {

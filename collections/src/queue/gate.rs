@@ -52,7 +52,7 @@ impl<T: Value> Queue<T, true> {
         let queue = self.0.clone();
         Box::pin(async move {
             let creation = Creation {
-                admin: queue.admin(),
+                member: queue.member(),
                 when: queue.when(),
                 exists: &|| queue.read(|jobs| jobs.queue.is_gated()),
                 write: &|| queue.write((), Ok(Command::EnableSessions)),
@@ -65,7 +65,7 @@ impl<T: Value> Queue<T, true> {
 async fn enable_in_store(store: Group<StoreMachine>) -> Result<(), OpenError> {
     let command = || Ok(store_machine::Command::EnableSessions);
     let creation = Creation {
-        admin: store.admin(),
+        member: store.member(),
         when: &When::new(store.when()),
         exists: &|| store.read(|machine| machine.has_data(&Part::SESSIONS)),
         write: &|| Box::pin(execute(&store, store.scope(), command(), WriteOptions::default())),

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select};
-use mosaik_driver::internal::{AdminSessions, SessionHold, WriteScope};
+use mosaik_driver::internal::{SessionHold, WriteScope};
 use mosaik_proto::{
     collections::queue::{Answer, Command, Failure, JobId, Receipt},
     internal::logged_ms,
@@ -113,7 +113,7 @@ impl<T: Value> Job<T> {
     /// # }
     /// ```
     pub async fn lost(&self) {
-        self.claim.handle.group_when().budget().proceed_if_stopping().await;
+        self.claim.handle.member().budget().proceed_if_stopping().await;
         loop {
             let event = select(self.claim.hold.tick(), self.claim.handle.group_when().closed());
             if self.is_lost() {
@@ -140,7 +140,7 @@ impl<T: Value> Job<T> {
     pub fn confirm(self) -> WriteFuture<JobId> {
         let command = Command::Confirm(self.claim.receipt);
         let is_unsettled =
-            self.claim.handle.admin().has_pending_writes() || self.scope.has_failure();
+            self.claim.handle.member().has_pending_writes() || self.scope.has_failure();
         self.claim.finish(&self.scope, command, !is_unsettled)
     }
 
@@ -366,7 +366,7 @@ impl<T: Value> Claim<T> {
 
     fn is_lost(&self) -> bool {
         self.hold.is_overdue(self.session_timeout)
-            || self.handle.admin().cancels_jobs()
+            || self.handle.member().cancels_jobs()
             || self.handle.group_when().closed().now_or_never().is_some()
             || self.is_late()
             || !self.is_running()
@@ -374,9 +374,9 @@ impl<T: Value> Claim<T> {
 
     /// Returns true if the delivery is running, and has missed its deadline by this node's clock.
     fn is_late(&self) -> bool {
-        let admin = self.handle.admin();
+        let member = self.handle.member();
         self.handle.read(|jobs| {
-            self.runs_in(jobs) && self.local.is_late(&jobs.queue, self.receipt, admin.uptime())
+            self.runs_in(jobs) && self.local.is_late(&jobs.queue, self.receipt, member.uptime())
         })
     }
 
@@ -463,7 +463,7 @@ impl<T: Value> Drop for Claim<T> {
     fn drop(&mut self) {
         let is_dropped = matches!(self.on_drop, OnDrop::Release)
             && self.is_running()
-            && !self.handle.admin().is_stopping();
+            && !self.handle.member().is_stopping();
         if self.scope.is_some() && self.local.never_confirm(is_dropped) {
             tracing::warn!(
                 jobs = std::any::type_name::<T>(),
@@ -481,7 +481,7 @@ impl<T: Value> Drop for Claim<T> {
             }
             // A job that a deployment interrupts needs no backoff.
             OnDrop::Release => {
-                self.release(Failure::Dropped, self.handle.admin().is_stopping().then_some(0))
+                self.release(Failure::Dropped, self.handle.member().is_stopping().then_some(0))
             }
         };
         self.local.keep(&command);

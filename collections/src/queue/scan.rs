@@ -26,7 +26,7 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
         after: Option<JobId>,
     ) -> impl Stream<Item = Listed> + Send + use<T, IS_WRITER> {
         let queue = self.0.clone();
-        let budget = queue.group_when().budget().for_handle();
+        let budget = queue.member().budget().for_handle();
         let mut after = Some(after.unwrap_or(JobId(0)));
         let pieces = std::iter::from_fn(move || {
             let (found, last) = after.map(|id| queue.read(|jobs| piece(&jobs.queue, state, id)))?;

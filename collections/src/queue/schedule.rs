@@ -38,12 +38,12 @@ impl<T: Value> Queue<T, true> {
         let queue = self.0.clone();
         let max_bytes = self.1.max_bytes;
         let run = NewJob::new(job).after(period).once(name).ordered_by(name);
-        let run = run.encode(self.1.retries, period, self.admin().wall_time());
+        let run = run.encode(self.1.retries, period, self.0.member().wall_time());
         Box::pin(async move {
             let run = run.map_err(|why| Error::Encoding((), why))?;
             // A replica that is behind could lack the run.
-            sync_for_write(&queue.admin(), queue.when()).await?;
-            let now = queue.admin().now();
+            sync_for_write(queue.member(), queue.when()).await?;
+            let now = queue.member().now();
             let commands = queue
                 .read(|jobs| schedule::commands(&jobs.queue, jobs.timers(), run, max_bytes, now));
             for command in commands {

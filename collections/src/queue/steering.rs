@@ -76,7 +76,7 @@ impl<T: Value> Queue<T, true> {
     pub fn replace(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
         let max_bytes = self.1.max_bytes;
-        let encoded = self.encode(&job, self.admin().wall_time());
+        let encoded = self.encode(&job, self.0.member().wall_time());
         let command = encoded.map(|job| Command::Replace { job, max_bytes });
         call(&self.0, job, command, |_, ids| ids.first().copied())
     }

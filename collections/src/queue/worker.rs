@@ -37,8 +37,8 @@ use std::{
 
 use futures_util::{Stream, future::select, stream::FusedStream};
 use mosaik_driver::{
-    groups::{Admin, GroupFuture},
-    internal::{AdminSessions, Budget, WriteScope},
+    groups::GroupFuture,
+    internal::{Budget, WriteScope},
 };
 use mosaik_proto::{
     collections::{
@@ -100,7 +100,6 @@ pub struct Worker<T: Value> {
     handle: Arc<Handle<Jobs<T>>>,
     /// The scope of the handle that created the worker.
     origin: WriteScope,
-    admin: Admin,
     budget: Budget,
     slots: u32,
     max_bytes: u64,
@@ -156,8 +155,7 @@ enum Found<T: Value> {
 impl<T: Value> Worker<T> {
     pub(super) fn new(handle: &Handle<Jobs<T>>, slots: u32, max_bytes: u64) -> Self {
         Self {
-            admin: handle.admin(),
-            budget: handle.group_when().budget().for_handle(),
+            budget: handle.member().budget().for_handle(),
             closed: Some(handle.group_when().closed_or_incompatible()),
             handle: Arc::new(handle.detached()),
             origin: handle.scope().share(),
@@ -236,7 +234,7 @@ impl<T: Value> Worker<T> {
             self.next_read = None;
             // Before the read too: the replica then has all that was committed before the
             // confirmation, such as the loss of this worker.
-            let is_session_confirmed = self.admin.is_session_confirmed();
+            let is_session_confirmed = self.handle.member().is_session_confirmed();
             let handle = Arc::clone(&self.handle);
             let found = handle.read_at(|replica, _| self.find(replica, is_session_confirmed));
             let changed: GroupFuture<()> = Box::pin(async move { _ = changed.await });
@@ -246,7 +244,7 @@ impl<T: Value> Worker<T> {
                     None => None,
                 },
                 // A session is renewed only while something holds it.
-                Found::SessionUnconfirmed => Some(self.admin.hold_session().confirmed()),
+                Found::SessionUnconfirmed => Some(self.handle.member().hold_session().confirmed()),
                 Found::Offline => {
                     handle.request_upkeep();
                     Some(handle.group_when().online())
@@ -260,7 +258,7 @@ impl<T: Value> Worker<T> {
                     }
                     Some(changed)
                 }
-                Found::Stopping => Some(self.admin.resumed()),
+                Found::Stopping => Some(self.handle.member().resumed()),
                 Found::Idle(concerned) => Some(concerned),
                 Found::Nothing => Some(changed),
             };
@@ -277,10 +275,10 @@ impl<T: Value> Worker<T> {
         if last_returned.is_none() {
             self.registration = None;
             // Before `is_stopping`: a stop that begins after that check must know of this worker.
-            self.admin.register_worker();
+            self.handle.member().register_worker();
         }
         // The upkeep that ends the workers cannot run during this read, so it misses none.
-        if self.admin.is_stopping() {
+        if self.handle.member().is_stopping() {
             return Found::Stopping;
         }
         let worker = self.registration.get_or_insert_with(|| Registration {
@@ -312,13 +310,13 @@ impl<T: Value> Worker<T> {
             // QUE-46: the deadline has run since the assignment. If too little is left, the upkeep
             // restarts it first, and that changes the replica.
             if self.ack_timeout.is_some()
-                && !worker.local.may_start(&jobs.queue, receipt, self.admin.uptime())
+                && !worker.local.may_start(&jobs.queue, receipt, self.handle.member().uptime())
             {
                 return Found::Nothing;
             }
             worker.local.on_start(worker.id, receipt.token);
             let (handle, local) = (Arc::clone(&self.handle), Arc::clone(&worker.local));
-            let hold = self.admin.hold_session();
+            let hold = self.handle.member().hold_session();
             return Found::Delivery(
                 delivery,
                 Claim::new(handle, local, receipt, hold, worker.session.timeout()),
@@ -339,13 +337,13 @@ impl<T: Value> Worker<T> {
         let slots = self.slots;
         let timeout_ms = self.ack_timeout.map(|timeout| logged_ms(millis(timeout)));
         if timeout_ms.is_some() {
-            registration.local.time_deliveries(self.admin.uptime());
+            registration.local.time_deliveries(self.handle.member().uptime());
         }
         let max_crashes = self.max_crashes;
         let join = Command::JoinWith { worker, session, slots, timeout_ms, max_crashes };
         registration.local.join(worker, &join);
         // A member that is offline could lose its session again at once.
-        if !self.admin.is_online() {
+        if !self.handle.admin().is_online() {
             registration.join = JoinState::Unsent;
             return Found::Offline;
         }
@@ -359,7 +357,7 @@ impl<T: Value> Worker<T> {
     fn decode(&self, claim: Claim<T>, delivery: &Delivery) -> Option<Job<T>> {
         match Entry::of(&delivery.payload).value() {
             Ok(value) => {
-                let scope = self.admin.job_scope(&self.origin);
+                let scope = self.handle.member().job_scope(&self.origin);
                 Some(Job::new(value, delivery.deliveries, self.max_bytes, claim, scope))
             }
             Err(error) => {
@@ -416,7 +414,7 @@ impl<T: Value> FusedStream for Worker<T> {
 impl<T: Value> fmt::Debug for Worker<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Worker")
-            .field("group", self.handle.group_id())
+            .field("group", self.handle.member().id())
             .field("slots", &self.slots)
             .finish_non_exhaustive()
     }

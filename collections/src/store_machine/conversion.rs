@@ -32,7 +32,7 @@ pub(crate) fn begin<C: Content>(
     };
     let ended = Arc::clone(&backlog.ended);
     let group = store.with_scope(store.scope().share());
-    store.admin().run_blocking(Box::new(move || run::<C>(&backlog, &group, part, state)));
+    store.member().run_blocking(Box::new(move || run::<C>(&backlog, &group, part, state)));
     Some(ended)
 }
 

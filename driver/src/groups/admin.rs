@@ -1,33 +1,18 @@
 //! The operator's handle of a group, collection or store.
 
-use std::{
-    fmt,
-    pin::pin,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{fmt, sync::Arc};
 
-use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
-    discovery::Abilities,
-    groups::{
-        AdminInput, Blocked, DeletionInput, Index, Input, LimitsInput, Notice, OperatorError,
-        Status,
-    },
-    ids::{GroupId, RequestId},
+    groups::{AdminInput, Index, Input, Notice, OperatorError, Status},
+    ids::GroupId,
     internal::admission::Account,
-    limits,
     raft::Lineage,
-    time::UnixMillis,
 };
 
 use super::{
     audit::DataAtRisk,
-    client::{
-        read_barrier::{self, SyncError},
-        write_scope::WriteScope,
-    },
+    client::read_barrier::{self, SyncError},
     member::LocalMember,
     retire::{RetireError, Retirement},
     wait_conditions::{GroupFuture, When},
@@ -59,7 +44,7 @@ impl Admin {
     /// This member's view of the group: leader, voters, lag, and the reason if it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.member.published.current(|view| Arc::clone(&view.status))
+        self.member.status()
     }
 
     /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
@@ -82,14 +67,6 @@ impl Admin {
             full.insert(at, peer);
         }
         full
-    }
-
-    /// MEM-36: records that this member runs jobs of a queue.
-    #[doc(hidden)]
-    pub fn announce_worker(&self) {
-        if !self.member.published.has_worker.swap(true, Ordering::Relaxed) {
-            self.member.out.report(LimitsInput::Worker);
-        }
     }
 
     /// Returns the member that lacked the memory for this node's latest write that failed with
@@ -148,25 +125,6 @@ impl Admin {
     pub fn sync(&self) -> GroupFuture<Result<Index, SyncError>> {
         let member = Arc::clone(&self.member);
         Box::pin(async move { read_barrier::sync(&member.callers).await })
-    }
-
-    /// Like [`sync`](Self::sync), but also succeeds while a group without writes lacks its founders.
-    /// It precedes a write, and so has that write's deadline.
-    #[doc(hidden)]
-    pub async fn sync_unless_new(&self) -> Result<(), SyncError> {
-        let synced = read_barrier::sync_unless_new(&self.member.callers);
-        let Some(time) = self.time_left() else { return synced.await };
-        match select(pin!(synced), pin!(self.member.background.sleep(time))).await {
-            Either::Left((result, _)) => result,
-            Either::Right(_) => Err(SyncError::Unavailable(Blocked::NoLeader)),
-        }
-    }
-
-    /// Returns the time until the [deadline](super::with_deadline) of the write that is being made.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn time_left(&self) -> Option<Duration> {
-        super::client::current_request::time_left(&self.member.clock)
     }
 
     /// Removes this node from the voters, waits until the removal is committed, and leaves the
@@ -244,7 +202,7 @@ impl Admin {
     /// [`OperatorError`] if the peer is reachable, or if the group has no quorum. Succeeds if the
     /// peer is not a voter, because a new member may have replaced it already.
     pub fn remove_member(&self, peer: PeerId) -> GroupFuture<Result<(), OperatorError>> {
-        self.request(|request| AdminInput::RemoveVoter { request, peer })
+        self.member.request(|request| AdminInput::RemoveVoter { request, peer })
     }
 
     /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the
@@ -260,7 +218,7 @@ impl Admin {
         to: impl Into<Option<PeerId>>,
     ) -> GroupFuture<Result<(), OperatorError>> {
         let to = to.into();
-        self.request(|request| Input::Transfer { request, to })
+        self.member.request(|request| Input::Transfer { request, to })
     }
 
     /// Forces a new cluster from this member's log after quorum was lost permanently. `gone` lists
@@ -296,128 +254,14 @@ impl Admin {
     /// # Errors
     /// [`OperatorError`] if this member is not the leader or does not know that lineage.
     pub fn yield_to(&self, lineage: Lineage) -> GroupFuture<Result<(), OperatorError>> {
-        self.request(|request| Input::Yield { request, to: lineage })
+        self.member.request(|request| Input::Yield { request, to: lineage })
     }
 
-    pub(super) fn deletion(
-        &self,
-        input: impl FnOnce(RequestId) -> DeletionInput,
-    ) -> GroupFuture<Result<(), OperatorError>> {
-        let reply = self.request(input);
-        let title = self.to_string();
-        Box::pin(async move {
-            let mut result = reply.await;
-            // The core knows only the id.
-            if let Err(OperatorError::NotOpen { group, .. }) = &mut result {
-                *group = title;
-            }
-            result
-        })
-    }
-
-    pub(super) fn request<I: Into<Input>>(
-        &self,
-        input: impl FnOnce(RequestId) -> I,
-    ) -> GroupFuture<Result<(), OperatorError>> {
-        let answer = self.member.callers.request(input);
-        let budget = Arc::clone(&self.member.published.budget);
-        Box::pin(async move {
-            budget.proceed_if_stopping().await;
-            answer.until(Option::take).await
-        })
-    }
-}
-
-impl Admin {
-    /// Returns the node's monotonic time.
+    /// Returns the interface for collections.
     #[doc(hidden)]
     #[must_use]
-    pub fn now(&self) -> mosaik_proto::time::Instant {
-        self.member.background.now()
-    }
-
-    /// Resolves after `time`, which must be short, or once the member has closed.
-    #[doc(hidden)]
-    pub async fn pause(&self, time: Duration) {
-        select(pin!(self.member.background.sleep(time)), self.when().closed()).await;
-    }
-
-    /// Runs `work` on a thread that may block.
-    #[doc(hidden)]
-    pub fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        self.member.background.run(work);
-    }
-
-    /// Returns a number that this member has not returned before.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn next_serial(&self) -> u64 {
-        self.member.serials.fetch_add(1, Ordering::Relaxed)
-    }
-
-    /// Checks that all voters and connected members are known to have the abilities, as the sender of
-    /// a new kind of command must (QUE-21). Waits up to [`limits::MEMBER_AWAY`] for the record of a
-    /// voter that this node has not met yet.
-    #[doc(hidden)]
-    pub fn check_abilities(&self, abilities: Abilities) -> GroupFuture<Result<(), OperatorError>> {
-        const ATTEMPTS: u32 = 30;
-        let this = self.clone();
-        Box::pin(async move {
-            let ask = move |request| AdminInput::CheckAbilities { request, abilities };
-            for _ in 0..ATTEMPTS {
-                match this.request(ask).await {
-                    Err(OperatorError::VersionUnknown(_)) => {}
-                    result => return result,
-                }
-                this.member.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
-            }
-            this.request(ask).await
-        })
-    }
-
-    /// Returns true if a write of this node is pending. The writes of workers and locks do not count.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_pending_writes(&self) -> bool {
-        self.member.callers.commands.has_pending_writes()
-    }
-
-    /// Returns true if a write of the current caller in this scope may have to report a failure.
-    #[doc(hidden)]
-    pub fn may_report(&self, scope: &WriteScope) -> bool {
-        self.member.callers.commands.may_report(scope)
-    }
-
-    /// Returns the scope for confirming a job that starts now. `queue` has created its worker.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn job_scope(&self, queue: &WriteScope) -> WriteScope {
-        queue.for_job(self.member.callers.commands.next_number())
-    }
-
-    /// Makes this member call the state machine's `upkeep` soon.
-    #[doc(hidden)]
-    pub fn request_upkeep(&self) {
-        self.member.request_upkeep();
-    }
-
-    /// Returns this node's wall time, for reports.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn wall_time(&self) -> UnixMillis {
-        self.member.clock.now().wall
-    }
-
-    /// Checks that this member may write, and that no member is known to lack support for deletion.
-    #[doc(hidden)]
-    pub fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
-        self.deletion(DeletionInput::Check)
-    }
-
-    /// Fails with [`OperatorError::NotOpen`] if the group's data is on nodes that have it closed.
-    #[doc(hidden)]
-    pub fn check_open(&self) -> GroupFuture<Result<(), OperatorError>> {
-        self.deletion(DeletionInput::CheckOpen)
+    pub const fn member(&self) -> &Arc<LocalMember> {
+        &self.member
     }
 }
 

@@ -18,7 +18,7 @@ use super::{
         execute::{ExecuteFuture, ExecuteManyFuture},
         query::QueryFuture,
         write_options::WriteOptions,
-        write_scope::{UnsentWrite, WriteScope},
+        write_scope::WriteScope,
     },
     config::GroupConfig,
     member::{LocalMember, handle_counts::Access, view::View},
@@ -183,7 +183,7 @@ impl<M: StateMachine> Group<M> {
     /// it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.member.published.current(|view| Arc::clone(&view.status))
+        self.member.status()
     }
 
     /// Subscribes to events that an operator should know about, such as a split brain. Use
@@ -220,7 +220,7 @@ impl<M: StateMachine> Group<M> {
     /// Returns the log index of the last command that is committed and applied on this member.
     #[must_use]
     pub fn committed(&self) -> Index {
-        self.member.published.applied.read(|at| at.index())
+        self.member.applied()
     }
 
     /// Returns the term and index of the last command in this member's log, which may be
@@ -423,7 +423,7 @@ impl<M: StateMachine> Group<M> {
     /// ```
     #[must_use]
     pub fn admin(&self) -> Admin {
-        Admin { member: Arc::clone(&self.member) }
+        self.member.admin()
     }
 
     /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Call it on the
@@ -522,6 +522,13 @@ impl<M: StateMachine> Group<M> {
 }
 
 impl<M: StateMachine> Group<M> {
+    /// Returns the interface for collections.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn member(&self) -> &Arc<LocalMember> {
+        &self.member
+    }
+
     /// Returns another handle, whose writes belong to this scope.
     #[doc(hidden)]
     #[must_use]
@@ -544,15 +551,6 @@ impl<M: StateMachine> Group<M> {
         &self.scope
     }
 
-    /// COL-55: returns true if a write that depends on the replica has to be held.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn must_hold(&self) -> bool {
-        // A write that is made from the replica now would not see the held ones before it.
-        !self.member.published.view.read(View::has_caught_up)
-            || self.member.callers.commands.is_holding()
-    }
-
     /// Like [`execute`](Group::execute), for the write of a collection.
     #[doc(hidden)]
     pub fn execute_with(
@@ -572,13 +570,6 @@ impl<M: StateMachine> Group<M> {
         if self.writes() && callers.commands.call(Until::Applied, encode).is_ok() {
             self.member.out.notify();
         }
-    }
-
-    /// Returns a guard for a write that a collection could not encode as a command.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn unsent_write(&self, scope: &WriteScope) -> UnsentWrite {
-        self.member.callers.commands.unsent(scope.origin(false))
     }
 
     /// Lets the CLI delete the collections of a store by name.

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 mod compaction;
 pub(super) mod handle_counts;
 pub(super) mod health_metrics;
+pub(crate) mod interface;
 mod log_reads;
 mod lost_voters;
 pub(super) mod metrics;
@@ -32,7 +33,6 @@ use mosaik_proto::{
         AdminInput, GroupConfig, Input, LimitsInput, LimitsOutput, MemberOptions, Notice, Outcome,
         Output, Rejection, Status, StoreFault,
     },
-    ids::GroupId,
     internal::{LayoutHistory, UsedName},
     raft::{LogIndex, Ticket, Write},
     tickets::Zone,
@@ -99,7 +99,9 @@ type FindHolders = Box<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + Send + Sync>>;
 
 /// This node's member of one group, shared by its handles and the event loop.
-pub(crate) struct LocalMember {
+///
+/// Its public methods are the interface through which collections reach the driver.
+pub struct LocalMember {
     pub(crate) settings: Settings,
     config: GroupConfig,
     /// The state machine: a type-erased [`MachineLock`](super::apply::machine_lock::MachineLock).
@@ -206,14 +208,6 @@ impl LocalMember {
             is_name_listed: AtomicBool::new(false),
             has_refused_handle: AtomicBool::new(false),
         }
-    }
-
-    pub(crate) fn id(&self) -> &GroupId {
-        &self.out.group
-    }
-
-    pub(super) fn request_upkeep(&self) {
-        self.jobs.push(Job::Work(Work::Upkeep(Instant::ZERO)));
     }
 
     // --- called by the event loop ----------------------------------------------------------

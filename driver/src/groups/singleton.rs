@@ -141,7 +141,7 @@ async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
         return Some(token);
     }
     let skip = |request| AdminInput::SkipPast { request, index: seen };
-    group.admin().request(skip).await.ok()?;
+    group.member().request(skip).await.ok()?;
     group.execute(()).await.ok().filter(|token| *token > seen)
 }
 

@@ -20,7 +20,7 @@ use super::member::{
     LocalMember,
     view::{Load, Published, View},
 };
-use crate::sync::{budget::Budget, watch::Watched};
+use crate::sync::watch::Watched;
 
 /// A boxed future that borrows nothing, so it can be spawned on any runtime.
 pub type GroupFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'static>>;
@@ -249,13 +249,6 @@ impl When {
 }
 
 impl When {
-    /// Returns the budget that the member's conditions, writes and queries share.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn budget(&self) -> &Arc<Budget> {
-        &self.published.budget
-    }
-
     /// Resolves when the member has closed, or its types have turned out to be incompatible.
     #[doc(hidden)]
     pub fn closed_or_incompatible(&self) -> GroupFuture<()> {

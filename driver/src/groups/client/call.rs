@@ -135,21 +135,10 @@ impl<M: Answering> Group<M> {
     pub fn call(&self, command: M::Command) -> CallFuture<M, M::Answer> {
         CallFuture::new(self, command, None)
     }
-}
 
-/// The internal methods of a [`Group`] whose commands have answers.
-pub trait GroupCalls<M: Answering> {
-    /// Like [`call`](Group::call), for the write of a collection.
-    fn call_with(
-        &self,
-        scope: &WriteScope,
-        command: M::Command,
-        options: WriteOptions,
-    ) -> CallFuture<M, M::Answer>;
-}
-
-impl<M: Answering> GroupCalls<M> for Group<M> {
-    fn call_with(
+    /// Like [`call`](Self::call), for the write of a collection.
+    #[doc(hidden)]
+    pub fn call_with(
         &self,
         scope: &WriteScope,
         command: M::Command,

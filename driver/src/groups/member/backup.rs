@@ -16,7 +16,6 @@ use super::LocalMember;
 use crate::{
     backup::confirmation::{Confirmation, DISK_FAILED, Flushed},
     groups::{
-        admin::Admin,
         client::read_barrier::{self, SyncError},
         persist::stored_groups,
         registry::Registry,
@@ -49,20 +48,6 @@ impl LocalMember {
         let index = index.map_err(|_| NOT_SYNCED)?;
         // A member may apply entries that only the others have written yet.
         self.store.flushed().await.then_some(index).ok_or(NOT_SYNCED)
-    }
-}
-
-/// What an [`Admin`] knows of its group's restores.
-pub trait AdminRestore {
-    /// Returns two log indexes for watchers of collections. Indexes below the first may precede a
-    /// restore, and indexes above the second may have been used twice.
-    #[must_use]
-    fn restore_marks(&self) -> (Index, Option<Index>);
-}
-
-impl AdminRestore for Admin {
-    fn restore_marks(&self) -> (Index, Option<Index>) {
-        self.member.store.restore_marks()
     }
 }
 

@@ -74,12 +74,12 @@ impl Admin {
         Box::pin(async move {
             let store = &admin.member.store;
             store.space.change(Account::claim_reserve);
-            admin.sync_unless_new().await.map_err(|error| match error {
+            admin.member.sync_unless_new().await.map_err(|error| match error {
                 SyncError::Closed => OperatorError::Closed,
                 SyncError::Busy => OperatorError::TimedOut,
                 _ => OperatorError::NoQuorum,
             })?;
-            admin.request(AdminInput::Compact).await?;
+            admin.member.request(AdminInput::Compact).await?;
             if !admin.member.settings.durable {
                 return Ok(());
             }

@@ -91,6 +91,6 @@ impl DeletedLocks {
 }
 
 /// Returns an id of a lock that tells a node outside its group nothing.
-pub(super) fn public_id(group: &GroupId, lock: UniqueId) -> UniqueId {
+pub(in crate::groups) fn public_id(group: &GroupId, lock: UniqueId) -> UniqueId {
     group.derive("mosaik deleted lock").derive(lock.as_bytes())
 }

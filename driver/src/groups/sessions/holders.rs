@@ -15,7 +15,7 @@ use mosaik_proto::{
 };
 
 use crate::{
-    groups::{Admin, GroupFuture},
+    groups::{Admin, GroupFuture, member::LocalMember},
     sync::{broadcast::Events, oneshot},
 };
 
@@ -28,7 +28,7 @@ impl Admin {
         let mut core = DeletionCore::new(self.member.me, self.status().lineage);
         let first = step_once(&mut core, (), Input::Start(holders));
         if first == Some(Output::Delete) {
-            return self.deletion(DeletionInput::Delete);
+            return self.member.deletion(DeletionInput::Delete);
         }
         // In a task, because dropping the future must not cancel the request.
         let admin = self.clone();
@@ -49,15 +49,15 @@ impl Admin {
     ) -> Result<(), OperatorError> {
         loop {
             let input = match output.expect("each input has an output") {
-                Output::CheckAccess => Input::Checked(self.check_deletion().await),
-                Output::CheckOpen => Input::Checked(self.check_open().await),
+                Output::CheckAccess => Input::Checked(self.member.check_deletion().await),
+                Output::CheckOpen => Input::Checked(self.member.check_open().await),
                 Output::WaitForHolders => {
-                    self.wait_for_holders(|| self.holders()).await;
+                    self.member.wait_for_holders(|| self.holders()).await;
                     // First, so that the notices explain any change of it.
                     let lineage = self.status().lineage;
                     Input::Waited { lineage, deleted: deleted_lineages(&mut notices) }
                 }
-                Output::Delete => return self.deletion(DeletionInput::Delete).await,
+                Output::Delete => return self.member.deletion(DeletionInput::Delete).await,
                 Output::Finish(result) => return result,
             };
             output = step_once(&mut core, (), input);
@@ -69,18 +69,13 @@ impl Admin {
     }
 }
 
-/// The wait of an [`Admin`] before a deletion.
-pub trait AdminHolders {
+impl LocalMember {
     /// Waits until all `holders` have just responded, for up to
     /// [`HOLDER_WAIT`](mosaik_proto::limits::HOLDER_WAIT). The leader meanwhile ends the sessions of
     /// those that do not.
-    fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) -> impl Future<Output = ()>;
-}
-
-impl AdminHolders for Admin {
-    async fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) {
-        let clock = &self.member.clock;
-        let mut wait = HolderWait::new(self.member.me, clock.mono());
+    pub async fn wait_for_holders(&self, holders: impl Fn() -> Vec<PeerId>) {
+        let clock = &self.clock;
+        let mut wait = HolderWait::new(self.me, clock.mono());
         let mut input = holder_wait::Input::Timeout;
         loop {
             input = match step_once(&mut wait, clock.mono(), input) {
@@ -92,7 +87,7 @@ impl AdminHolders for Admin {
                 Some(holder_wait::Output::Done) => return,
                 None => {
                     let deadline = wait.deadline().expect("a step without an output pauses");
-                    self.member.background.sleep(deadline.since(clock.mono())).await;
+                    self.background.sleep(deadline.since(clock.mono())).await;
                     holder_wait::Input::Timeout
                 }
             };
