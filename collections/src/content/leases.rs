@@ -76,7 +76,7 @@ impl Leases {
         let online_as = here.peer().filter(|_| here.is_online());
         let env = Env { now: here.now(), online_as, leads: online_as.is_some() && here.leads() };
         let member = &mut MemberHere { here, is_delay, removal, outage: OnceCell::new() };
-        let (commands, again) = self.expiry.poll_on(table, env, member);
+        let (commands, again) = self.expiry.poll(table, env, member);
         let commands = commands.into_iter().filter_map(|command| match command {
             Command::End(keys) => Some(removal(keys)),
             _ => None,
@@ -116,10 +116,6 @@ impl<F: Fn(&Blob) -> bool, C: Serialize> Member for MemberHere<'_, F, C> {
 
     fn is_unused(&self) -> bool {
         self.here.is_unused()
-    }
-
-    fn ends_sessions(&self) -> bool {
-        true
     }
 
     fn end_session(&mut self, session: Session, keys: Vec<(Blob, Index)>) {

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub use self::member::{Member, Outage};
-use self::{batch::Batch, member::Probing, sessions::Holders, timers::Timers};
+use self::{batch::Batch, sessions::Holders, timers::Timers};
 use super::{
     Blob, Lease, Table,
     table::{Command, Step},
@@ -164,18 +164,8 @@ impl Expiry {
     }
 
     /// Does a bounded amount of work. Returns the commands to propose, and when to poll again
-    /// unless a command is applied first. `probe` returns how long a writer has been unresponsive.
+    /// unless a command is applied first.
     pub fn poll(
-        &mut self,
-        table: &Table,
-        env: Env,
-        probe: impl FnMut(&PeerId) -> Duration,
-    ) -> (Vec<Command>, Option<Instant>) {
-        self.poll_on(table, env, &mut Probing(probe))
-    }
-
-    /// Like [`poll`](Self::poll), on a member that also knows of outages and of its peers' sessions.
-    pub fn poll_on(
         &mut self,
         table: &Table,
         env: Env,

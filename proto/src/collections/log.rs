@@ -134,12 +134,6 @@ impl Log {
         self.age_limit.as_ref()?.max_ms
     }
 
-    /// Returns true once a command was applied.
-    #[must_use]
-    pub const fn exists(&self) -> bool {
-        self.header.exists
-    }
-
     /// Returns the highest offset that was assigned, or zero.
     #[must_use]
     pub const fn last_offset(&self) -> u64 {

@@ -84,20 +84,6 @@ pub enum Step {
     Remove(Blob),
 }
 
-impl Step {
-    /// Returns the key that the step operates on.
-    #[must_use]
-    pub const fn key(&self) -> &Blob {
-        match self {
-            Self::Set(key, _)
-            | Self::Update(key, _)
-            | Self::Lend(key, _, _)
-            | Self::Renew(key)
-            | Self::Remove(key) => key,
-        }
-    }
-}
-
 /// A map sorted by the bytes of its keys. Clones share their data.
 #[doc(alias = "map")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

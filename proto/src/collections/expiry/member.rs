@@ -11,7 +11,7 @@ use crate::{
     time::Instant,
 };
 
-/// The member's view of its group, for [`Expiry::poll_on`](super::Expiry::poll_on).
+/// The member's view of its group, for [`Expiry::poll`](super::Expiry::poll).
 pub trait Member {
     /// Probes a writer. Returns for how long it has been unresponsive, and what it has announced.
     fn probe(&mut self, peer: &PeerId) -> (Duration, Option<SessionState>);
@@ -33,19 +33,11 @@ pub trait Member {
     fn is_delay(&self, key: &Blob) -> bool;
 
     /// Returns true if the member runs without handles, which ends its own sessions (GRP-147).
-    fn is_unused(&self) -> bool {
-        false
-    }
-
-    /// Returns true if the member implements [`end_session`](Self::end_session). Otherwise the poll
-    /// returns those removals with the other commands, and two callers can hold a lock at once.
-    fn ends_sessions(&self) -> bool {
-        false
-    }
+    fn is_unused(&self) -> bool;
 
     /// Passes the removal of these keys to the group as a
     /// [`MachineInput::EndSession`](crate::groups::MachineInput::EndSession).
-    fn end_session(&mut self, _session: Session, _keys: Vec<(Blob, Index)>) {}
+    fn end_session(&mut self, session: Session, keys: Vec<(Blob, Index)>);
 }
 
 /// A period that has ended, during which a member had no quorum.
@@ -80,32 +72,5 @@ impl Outage {
     fn length(self) -> Duration {
         let measured = self.ended.since(self.noticed);
         measured + measured.min(limits::MEMBER_AWAY)
-    }
-}
-
-/// The member of [`Expiry::poll`](super::Expiry::poll), which can only probe.
-pub(super) struct Probing<F>(pub(super) F);
-
-impl<F: FnMut(&PeerId) -> Duration> Member for Probing<F> {
-    fn probe(&mut self, peer: &PeerId) -> (Duration, Option<SessionState>) {
-        (self.0(peer), None)
-    }
-
-    fn is_confirmed_since(&mut self, _: Instant) -> bool {
-        true
-    }
-
-    fn poll_when_online(&mut self) {}
-
-    fn outage(&self) -> Option<Outage> {
-        None
-    }
-
-    fn can_vote(&self) -> bool {
-        false
-    }
-
-    fn is_delay(&self, _: &Blob) -> bool {
-        false
     }
 }

@@ -52,8 +52,8 @@ impl Watch {
         // A member that has stalled and then lost its connection may have recovered.
         let disowned = self.disowned.filter(|_| announced.is_some()).map(|at| now.since(at));
         // The group's check makes it safe to count the time before a lock was opened or deleted.
-        let is_checked = member.ends_sessions() && session.is_working();
-        let silence = if is_checked { silence } else { silence.min(now.since(self.since)) };
+        let silence =
+            if session.is_working() { silence } else { silence.min(now.since(self.since)) };
         silence.max(disowned.unwrap_or_default()) >= session.timeout()
     }
 }
@@ -121,7 +121,7 @@ impl Holders {
             let ended = local || watch.probe(&session, now, member);
             let holder = match indexes().next_back().filter(|_| ended) {
                 Some(through) => {
-                    let watch = (!local && member.ends_sessions()).then_some(watch);
+                    let watch = (!local).then_some(watch);
                     Holder::Ended { through, pass: Pass::From(FIRST), watch }
                 }
                 None => Holder::Watched(watch),

@@ -1,10 +1,49 @@
 use alloc::{collections::VecDeque, format, vec};
 
 use super::*;
-use crate::collections::Session;
+use crate::{collections::Session, groups::SessionState};
 
 const ME: PeerId = PeerId::from_bytes([1; 32]);
-const OTHER: Session = Session { peer: PeerId::from_bytes([2; 32]), number: [9; 8] };
+const OTHER: Session =
+    Session { peer: PeerId::from_bytes([2; 32]), number: Session::number_from([9; 8]) };
+
+/// A group that always has a quorum, and passes on the ends of sessions at once.
+struct Group {
+    silence: Duration,
+    ended: Vec<Command>,
+}
+
+impl super::Member for Group {
+    fn probe(&mut self, _: &PeerId) -> (Duration, Option<SessionState>) {
+        (self.silence, None)
+    }
+
+    fn is_confirmed_since(&mut self, _: Instant) -> bool {
+        true
+    }
+
+    fn poll_when_online(&mut self) {}
+
+    fn outage(&self) -> Option<Outage> {
+        None
+    }
+
+    fn can_vote(&self) -> bool {
+        false
+    }
+
+    fn is_delay(&self, _: &Blob) -> bool {
+        false
+    }
+
+    fn is_unused(&self) -> bool {
+        false
+    }
+
+    fn end_session(&mut self, _: Session, keys: Vec<(Blob, Index)>) {
+        self.ended.push(Command::End(keys));
+    }
+}
 
 /// A member on a virtual clock that commits its own proposals.
 struct Member {
@@ -49,7 +88,10 @@ impl Member {
     fn poll(&mut self) -> (Vec<Command>, Option<Instant>) {
         let (now, silent_since) = (self.now, self.silent_since);
         let env = Env { now, online_as: Some(ME), leads: self.leads };
-        self.expiry.poll(&self.table, env, |_| now.since(silent_since.unwrap_or(now)))
+        let mut group =
+            Group { silence: now.since(silent_since.unwrap_or(now)), ended: Vec::new() };
+        let (commands, next) = self.expiry.poll(&self.table, env, &mut group);
+        ([group.ended, commands].concat(), next)
     }
 
     /// Polls only when the expiry asks for it, or after a command.

@@ -120,14 +120,13 @@ impl<'a> Steps<'a> {
 
 impl Queue {
     /// QUE-41: raises the limit in the pushes of a write that confirms at least as much as it pushes,
-    /// so that a queue of any size takes it. Returns true if a command has changed.
-    pub(crate) fn raise_limits(&self, commands: &mut [Command]) -> bool {
+    /// so that a queue of any size takes it.
+    fn raise_limits(&self, commands: &mut [Command]) {
         let pushed: u64 = pushed(commands).map(size).sum();
         if pushed > self.removed(commands).sum() {
-            return false;
+            return;
         }
         let needed = self.jobs.bytes() + pushed;
-        let mut is_raised = false;
         for command in commands {
             if let Command::Push { max_bytes, .. } = command
                 && *max_bytes < needed
@@ -135,10 +134,8 @@ impl Queue {
                 // QUE-07 doubles this, which leaves room for concurrent pushes. A higher value would
                 // also raise the limit of the deduplication keys.
                 *max_bytes = needed.max(LEASE_BYTES / 2);
-                is_raised = true;
             }
         }
-        is_raised
     }
 }
 
