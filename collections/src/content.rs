@@ -11,7 +11,7 @@ pub(crate) mod priority_queue;
 pub(crate) mod queue;
 pub(crate) mod vector;
 
-use std::any::Any;
+use std::{any::Any, sync::Arc};
 
 use mosaik_driver::{
     Datum,
@@ -21,7 +21,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Change, Decoder, Encoder, Expiry, RestoreError, Table,
+        Change, Decoder, Encoder, Expiry, Growth, RestoreError, State, Table,
         queue::{Queue, Refusal},
         table::Condition,
     },
@@ -30,6 +30,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::local_workers::LocalWorkers;
 use crate::{
     KeySelection, Undecodable,
     key::{Difference, EncodeError},
@@ -49,7 +50,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     type Raw: Clone + Send + Sync;
     type Value: Send;
     /// The content without its types, which is the same for all collections of a kind.
-    type State: Any + Send;
+    type State: State<Command = Self::Command>;
 
     /// The kind of collection, which is all that a member needs to replicate it without its types.
     const KIND: Kind;
@@ -108,35 +109,24 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         None
     }
 
-    /// Returns a copy of the content that shares its data.
-    fn state(&self) -> Self::State;
+    /// Returns the content without its types.
+    fn state(&self) -> &Self::State;
 
     /// Creates a collection with this content, keeping local state such as the session.
     fn with_state(&self, state: Self::State) -> Self;
 
     /// Captures the current state, to be serialized later.
-    fn freeze(&self) -> Encoder;
+    fn freeze(&self) -> Encoder {
+        self.state().encoder()
+    }
 
-    /// Restores the content from a snapshot, keeping local state such as the session.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not a snapshot of this kind of collection.
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError>;
-
-    /// Returns a cheap checksum that members compare to detect divergence. It is 0 for an empty
-    /// collection.
-    fn digest(&self) -> u64;
-
-    /// Returns true if the [`digest`](Self::digest) is 0, in constant time.
+    /// Returns true if the [`digest`](State::digest) is 0, in constant time.
     fn is_empty(&self) -> bool {
-        self.digest() == 0
+        self.state().digest() == 0
     }
 
     /// Panics if the content is inconsistent. A single value cannot be.
     fn check_invariants(&self, _: &Check) {}
-
-    /// Estimates the size of a snapshot, in constant time.
-    fn bytes(&self) -> u64;
 
     /// Returns the number of entries that have a key, and a place in a hash index.
     fn keyed_count(&self) -> usize {
@@ -153,11 +143,10 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         1
     }
 
-    /// Returns false if the command stores no value, so that a full node does not refuse it.
-    fn adds_data(command: &Self::Command) -> bool;
-
-    /// Predicts the change of [`bytes`](Self::bytes) if the commands were applied now.
-    fn growth(&self, commands: Vec<Self::Command>) -> i64;
+    /// Predicts the change of [`bytes`](State::bytes) if the commands were applied now.
+    fn growth(&self, commands: Vec<Self::Command>) -> i64 {
+        self.state().growth(commands)
+    }
 
     /// A snapshot of all entries, in order.
     fn entries(&self) -> impl Iterator<Item = (Self::At, Self::Raw)> + Send + use<Self>;
@@ -199,11 +188,6 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         &[]
     }
 
-    /// True if a condition of a transaction holds.
-    fn holds(&self, _: &Condition) -> bool {
-        false
-    }
-
     /// Returns the background commands that are due, such as the removal of expired entries.
     fn upkeep(&mut self, _: &Here<'_>) -> Upkeep<Self::Command> {
         Upkeep::default()
@@ -211,7 +195,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
 
     /// Returns the table of a map or a lock.
     fn table(&self) -> Option<&Table> {
-        None
+        <dyn Any>::downcast_ref(self.state())
     }
 
     /// Returns the lease of the holder of a standalone lock.
@@ -221,7 +205,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
 
     /// Returns the nodes that have claims on a lock, or ephemeral entries.
     fn holders(&self) -> Vec<PeerId> {
-        Vec::new()
+        self.table().into_iter().flat_map(Table::sessions).map(|session| session.peer).collect()
     }
 
     /// Returns the highest offset, job id or token that was assigned, if these can exceed the command index.
@@ -232,8 +216,8 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// Makes the next command assign none of those below `floor`.
     fn set_id_floor(&mut self, _floor: u64) {}
 
-    /// Returns the state machine, if this is a job queue.
-    fn queue(&self) -> Option<&Queue> {
+    /// This member's workers, if this is a job queue. They are not part of a snapshot.
+    fn workers(&mut self) -> Option<&mut Arc<LocalWorkers>> {
         None
     }
 

@@ -6,7 +6,7 @@ use std::{future::ready, ops::Range, time::Duration, vec::Vec};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::log::Command,
+    collections::{State, log::Command},
     ids::{GroupId, StoreId},
     internal::abilities::LOG_AGES,
 };
@@ -100,7 +100,7 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
     /// Returns the size of the local replica: the encoded values, and 48 bytes per entry.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.0.read(|content| content.log.bytes())
+        self.0.read(|content| content.log.entry_bytes())
     }
 
     /// Returns the limit of [`bytes`](Self::bytes), according to the local replica.

@@ -18,7 +18,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Digest,
-    collections::{Change, Decoder, RestoreError, journal::Journal},
+    collections::{Change, Decoder, Growth, RestoreError, State, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
     internal::{encoded_len, invariants::Check, journal::ChangeSize},
@@ -112,7 +112,7 @@ impl<C: Content> Replica<C> {
     /// # Errors
     /// Fails if the bytes are not a snapshot of this kind of collection.
     pub(crate) fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_content(self.content.restore(from)?))
+        Ok(self.with_content(self.content.with_state(C::State::decode(from)?)))
     }
 
     /// Creates a replica with this content and no journal, keeping this member's local state.
@@ -150,7 +150,7 @@ impl<C: Content> Replica<C> {
         self.written = at;
         self.applied += 1;
         let from = context.committed().index();
-        let mut marked_bytes = self.replaced.is_marked().then(|| self.content.bytes());
+        let mut marked_bytes = self.replaced.is_marked().then(|| self.content.state().bytes());
         let is_large = self.content.entry_count() > LARGE_ENTRIES;
         let former = if is_large { self.content.take_if_cleared(&command, at) } else { None };
         if former.is_some() {
@@ -173,15 +173,15 @@ impl<C: Content> Replica<C> {
             )
         });
         // A queue reports only its dead letters, so any further loss of size counts too.
-        if let Some(bytes) = marked_bytes.filter(|bytes| *bytes > self.content.bytes()) {
-            self.replaced.add(&[], bytes - self.content.bytes());
+        if let Some(bytes) = marked_bytes.filter(|bytes| *bytes > self.content.state().bytes()) {
+            self.replaced.add(&[], bytes - self.content.state().bytes());
         }
         answer
     }
 
     /// MEM-33: marks the present content.
     pub(crate) fn mark_state(&self) -> StateMark {
-        self.replaced.mark(self.content.bytes(), self.content.entry_count() as u64)
+        self.replaced.mark(self.content.state().bytes(), self.content.entry_count() as u64)
     }
 
     /// Returns an empty replica of the next generation.
@@ -249,11 +249,11 @@ impl<C: Content> StateMachine for Replica<C> {
     }
 
     fn digest(&self) -> Option<Digest> {
-        Some(Digest::from_u64(self.content.digest()))
+        Some(Digest::from_u64(self.content.state().digest()))
     }
 
     fn live_bytes(&self) -> Option<u64> {
-        Some(self.content.bytes())
+        Some(self.content.state().bytes())
     }
 
     fn live_entries(&self) -> u64 {
@@ -279,7 +279,7 @@ impl<C: Content> StateMachine for Replica<C> {
     }
 
     fn adds_data(command: &C::Command) -> bool {
-        C::adds_data(command)
+        C::State::adds_data(command)
     }
 
     fn fresh(&self) -> Option<Self> {

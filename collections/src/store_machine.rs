@@ -36,7 +36,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest, PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, RestoreError, Table,
+        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, RestoreError, State, Table,
         queue::{self, Queue, Refusal},
         table::Condition,
     },
@@ -62,8 +62,8 @@ use crate::{
     catalog::{Declaration, Lookup},
     content::{
         Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent,
-        lock::holder::Holder, log::LogContent, map::Entries, priority_queue::QueueContent,
-        queue::Jobs, vector::VecContent,
+        local_workers::LocalWorkers, lock::holder::Holder, log::LogContent, map::Entries,
+        priority_queue::QueueContent, queue::Jobs, vector::VecContent,
     },
     key::Raw,
     part_id::Part,
@@ -166,7 +166,9 @@ trait AnyReplica: Any + Send + Sync {
     fn table(&self) -> Option<&Table>;
     fn highest_id(&self) -> u64;
     fn set_id_floor(&mut self, floor: u64);
-    fn holds(&self, condition: &Condition) -> bool;
+    fn holds(&self, condition: &Condition) -> bool {
+        self.table().is_some_and(|table| table.holds(condition))
+    }
     fn digest(&self) -> u64;
     fn is_empty(&self) -> bool;
     fn check_invariants(&self, check: &Check);
@@ -176,13 +178,13 @@ trait AnyReplica: Any + Send + Sync {
     fn entries_in(&self, command: &[u8]) -> usize;
     fn adds_data(&self, command: &[u8]) -> bool;
     fn growth(&self, commands: &[&[u8]]) -> i64;
-    fn queue(&self) -> Option<&Queue>;
+    fn workers(&mut self) -> Option<&mut Arc<LocalWorkers>>;
     fn written(&self) -> Index;
     fn applied(&self) -> u64;
     fn start_journal(&self, from: Index, budget: &HistoryBudget);
     fn take_recent(&mut self) -> Recent;
     /// Returns the [`Content::State`].
-    fn state(&self) -> Box<dyn Any>;
+    fn state(&self) -> &dyn Any;
     fn freeze(&self) -> Encoder;
     fn restore(&self, from: &mut Decoder<'_>) -> Result<Box<dyn AnyReplica>, RestoreError>;
     /// Returns an empty replica of the same type, for use after the store's state was discarded.
@@ -232,12 +234,8 @@ impl<C: Content> AnyReplica for Replica<C> {
         self.content_mut().set_id_floor(floor);
     }
 
-    fn holds(&self, condition: &Condition) -> bool {
-        self.content().holds(condition)
-    }
-
     fn digest(&self) -> u64 {
-        self.content().digest()
+        self.content().state().digest()
     }
 
     fn is_empty(&self) -> bool {
@@ -249,7 +247,7 @@ impl<C: Content> AnyReplica for Replica<C> {
     }
 
     fn bytes(&self) -> u64 {
-        self.content().bytes()
+        self.content().state().bytes()
     }
 
     fn keyed_count(&self) -> usize {
@@ -265,17 +263,13 @@ impl<C: Content> AnyReplica for Replica<C> {
     }
 
     fn adds_data(&self, command: &[u8]) -> bool {
-        outlined::decode::<C::Command>(command).is_ok_and(|command| C::adds_data(&command))
+        outlined::decode::<C::Command>(command).is_ok_and(|command| C::State::adds_data(&command))
     }
 
     fn growth(&self, commands: &[&[u8]]) -> i64 {
         let commands =
             commands.iter().filter_map(|command| outlined::decode::<C::Command>(command).ok());
         self.content().growth(commands.collect())
-    }
-
-    fn queue(&self) -> Option<&Queue> {
-        self.content().queue()
     }
 
     fn written(&self) -> Index {
@@ -294,8 +288,8 @@ impl<C: Content> AnyReplica for Replica<C> {
         Self::take_recent(self)
     }
 
-    fn state(&self) -> Box<dyn Any> {
-        Box::new(self.content().state())
+    fn state(&self) -> &dyn Any {
+        self.content().state()
     }
 
     fn freeze(&self) -> Encoder {
@@ -317,6 +311,10 @@ impl<C: Content> AnyReplica for Replica<C> {
 
     fn expiry(&mut self) -> Option<&mut Expiry> {
         self.content_mut().expiry()
+    }
+
+    fn workers(&mut self) -> Option<&mut Arc<LocalWorkers>> {
+        self.content_mut().workers()
     }
 }
 

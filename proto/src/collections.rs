@@ -24,6 +24,7 @@ pub mod ranking;
 pub mod register;
 pub mod sequence;
 mod session;
+mod state;
 pub mod table;
 
 pub(crate) use self::housekeeping::Housekeeping;
@@ -38,6 +39,7 @@ pub use self::{
     ranking::Ranking,
     register::Register,
     sequence::Sequence,
+    state::State,
     table::Table,
 };
 

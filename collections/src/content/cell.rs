@@ -3,9 +3,7 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{
-    Blob, Decoder, Encoder, Exchanged, Growth, Register, RestoreError, register::Command,
-};
+use mosaik_proto::collections::{Blob, Exchanged, Register, register::Command};
 
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{
@@ -22,8 +20,8 @@ pub(crate) struct CellContent<T, const ONCE: bool> {
 }
 
 impl<T, const ONCE: bool> CellContent<T, ONCE> {
-    const fn of(register: Register) -> Self {
-        Self { register, value: PhantomData }
+    fn of(register: Register) -> Self {
+        Self { register: register.with_once(ONCE), value: PhantomData }
     }
 }
 
@@ -48,7 +46,7 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
     }
 
     fn empty(_: SessionNumber) -> Self {
-        Self::of(if ONCE { Register::once() } else { Register::default() })
+        Self::of(Register::default())
     }
 
     fn apply(
@@ -62,36 +60,12 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
         conditional.then_some(exchanged)
     }
 
-    fn state(&self) -> Register {
-        self.register.clone()
+    fn state(&self) -> &Register {
+        &self.register
     }
 
     fn with_state(&self, register: Register) -> Self {
         Self::of(register)
-    }
-
-    fn freeze(&self) -> Encoder {
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(self.register.decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.register.get().map_or(0, |value| value.len() as u64)
-    }
-
-    fn adds_data(command: &Command) -> bool {
-        Register::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.register.growth(commands)
-    }
-
-    fn digest(&self) -> u64 {
-        self.register.digest()
     }
 
     fn entries(&self) -> impl Iterator<Item = ((), Blob)> + Send + use<T, ONCE> {

@@ -1,13 +1,13 @@
 //! The replicated state of a counter.
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{Change, Decoder, Encoder, RestoreError};
+use mosaik_proto::collections::{Change, Decoder, Encoder, Growth, RestoreError, State};
 
 use super::{Content, Kind, RawChange, SessionNumber};
 use crate::{Undecodable, types::Types};
 
 /// The current value of a counter.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CounterContent(pub(crate) i64);
 
 impl Content for CounterContent {
@@ -17,7 +17,7 @@ impl Content for CounterContent {
     type Key = ();
     type Raw = i64;
     type Value = i64;
-    type State = i64;
+    type State = Self;
 
     const KIND: Kind = Kind::Sum;
 
@@ -47,36 +47,12 @@ impl Content for CounterContent {
         Some(self.0)
     }
 
-    fn state(&self) -> i64 {
-        self.0
+    fn state(&self) -> &Self {
+        self
     }
 
-    fn with_state(&self, value: i64) -> Self {
-        Self(value)
-    }
-
-    fn freeze(&self) -> Encoder {
-        Encoder::of(self.0)
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(from.decode_last()?))
-    }
-
-    fn bytes(&self) -> u64 {
-        size_of::<i64>() as u64
-    }
-
-    fn adds_data(_: &i64) -> bool {
-        true
-    }
-
-    fn growth(&self, _: Vec<i64>) -> i64 {
-        0
-    }
-
-    fn digest(&self) -> u64 {
-        self.0.cast_unsigned()
+    fn with_state(&self, state: Self) -> Self {
+        state
     }
 
     fn entries(&self) -> impl Iterator<Item = ((), i64)> + Send + use<> {
@@ -89,5 +65,35 @@ impl Content for CounterContent {
 
     fn size(_: &i64) -> usize {
         0
+    }
+}
+
+impl Growth for CounterContent {
+    type Command = i64;
+
+    fn adds_data(_: &i64) -> bool {
+        true
+    }
+
+    fn growth(&self, _: Vec<i64>) -> i64 {
+        0
+    }
+}
+
+impl State for CounterContent {
+    fn bytes(&self) -> u64 {
+        size_of::<i64>() as u64
+    }
+
+    fn digest(&self) -> u64 {
+        self.0.cast_unsigned()
+    }
+
+    fn encoder(&self) -> Encoder {
+        Encoder::of(self.0)
+    }
+
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        Ok(Self(from.decode_last()?))
     }
 }

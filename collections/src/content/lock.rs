@@ -15,8 +15,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, Leased, RestoreError, Session,
-        Table,
+        Blob, Exchanged, Expiry, Lease, Leased, Session, Table,
         table::{Command, Condition},
     },
     ids::UniqueId,
@@ -155,8 +154,8 @@ impl Content for LockContent {
         conditional.then_some(exchanged)
     }
 
-    fn state(&self) -> Table {
-        self.table.clone()
+    fn state(&self) -> &Table {
+        &self.table
     }
 
     fn with_state(&self, table: Table) -> Self {
@@ -169,22 +168,6 @@ impl Content for LockContent {
             leases: self.leases.restored(),
             next_sweep: Instant::ZERO,
         }
-    }
-
-    fn freeze(&self) -> Encoder {
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(Table::decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.table.bytes()
-    }
-
-    fn adds_data(command: &Command) -> bool {
-        Table::adds_data(command)
     }
 
     /// A claim ends with its guard or its process, and the program that frees space may need it.
@@ -202,10 +185,6 @@ impl Content for LockContent {
         }
     }
 
-    fn digest(&self) -> u64 {
-        self.table.digest()
-    }
-
     fn entries(&self) -> impl Iterator<Item = ((), ())> + Send + use<> {
         std::iter::empty()
     }
@@ -218,20 +197,8 @@ impl Content for LockContent {
         0
     }
 
-    fn holds(&self, condition: &Condition) -> bool {
-        self.table.holds(condition)
-    }
-
-    fn table(&self) -> Option<&Table> {
-        Some(&self.table)
-    }
-
     fn lock_lease(&self) -> Option<LockLease> {
         Some(Holder::of(&self.table)?.lease_on(STANDALONE))
-    }
-
-    fn holders(&self) -> Vec<PeerId> {
-        self.table.sessions().map(|session| session.peer).collect()
     }
 
     fn expiry(&mut self) -> Option<&mut Expiry> {

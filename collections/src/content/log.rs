@@ -5,7 +5,7 @@ use std::{any::type_name, marker::PhantomData};
 use mosaik_driver::groups::{Here, Index, Upkeep};
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Expiry, Growth, RestoreError,
+        Blob, Encoder, Expiry, State,
         log::{Command, Log},
     },
     internal::{
@@ -69,8 +69,8 @@ impl<T: Value> Content for LogContent<T> {
         self.log.set_id_floor(floor);
     }
 
-    fn state(&self) -> Log {
-        self.log.clone()
+    fn state(&self) -> &Log {
+        &self.log
     }
 
     fn with_state(&self, log: Log) -> Self {
@@ -79,15 +79,7 @@ impl<T: Value> Content for LogContent<T> {
 
     fn freeze(&self) -> Encoder {
         self.leases.on_snapshot();
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(Log::decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.log.snapshot_bytes()
+        self.log.encoder()
     }
 
     fn entry_count(&self) -> usize {
@@ -101,23 +93,11 @@ impl<T: Value> Content for LogContent<T> {
         }
     }
 
-    fn adds_data(command: &Command) -> bool {
-        Log::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.log.growth(commands)
-    }
-
     fn check_invariants(&self, check: &Check) {
         self.log.check_invariants(check);
         if let Some(leases) = self.log.leases() {
             self.leases.expiry.check_invariants(leases, check);
         }
-    }
-
-    fn digest(&self) -> u64 {
-        self.log.digest()
     }
 
     fn entries(&self) -> impl Iterator<Item = (u64, Blob)> + Send + use<T> {

@@ -13,9 +13,8 @@ use mosaik_driver::{
     internal::outlined::Outlined,
 };
 use mosaik_proto::{
-    PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, Lease, RestoreError, Table, page_sizes,
+        Blob, Encoder, Exchanged, Expiry, Lease, State, Table, page_sizes,
         table::{Command, Condition, Step},
     },
     internal::invariants::{Check, Invariants},
@@ -163,8 +162,8 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         Some(former)
     }
 
-    fn state(&self) -> Table {
-        self.table.clone()
+    fn state(&self) -> &Table {
+        &self.table
     }
 
     fn with_state(&self, table: Table) -> Self {
@@ -175,15 +174,7 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
 
     fn freeze(&self) -> Encoder {
         self.leases.on_snapshot();
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(Table::decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.table.bytes()
+        self.table.encoder()
     }
 
     fn entry_count(&self) -> usize {
@@ -202,21 +193,9 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         }
     }
 
-    fn adds_data(command: &Command) -> bool {
-        Table::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.table.growth(commands)
-    }
-
     fn check_invariants(&self, check: &Check) {
         self.table.check_invariants(check);
         self.leases.expiry.check_invariants(&self.table, check);
-    }
-
-    fn digest(&self) -> u64 {
-        self.table.digest()
     }
 
     fn entries(&self) -> impl Iterator<Item = (Blob, Blob)> + Send + use<K, V> {
@@ -279,18 +258,6 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         key
     }
 
-    fn holds(&self, condition: &Condition) -> bool {
-        self.table.holds(condition)
-    }
-
-    fn table(&self) -> Option<&Table> {
-        Some(&self.table)
-    }
-
-    fn holders(&self) -> Vec<PeerId> {
-        holders(&self.table)
-    }
-
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         self.leases.upkeep(&self.table, here)
     }
@@ -306,10 +273,6 @@ fn selected(
 ) -> Box<dyn Iterator<Item = (Blob, Blob)> + Send> {
     let table = table.clone();
     Box::new(selection.entries(move |bounds| between(table, bounds)))
-}
-
-fn holders(table: &Table) -> Vec<PeerId> {
-    table.sessions().map(|session| session.peer).collect()
 }
 
 /// The range that contains every key.

@@ -10,7 +10,7 @@ use std::{
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Growth, Ranking, RestoreError,
+        Blob, Ranking,
         ranking::{Came, Command, Ranked},
     },
     internal::invariants::{Check, Invariants},
@@ -108,24 +108,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         (outcome != Came::Out).then_some(outcome)
     }
 
-    fn state(&self) -> Ranking {
-        self.ranking.clone()
+    fn state(&self) -> &Ranking {
+        &self.ranking
     }
 
     fn with_state(&self, ranking: Ranking) -> Self {
         Self::new(ranking.with_capacity(CAP))
-    }
-
-    fn freeze(&self) -> Encoder {
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(self.ranking.decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.ranking.bytes()
     }
 
     fn entry_count(&self) -> usize {
@@ -143,20 +131,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         }
     }
 
-    fn adds_data(command: &Command) -> bool {
-        Ranking::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.ranking.growth(commands)
-    }
-
     fn check_invariants(&self, check: &Check) {
         self.ranking.check_invariants(check);
-    }
-
-    fn digest(&self) -> u64 {
-        self.ranking.digest()
     }
 
     fn entries(&self) -> impl Iterator<Item = (Blob, (Blob, Blob))> + Send + use<P, K, V, CAP> {

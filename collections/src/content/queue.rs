@@ -9,7 +9,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     Short,
     collections::{
-        Blob, Decoder, Encoder, Expiry, Growth, RestoreError, Session,
+        Blob, Encoder, Expiry, Session, State,
         queue::{Answer, Command, Dead, Failure, Incident, JobId, Queue, Refusal},
     },
     inspect::JobQueue,
@@ -130,7 +130,7 @@ impl<T: Value> Content for Jobs<T> {
     type Key = JobId;
     type Raw = Dead;
     type Value = DeadLetter<T>;
-    type State = (Queue, Arc<LocalWorkers>);
+    type State = Queue;
 
     const KIND: Kind = Kind::Queue;
     const OPEN: Option<fn(&str) -> Self::Command> = Some(|name| Self::Command::Open(name.into()));
@@ -199,11 +199,12 @@ impl<T: Value> Content for Jobs<T> {
         self.queue.set_id_floor(floor);
     }
 
-    fn state(&self) -> Self::State {
-        (self.queue.clone(), Arc::clone(&self.local))
+    fn state(&self) -> &Queue {
+        &self.queue
     }
 
-    fn with_state(&self, (queue, local): Self::State) -> Self {
+    fn with_state(&self, queue: Queue) -> Self {
+        let local = Arc::clone(&self.local);
         Self { queue, local, leases: self.leases.restored(), sampler: None, job: PhantomData }
     }
 
@@ -212,21 +213,9 @@ impl<T: Value> Content for Jobs<T> {
         self.queue.encoder()
     }
 
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state((Queue::decode(from)?, Arc::clone(&self.local))))
-    }
-
     fn check_invariants(&self, check: &Check) {
         self.queue.check_invariants(check);
         self.leases.expiry.check_invariants(self.queue.leases(), check);
-    }
-
-    fn digest(&self) -> u64 {
-        self.queue.digest()
-    }
-
-    fn bytes(&self) -> u64 {
-        self.queue.bytes()
     }
 
     fn entry_count(&self) -> usize {
@@ -238,14 +227,6 @@ impl<T: Value> Content for Jobs<T> {
             Command::Push { jobs, .. } => jobs.len(),
             _ => 1,
         }
-    }
-
-    fn adds_data(command: &Command) -> bool {
-        Queue::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.queue.growth(commands)
     }
 
     fn entries(&self) -> impl Iterator<Item = (JobId, Dead)> + Send + use<T> {
@@ -274,8 +255,8 @@ impl<T: Value> Content for Jobs<T> {
         Some(&mut self.leases.expiry)
     }
 
-    fn queue(&self) -> Option<&Queue> {
-        Some(&self.queue)
+    fn workers(&mut self) -> Option<&mut Arc<LocalWorkers>> {
+        Some(&mut self.local)
     }
 
     fn job_queue(&self) -> Option<JobQueue> {

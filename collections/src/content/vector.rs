@@ -5,7 +5,7 @@ use std::{any::type_name, collections::VecDeque, marker::PhantomData};
 use mosaik_driver::groups::Index;
 use mosaik_proto::{
     collections::{
-        Blob, Decoder, Encoder, Growth, RestoreError, Sequence,
+        Blob, Sequence,
         sequence::{Came, Command},
     },
     internal::invariants::{Check, Invariants},
@@ -68,24 +68,12 @@ impl<T: Value> Content for VecContent<T> {
         answers.then_some(outcome)
     }
 
-    fn state(&self) -> Sequence {
-        self.values.clone()
+    fn state(&self) -> &Sequence {
+        &self.values
     }
 
     fn with_state(&self, values: Sequence) -> Self {
         Self { values, value: PhantomData }
-    }
-
-    fn freeze(&self) -> Encoder {
-        self.state().into_encoder()
-    }
-
-    fn restore(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(self.with_state(Sequence::decode(from)?))
-    }
-
-    fn bytes(&self) -> u64 {
-        self.values.bytes()
     }
 
     fn entry_count(&self) -> usize {
@@ -99,20 +87,8 @@ impl<T: Value> Content for VecContent<T> {
         }
     }
 
-    fn adds_data(command: &Command) -> bool {
-        Sequence::adds_data(command)
-    }
-
-    fn growth(&self, commands: Vec<Command>) -> i64 {
-        self.values.growth(commands)
-    }
-
     fn check_invariants(&self, check: &Check) {
         self.values.check_invariants(check);
-    }
-
-    fn digest(&self) -> u64 {
-        self.values.digest()
     }
 
     fn is_empty(&self) -> bool {

@@ -5,7 +5,7 @@ use std::vec::Vec;
 use bytes::Bytes;
 use mosaik_driver::groups::{Group, Index};
 use mosaik_proto::{
-    collections::{Blob, Table},
+    collections::{Blob, State, Table},
     internal::sorted,
     wire,
 };

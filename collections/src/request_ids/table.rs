@@ -8,7 +8,7 @@ use bytes::Bytes;
 use mosaik_driver::{Datum, groups::Index};
 use mosaik_proto::{
     collections::{
-        Blob, Lease, Table,
+        Blob, Lease, State, Table,
         table::{self, Condition, Step},
     },
     internal::sorted,

@@ -9,6 +9,7 @@ use std::{
 };
 
 use mosaik_driver::{groups::Group, internal::outlined};
+use mosaik_proto::collections::State;
 
 use super::{
     AnyReplica, Parts, StoreMachine,
@@ -128,11 +129,18 @@ impl StoreMachine {
             Replica::<C>::new(true, self.generation, self.session).with_content(content);
         let mut raw = parts.remove(&part);
         if let Some(raw) = &mut raw {
-            debug_assert_eq!(raw.digest(), typed.content().digest(), "the content is the same");
+            debug_assert_eq!(
+                raw.digest(),
+                typed.content().state().digest(),
+                "the content is the same"
+            );
             typed.set_recent(raw.take_recent());
             // Timers and checkpoints are not in the bytes; without them every TTL would start again.
             if let Some((new, old)) = typed.expiry().zip(raw.expiry()) {
                 new.take_over(old);
+            }
+            if let Some((new, old)) = typed.workers().zip(raw.workers()) {
+                *new = Arc::clone(old);
             }
         }
         self.journal_start().inspect(|from| typed.start_journal(*from, &self.histories));
@@ -146,5 +154,5 @@ fn typed<'a, C: Content>(parts: &'a Parts, part: &Part) -> Option<&'a Replica<C>
 }
 
 fn state_of<C: Content>(replica: &dyn AnyReplica) -> C::State {
-    *replica.state().downcast().expect("a kind has one type of state")
+    replica.state().downcast_ref::<C::State>().expect("a kind has one type of state").clone()
 }

@@ -74,7 +74,10 @@ impl StoreMachine {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let empty = Queue::default();
         let steps = by_part.iter_mut().map(|(part, commands)| {
-            let queue = parts.get(part).and_then(|replica| replica.queue()).unwrap_or(&empty);
+            let queue = parts
+                .get(part)
+                .and_then(|replica| replica.state().downcast_ref())
+                .unwrap_or(&empty);
             let source = source_limits.iter().find(|(source, _)| source == part);
             Steps::new(queue, std::mem::take(commands), source.map(|(_, limit)| *limit))
         });

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    Expiry, Ranking, Register, Sequence, Table,
+    Expiry, Ranking, Register, Sequence, State, Table,
     log::{self, Log},
     ranking, register, sequence,
     table::{self, Step},
@@ -24,17 +24,12 @@ pub trait Growth {
 }
 
 /// Applies commands to a clone, which shares its data, so that evictions and conditions count too.
-fn dry_run<T: Clone, C>(
-    content: &T,
-    commands: Vec<C>,
-    bytes: impl Fn(&T) -> u64,
-    apply: impl Fn(&mut T, C),
-) -> i64 {
+fn dry_run<T: State, C>(content: &T, commands: Vec<C>, apply: impl Fn(&mut T, C)) -> i64 {
     let mut after = content.clone();
     for command in commands {
         apply(&mut after, command);
     }
-    bytes(&after).cast_signed() - bytes(content).cast_signed()
+    after.bytes().cast_signed() - content.bytes().cast_signed()
 }
 
 impl Growth for Table {
@@ -51,7 +46,7 @@ impl Growth for Table {
     }
 
     fn growth(&self, commands: Vec<table::Command>) -> i64 {
-        dry_run(self, commands, Self::bytes, |table, command| {
+        dry_run(self, commands, |table, command| {
             table.apply(command, Index::ZERO, drop);
         })
     }
@@ -66,8 +61,7 @@ impl Growth for Register {
     }
 
     fn growth(&self, commands: Vec<register::Command>) -> i64 {
-        let bytes = |register: &Self| register.get().map_or(0, |value| value.len() as u64);
-        dry_run(self, commands, bytes, |register, command| {
+        dry_run(self, commands, |register, command| {
             register.apply(command, drop);
         })
     }
@@ -82,7 +76,7 @@ impl Growth for Sequence {
     }
 
     fn growth(&self, commands: Vec<sequence::Command>) -> i64 {
-        dry_run(self, commands, Self::bytes, |sequence, command| {
+        dry_run(self, commands, |sequence, command| {
             sequence.apply(command, drop);
         })
     }
@@ -97,7 +91,7 @@ impl Growth for Ranking {
     }
 
     fn growth(&self, commands: Vec<ranking::Command>) -> i64 {
-        dry_run(self, commands, Self::bytes, |ranking, command| {
+        dry_run(self, commands, |ranking, command| {
             ranking.apply(command, drop);
         })
     }
@@ -111,7 +105,7 @@ impl Growth for Log {
     }
 
     fn growth(&self, commands: Vec<log::Command>) -> i64 {
-        dry_run(self, commands, Self::snapshot_bytes, |log, command| {
+        dry_run(self, commands, |log, command| {
             log.apply(command, Index::ZERO, &mut Expiry::new([0; 8]));
         })
     }

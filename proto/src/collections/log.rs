@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use self::age_limit::AgeLimit;
 use super::{
-    Blob, Decoder, Encoder, Expiry, RestoreError, Table,
+    Blob, Decoder, Encoder, Expiry, RestoreError, State, Table,
     btree::{BulkLoader, Tree, drain::Drain},
     checksum::{Checksum, hash},
 };
@@ -154,14 +154,8 @@ impl Log {
 
     /// Returns the size of the entries, with a fixed overhead for each.
     #[must_use]
-    pub const fn bytes(&self) -> u64 {
+    pub const fn entry_bytes(&self) -> u64 {
         self.bytes
-    }
-
-    /// Estimates the size of a snapshot, in constant time.
-    #[must_use]
-    pub const fn snapshot_bytes(&self) -> u64 {
-        self.checksum.bytes()
     }
 
     /// Returns the number of entries.
@@ -192,53 +186,6 @@ impl Log {
     pub fn after(&self, offset: u64) -> impl Iterator<Item = (u64, &Blob)> {
         let entries = self.entries.range(Bound::Excluded(&offset), Bound::Unbounded);
         entries.map(|(offset, value)| (*offset, value))
-    }
-
-    /// Returns a checksum of the whole state in constant time. It is 0 until the log exists.
-    #[must_use]
-    pub fn digest(&self) -> u64 {
-        let Header { exists, last, trimmed, max_bytes } = self.header;
-        let header = hash([&last.to_le_bytes(), &trimmed.to_le_bytes(), &max_bytes.to_le_bytes()]);
-        let header = header.wrapping_add(self.age_limit.as_ref().map_or(0, AgeLimit::digest));
-        if exists { self.checksum.get().wrapping_add(header).max(1) } else { 0 }
-    }
-
-    /// Returns the bytes of a snapshot, in pieces.
-    #[must_use]
-    pub fn into_encoder(self) -> Encoder {
-        let head = match &self.age_limit {
-            Some(limit) => Encoder::of((GATED, limit.stored(), self.header)),
-            None => Encoder::of(self.header),
-        };
-        let mut entries = Drain::new(self.entries);
-        head.followed_by(Encoder::new(move |sink| {
-            entries.advance().map(|entry| sink.put(entry)).is_some()
-        }))
-    }
-
-    /// Decodes a log from a snapshot.
-    ///
-    /// # Errors
-    /// [`RestoreError`] if the bytes were not produced by [`into_encoder`](Self::into_encoder).
-    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        let age_limit = from.skip(&[GATED]).then(|| from.decode().map(AgeLimit::restored));
-        let age_limit = age_limit.transpose()?;
-        let mut log = Self { header: from.decode()?, age_limit, ..Self::default() };
-        let mut entries = BulkLoader::default();
-        let mut previous = log.header.trimmed;
-        while from.has_more() {
-            let (offset, value) = from.decode::<(u64, Blob)>()?;
-            log.count(offset, &value);
-            if offset <= previous || !entries.push(offset, value) {
-                return Err(RestoreError::Order);
-            }
-            previous = offset;
-        }
-        // Only the oldest entries are removed, so a snapshot that ends earlier is truncated.
-        if previous != log.header.last {
-            return Err(wire::DecodeError.into());
-        }
-        Ok(Self { entries: entries.finish(), ..log })
     }
 
     fn append(&mut self, values: Vec<Blob>, at: Index) {
@@ -287,6 +234,51 @@ impl Log {
             self.bytes -= value.len() as u64 + ENTRY_OVERHEAD;
             self.checksum.take([&offset.to_le_bytes(), &value]);
         }
+    }
+}
+
+impl State for Log {
+    fn bytes(&self) -> u64 {
+        self.checksum.bytes()
+    }
+
+    fn digest(&self) -> u64 {
+        let Header { exists, last, trimmed, max_bytes } = self.header;
+        let header = hash([&last.to_le_bytes(), &trimmed.to_le_bytes(), &max_bytes.to_le_bytes()]);
+        let header = header.wrapping_add(self.age_limit.as_ref().map_or(0, AgeLimit::digest));
+        if exists { self.checksum.get().wrapping_add(header).max(1) } else { 0 }
+    }
+
+    fn encoder(&self) -> Encoder {
+        let head = match &self.age_limit {
+            Some(limit) => Encoder::of((GATED, limit.stored(), self.header)),
+            None => Encoder::of(self.header),
+        };
+        let mut entries = Drain::new(self.entries.clone());
+        head.followed_by(Encoder::new(move |sink| {
+            entries.advance().map(|entry| sink.put(entry)).is_some()
+        }))
+    }
+
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let age_limit = from.skip(&[GATED]).then(|| from.decode().map(AgeLimit::restored));
+        let age_limit = age_limit.transpose()?;
+        let mut log = Self { header: from.decode()?, age_limit, ..Self::default() };
+        let mut entries = BulkLoader::default();
+        let mut previous = log.header.trimmed;
+        while from.has_more() {
+            let (offset, value) = from.decode::<(u64, Blob)>()?;
+            log.count(offset, &value);
+            if offset <= previous || !entries.push(offset, value) {
+                return Err(RestoreError::Order);
+            }
+            previous = offset;
+        }
+        // Only the oldest entries are removed, so a snapshot that ends earlier is truncated.
+        if previous != log.header.last {
+            return Err(wire::DecodeError.into());
+        }
+        Ok(Self { entries: entries.finish(), ..log })
     }
 }
 

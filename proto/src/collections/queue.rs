@@ -24,7 +24,7 @@ use self::{
     leases::{Leases, Owner},
     workers::{Worker, Workers},
 };
-use super::{Blob, Expiry, Lease, Session, Table, checksum::hash, table};
+use super::{Blob, Expiry, Lease, Session, State as _, Table, table};
 use crate::{groups::Index, time::UnixMillis};
 
 pub use self::{
@@ -294,12 +294,6 @@ impl Queue {
         staying.map(|(id, worker)| (id, worker.session))
     }
 
-    /// Returns an upper estimate of the size of a snapshot, in constant time.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.jobs.encoded_bytes() + self.leases.table.bytes()
-    }
-
     /// Returns the number of jobs and of leases, such as deduplication keys.
     #[must_use]
     pub fn entry_count(&self) -> usize {
@@ -315,17 +309,6 @@ impl Queue {
     /// Makes the next command assign no job id or token below `floor`.
     pub const fn set_id_floor(&mut self, floor: u64) {
         self.floor = floor;
-    }
-
-    /// Returns a checksum of the state, in constant time. It is 0 for a queue that was never used,
-    /// but not for one that was drained (QUE-08).
-    #[must_use]
-    pub fn digest(&self) -> u64 {
-        let head = hash([self.name(), &self.last_id.to_le_bytes(), &self.last_token.to_le_bytes()]);
-        let head = if self.name.is_some() || self.last_id > 0 { head } else { 0 };
-        let gate = u64::from(self.is_gated) + u64::from(self.is_paused);
-        let parts = [self.jobs.digest(), self.workers.digest(), self.leases.table.digest(), gate];
-        parts.into_iter().fold(head, u64::wrapping_add)
     }
 
     fn job(&self, Receipt { id, token }: Receipt) -> Result<&Job, Refusal> {

@@ -6,7 +6,7 @@ use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Blob, Change, Decoder, Encoder, Exchanged, RestoreError,
+    Blob, Change, Decoder, Encoder, Exchanged, RestoreError, State,
     btree::{Tree, drain::Drain},
     checksum::Checksum,
 };
@@ -195,18 +195,6 @@ impl Ranking {
         self.keys.get(key)
     }
 
-    /// Estimates the size of a snapshot, in constant time.
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
-        self.checksum.bytes()
-    }
-
-    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest).
-    #[must_use]
-    pub const fn digest(&self) -> u64 {
-        self.checksum.get()
-    }
-
     /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -256,16 +244,19 @@ impl Ranking {
             Some(page)
         })
     }
+}
 
-    /// Appends a snapshot of the content to `into`.
-    pub fn write(&self, into: &mut Vec<u8>) {
-        self.clone().into_encoder().write(into);
+impl State for Ranking {
+    fn bytes(&self) -> u64 {
+        self.checksum.bytes()
     }
 
-    /// Returns the bytes that [`write`](Self::write) appends, in pieces.
-    #[must_use]
-    pub fn into_encoder(self) -> Encoder {
-        let mut keys = Drain::new(self.keys);
+    fn digest(&self) -> u64 {
+        self.checksum.get()
+    }
+
+    fn encoder(&self) -> Encoder {
+        let mut keys = Drain::new(self.keys.clone());
         Encoder::new(move |sink| {
             let Some((key, (priority, value))) = keys.advance() else { return false };
             sink.put(&(priority, key, value));
@@ -273,20 +264,8 @@ impl Ranking {
         })
     }
 
-    /// Decodes a snapshot into a queue with the same capacity as this one.
-    ///
-    /// # Errors
-    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
-    pub fn read(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
-        self.decode(&mut Decoder::of(bytes))
-    }
-
-    /// Like [`read`](Self::read), from a snapshot that arrives in pieces.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub fn decode(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        let mut ranking = Self::new(self.capacity);
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let mut ranking = Self::new(u64::MAX);
         while from.has_more() {
             let (priority, key, value) = from.decode::<(Blob, Blob, Blob)>()?;
             if ranking.keys.last().is_some_and(|(last, _)| *last >= key) {
@@ -438,8 +417,8 @@ mod tests {
                 prop_assert!(ranking.iter().map(|(priority, key)| (priority, key)).eq(ranks));
             }
             let mut bytes = Vec::new();
-            ranking.write(&mut bytes);
-            prop_assert_eq!(Ranking::new(capacity as u64).read(&bytes), Ok(ranking));
+            ranking.encoder().write(&mut bytes);
+            prop_assert_eq!(Ranking::decode(&mut Decoder::of(&bytes)).map(|it| it.with_capacity(capacity as u64)), Ok(ranking));
         }
     }
 }

@@ -1,10 +1,8 @@
 //! The state machine of a cell that holds one optional value.
 
-use alloc::vec::Vec;
-
 use serde::{Deserialize, Serialize};
 
-use super::{Blob, Change, Decoder, Encoder, Exchanged, RestoreError, checksum::hash};
+use super::{Blob, Change, Decoder, Encoder, Exchanged, RestoreError, State, checksum::hash};
 
 /// A command for a [`Register`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,10 +28,10 @@ pub struct Register {
 }
 
 impl Register {
-    /// Creates a write-once register, whose first value can never be changed.
+    /// Sets whether only the first value is kept. A snapshot does not say that.
     #[must_use]
-    pub const fn once() -> Self {
-        Self { value: None, once: true }
+    pub fn with_once(self, once: bool) -> Self {
+        Self { once, ..self }
     }
 
     /// Applies a command, calling `on_change` if the value changes. Returns `No` if the value is
@@ -62,43 +60,30 @@ impl Register {
     pub const fn get(&self) -> Option<&Blob> {
         self.value.as_ref()
     }
+}
 
-    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest).
-    #[must_use]
-    pub fn digest(&self) -> u64 {
+impl State for Register {
+    fn bytes(&self) -> u64 {
+        self.get().map_or(0, |value| value.len() as u64)
+    }
+
+    fn digest(&self) -> u64 {
         self.value.as_ref().map_or(0, |value| hash([value]))
     }
 
-    /// Appends a snapshot of the content to `into`.
-    pub fn write(&self, into: &mut Vec<u8>) {
-        self.clone().into_encoder().write(into);
+    fn encoder(&self) -> Encoder {
+        Encoder::of(self.value.clone())
     }
 
-    /// Returns the bytes that [`write`](Self::write) appends, in pieces.
-    #[must_use]
-    pub fn into_encoder(self) -> Encoder {
-        Encoder::of(self.value)
-    }
-
-    /// Decodes a snapshot into a register that is write-once if this one is.
-    ///
-    /// # Errors
-    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
-    pub fn read(&self, bytes: &[u8]) -> Result<Self, RestoreError> {
-        self.decode(&mut Decoder::of(bytes))
-    }
-
-    /// Like [`read`](Self::read), from a snapshot that arrives in pieces.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub fn decode(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
-        Ok(Self { value: from.decode_last()?, once: self.once })
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        Ok(Self { value: from.decode_last()?, once: false })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     fn a() -> Option<Blob> {
@@ -122,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_write_once_register_keeps_its_first_value() {
-        let mut register = Register::once();
+        let mut register = Register::default().with_once(true);
         assert_eq!(register.apply(Command::Set(None), drop), Exchanged::Yes);
         assert_eq!(register.apply(Command::Set(a()), drop), Exchanged::Yes);
         assert_eq!(register.apply(Command::Set(b()), drop), Exchanged::No);
@@ -130,7 +115,10 @@ mod tests {
         let exchange = Command::Exchange { expected: a(), new: b() };
         assert_eq!(register.apply(exchange, drop), Exchanged::No);
         let mut bytes = Vec::new();
-        register.write(&mut bytes);
-        assert_eq!(Register::once().read(&bytes), Ok(register));
+        register.encoder().write(&mut bytes);
+        assert_eq!(
+            Register::decode(&mut Decoder::of(&bytes)).map(|it| it.with_once(true)),
+            Ok(register)
+        );
     }
 }

@@ -7,7 +7,7 @@ use alloc::{collections::VecDeque, sync::Arc, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 use self::chunk::Chunk;
-use super::{Blob, Change, Decoder, Encoder, RestoreError, checksum::size};
+use super::{Blob, Change, Decoder, Encoder, RestoreError, State, checksum::size};
 use crate::support::invariants::{Check, Invariants};
 
 /// The maximum number of values in a chunk. Clones share chunks, and an insertion shifts values
@@ -248,17 +248,18 @@ impl Sequence {
     ) -> impl Iterator<Item = T> {
         self.chunks.into_iter().map(move |chunk| read(chunk.values()))
     }
+}
 
-    /// Estimates the size of a snapshot, in constant time.
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
+fn added(at: usize, value: &Blob) -> Changed {
+    Change { at: at as u64, before: None, after: Some(value.clone()), ended: false }
+}
+
+impl State for Sequence {
+    fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Returns a checksum of the content, like [`Table::digest`](super::Table::digest), without
-    /// reading the values.
-    #[must_use]
-    pub fn digest(&self) -> u64 {
+    fn digest(&self) -> u64 {
         let (mut before, mut number) = (0, 0_u64);
         for chunk in &self.chunks {
             number = number.wrapping_add(chunk.checksum_after(before));
@@ -267,15 +268,8 @@ impl Sequence {
         number
     }
 
-    /// Appends a snapshot of the content to `into`.
-    pub fn write(&self, into: &mut Vec<u8>) {
-        self.clone().into_encoder().write(into);
-    }
-
-    /// Returns the bytes that [`write`](Self::write) appends, in pieces.
-    #[must_use]
-    pub fn into_encoder(self) -> Encoder {
-        let (mut chunks, mut at) = (self.chunks, 0);
+    fn encoder(&self) -> Encoder {
+        let (mut chunks, mut at) = (self.chunks.clone(), 0);
         Encoder::new(move |sink| {
             let Some(chunk) = chunks.front() else { return false };
             if let Some(value) = chunk.values().get(at) {
@@ -289,29 +283,13 @@ impl Sequence {
         })
     }
 
-    /// Decodes a sequence from a snapshot.
-    ///
-    /// # Errors
-    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
-    pub fn read(bytes: &[u8]) -> Result<Self, RestoreError> {
-        Self::decode(&mut Decoder::of(bytes))
-    }
-
-    /// Like [`read`](Self::read), from a snapshot that arrives in pieces.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let mut sequence = Self::default();
         while from.has_more() {
             sequence.push_back(from.decode()?);
         }
         Ok(sequence)
     }
-}
-
-fn added(at: usize, value: &Blob) -> Changed {
-    Change { at: at as u64, before: None, after: Some(value.clone()), ended: false }
 }
 
 impl Invariants for Sequence {
@@ -400,8 +378,8 @@ mod tests {
                 prop_assert!(sequence.chunks.iter().all(|chunk| (1..=CHUNK).contains(&chunk.len())));
             }
             let mut bytes = Vec::new();
-            sequence.write(&mut bytes);
-            let read = Sequence::read(&bytes);
+            sequence.encoder().write(&mut bytes);
+            let read = Sequence::decode(&mut Decoder::of(&bytes));
             prop_assert!(read.as_ref().is_ok_and(|read| read.iter().eq(&expected)));
             // Equal content has an equal checksum, however it was built.
             prop_assert_eq!(read.map(|read| read.digest()), Ok(sequence.digest()));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use self::versions::Versions;
 use super::{
-    Blob, Change, Decoder, Encoder, Exchanged, Lease, Leased, RestoreError, Session,
+    Blob, Change, Decoder, Encoder, Exchanged, Lease, Leased, RestoreError, Session, State,
     btree::{BulkLoader, Tree, drain::Drain},
     checksum::Checksum,
 };
@@ -314,22 +314,6 @@ impl Table {
         keys.map(|((_, since, key), ())| (*since, key))
     }
 
-    /// Estimates the size of a snapshot, in constant time.
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
-        self.checksum.bytes()
-    }
-
-    /// Returns a checksum of the content, for detecting diverged replicas. It is maintained
-    /// incrementally, so this takes constant time. An empty table has checksum 0.
-    #[must_use]
-    pub const fn digest(&self) -> u64 {
-        match &self.versions {
-            Some(versions) => self.checksum.get().wrapping_add(versions.digest()),
-            None => self.checksum.get(),
-        }
-    }
-
     /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -364,16 +348,23 @@ impl Table {
         };
         range.then(|| self.entries.range(from.as_ref(), to.as_ref())).into_iter().flatten()
     }
+}
 
-    /// Appends a snapshot of the content to `into`.
-    pub fn write(&self, into: &mut Vec<u8>) {
-        self.clone().into_encoder().write(into);
+impl State for Table {
+    fn bytes(&self) -> u64 {
+        self.checksum.bytes()
     }
 
-    /// Returns the bytes that [`write`](Self::write) appends, in pieces.
-    #[must_use]
-    pub fn into_encoder(self) -> Encoder {
-        let Self { entries, leases, versions, .. } = self;
+    fn digest(&self) -> u64 {
+        match &self.versions {
+            Some(versions) => self.checksum.get().wrapping_add(versions.digest()),
+            None => self.checksum.get(),
+        }
+    }
+
+    fn encoder(&self) -> Encoder {
+        let (entries, leases, versions) =
+            (self.entries.clone(), self.leases.clone(), self.versions.clone());
         let (mut entries, mut floor) =
             (Drain::new(entries), versions.as_ref().map(Versions::floor));
         Encoder::new(move |sink| {
@@ -390,19 +381,7 @@ impl Table {
         })
     }
 
-    /// Decodes a table from a snapshot.
-    ///
-    /// # Errors
-    /// Returns [`RestoreError`] if `bytes` were not produced by [`write`](Self::write).
-    pub fn read(bytes: &[u8]) -> Result<Self, RestoreError> {
-        Self::decode(&mut Decoder::of(bytes))
-    }
-
-    /// Like [`read`](Self::read), from a snapshot that arrives in pieces.
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
-    pub fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+    fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let (mut table, mut entries) = (Self::default(), BulkLoader::default());
         if from.skip(&VERSIONED) {
             table.versions = Some(Versions::new(from.decode()?));

@@ -5,7 +5,7 @@ use alloc::{sync::Arc, vec};
 use super::*;
 use crate::{
     collections::{
-        Blob, Encoder, Lease, Leased, Ranking, Register, RestoreError, Sequence, Table,
+        Blob, Encoder, Lease, Leased, Ranking, Register, RestoreError, Sequence, State, Table,
         btree::{Tree, drain::Drain},
         ranking, register, sequence,
         table::{Command, Step},
@@ -61,7 +61,7 @@ fn grp_106_a_table_keeps_its_format() {
             }];
             table.apply(Command::Transact { when: vec![], then, or_else: vec![] }, at, drop);
         }
-        check(&table, table.clone().into_encoder(), &expected, Table::decode);
+        check(&table, table.encoder(), &expected, Table::decode);
     }
 }
 
@@ -70,7 +70,7 @@ fn grp_106_the_other_collections_keep_their_formats() {
     let (mut sequence, mut expected) = (Sequence::default(), Vec::new());
     sequence.apply(sequence::Command::Extend(pairs().map(|(_, value)| value).collect()), drop);
     pairs().for_each(|(_, value)| wire::encode_into(&value, &mut expected));
-    check(&sequence.digest(), sequence.into_encoder(), &expected, |from| {
+    check(&sequence.digest(), sequence.encoder(), &expected, |from| {
         Ok(Sequence::decode(from)?.digest())
     });
 
@@ -80,14 +80,14 @@ fn grp_106_the_other_collections_keep_their_formats() {
         wire::encode_into(&ranked, &mut expected);
         ranking.apply(ranking::Command::Insert(vec![ranked]), drop);
     }
-    check(&ranking, ranking.clone().into_encoder(), &expected, |from| ranking.decode(from));
+    check(&ranking, ranking.encoder(), &expected, |from| {
+        Ok(Ranking::decode(from)?.with_capacity(5_000))
+    });
 
     let mut register = Register::default();
     register.apply(register::Command::Set(Some("value".into())), drop);
-    check(&register, register.clone().into_encoder(), b"\x01\x05value", |from| {
-        register.decode(from)
-    });
-    assert!(register.read(b"\x01\x05value and more").is_err());
+    check(&register, register.encoder(), b"\x01\x05value", Register::decode);
+    assert!(Register::decode(&mut Decoder::of(b"\x01\x05value and more")).is_err());
 }
 
 #[test]

@@ -1,7 +1,10 @@
 use alloc::{collections::VecDeque, format, vec};
 
 use super::*;
-use crate::{collections::Session, groups::SessionState};
+use crate::{
+    collections::{Decoder, Session, State},
+    groups::SessionState,
+};
 
 const ME: PeerId = PeerId::from_bytes([1; 32]);
 const OTHER: Session =
@@ -110,7 +113,7 @@ impl Member {
 
     fn take_snapshot(&mut self) {
         self.snapshot.clear();
-        self.table.write(&mut self.snapshot);
+        self.table.encoder().write(&mut self.snapshot);
         self.log.clear();
         self.expiry.on_snapshot();
     }
@@ -118,7 +121,7 @@ impl Member {
     fn restart(&mut self) {
         let log = core::mem::take(&mut self.log);
         self.expiry = Expiry::new([self.expiry.session()[0] + 1; 8]).restored();
-        self.table = Table::read(&self.snapshot).expect("a snapshot");
+        self.table = Table::decode(&mut Decoder::of(&self.snapshot)).expect("a snapshot");
         (self.now, self.index) = (Instant::ZERO, self.index - log.len() as u64);
         log.into_iter().for_each(|command| self.commit(command));
     }

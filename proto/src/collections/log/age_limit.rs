@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     collections::{
-        Blob, Expiry, Lease, Leased, Table,
+        Blob, Expiry, Lease, Leased, State, Table,
         checksum::hash,
         table::{Command, Step},
     },

@@ -27,7 +27,7 @@ fn expire_first(log: &Log) -> Command {
 }
 
 fn snapshot(log: &Log) -> Vec<u8> {
-    log.clone().into_encoder().flatten().collect()
+    log.encoder().flatten().collect()
 }
 
 fn restored(log: &Log) -> Log {

@@ -118,8 +118,8 @@ proptest! {
             prop_assert!(same(&copy, &before), "a copy stays as it was");
         }
         let mut bytes = Vec::new();
-        table.write(&mut bytes);
-        prop_assert_eq!(Table::read(&bytes), Ok(table));
+        table.encoder().write(&mut bytes);
+        prop_assert_eq!(Table::decode(&mut Decoder::of(&bytes)), Ok(table));
     }
 }
 
@@ -133,10 +133,13 @@ fn malformed_snapshots_are_rejected() {
         });
         bytes
     };
-    assert!(Table::read(&pairs(&[1, 2])).is_ok());
-    assert_eq!(Table::read(&pairs(&[2, 1])), Err(RestoreError::Order));
-    assert_eq!(Table::read(&pairs(&[1, 1])), Err(RestoreError::Order));
-    assert!(matches!(Table::read(&pairs(&[1])[1..]), Err(RestoreError::Decode(_))));
+    assert!(Table::decode(&mut Decoder::of(&pairs(&[1, 2]))).is_ok());
+    assert_eq!(Table::decode(&mut Decoder::of(&pairs(&[2, 1]))), Err(RestoreError::Order));
+    assert_eq!(Table::decode(&mut Decoder::of(&pairs(&[1, 1]))), Err(RestoreError::Order));
+    assert!(matches!(
+        Table::decode(&mut Decoder::of(&pairs(&[1])[1..])),
+        Err(RestoreError::Decode(_))
+    ));
 }
 
 /// The commands in the logs of tables without versions.
@@ -169,7 +172,7 @@ fn set(key: &str, value: &str) -> Command {
 
 fn snapshot(table: &Table) -> Vec<u8> {
     let mut bytes = Vec::new();
-    table.write(&mut bytes);
+    table.encoder().write(&mut bytes);
     bytes
 }
 
@@ -184,7 +187,7 @@ proptest! {
             let command = if at == enable { Command::EnableVersions } else { command };
             direct.apply(command.clone(), Index(at), drop);
             restored.apply(command, Index(at), drop);
-            restored = Table::read(&snapshot(&restored)).expect("a snapshot");
+            restored = Table::decode(&mut Decoder::of(&snapshot(&restored))).expect("a snapshot");
             prop_assert_eq!(&restored, &direct);
             prop_assert_eq!(restored.digest(), direct.digest());
         }
