@@ -11,6 +11,7 @@ use mosaik_proto::{
     Digest,
     collections::{
         Blob, Table,
+        store::Part,
         table::{Command, Step},
     },
     groups::Schema,
@@ -20,7 +21,7 @@ use mosaik_proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{key::EncodeError, part_id::Part, types::Types};
+use crate::{key::EncodeError, types::Types};
 
 /// The lengths of the key prefixes that identify the name, and the name together with the type
 /// names.

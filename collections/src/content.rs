@@ -21,14 +21,13 @@ use mosaik_driver::{
 use mosaik_proto::{
     PeerId,
     collections::{
-        Change, Decoder, Encoder, Expiry, Growth, RestoreError, State, Table,
-        queue::{Queue, Refusal},
+        Change, Encoder, Expiry, Growth, State, Table, queue::Refusal, store::Kind,
         table::Condition,
     },
     inspect::JobQueue,
     internal::invariants::Check,
 };
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use self::local_workers::LocalWorkers;
 use crate::{
@@ -242,24 +241,3 @@ pub(crate) type RawChange<C> = Change<<C as Content>::At, <C as Content>::Raw>;
 /// The entries of a snapshot, still encoded.
 pub(crate) type RawEntries<C> =
     Box<dyn Iterator<Item = (<C as Content>::At, <C as Content>::Raw)> + Send>;
-
-/// The kind of a collection, without its type parameters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) enum Kind {
-    /// A map or a set.
-    Entries,
-    Row,
-    Cell,
-    Once,
-    Sum,
-    Ranks,
-    Queue,
-    Log,
-}
-
-impl Kind {
-    /// True if deleting a collection of this kind adds [`Part::GATE`](crate::part_id::Part::GATE) to its store.
-    pub(crate) const fn is_gated(self) -> bool {
-        matches!(self, Self::Queue | Self::Log)
-    }
-}

@@ -8,17 +8,16 @@ use mosaik_driver::{
     internal::WriteContext,
 };
 use mosaik_proto::{
-    collections::{Blob, Lease},
+    collections::{Blob, Lease, store::Part},
     ids::StoreId,
     limits,
 };
 
 use crate::{
     Error, SyncError, Version, catalog,
-    part_id::Part,
     request_ids::forgetting::Doomed,
     store_binding::Binding,
-    store_machine::{Command, StoreMachine},
+    store_machine::{Command, StoreMachine, locks::keeping_leases},
 };
 
 /// A collection or store could not be deleted. It is unchanged, unless the error says otherwise.
@@ -103,8 +102,8 @@ async fn submit(
     // COL-46: the deletion erases from the files only what was removed before it.
     let responses = Doomed::new(group, &prefix, part);
     responses.forget(group, None).await.map_err(DeleteError::Write)?;
-    let command =
-        Command::Delete { prefix: prefix.clone(), part }.keeping_leases(since).keeping_ids();
+    let command = Command::Delete { prefix: prefix.clone(), part };
+    let command = Command::KeepIds(Box::new(keeping_leases(command, since)));
     let deleted = WriteContext::EXEMPT.enter(|| group.execute(command)).await;
     let deleted = deleted.map_err(|error| DeleteError::Write(Error::of_command(error)))?;
     // Requests may have ended meanwhile. The collection is deleted even if this fails.

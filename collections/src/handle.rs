@@ -11,6 +11,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     collections::{
         Blob, Lease, Session,
+        store::Kind,
         table::{Command, Condition, Step},
     },
     ids::StoreId,
@@ -20,7 +21,7 @@ use crate::{
     CollectionConfig, Error, Exchange, Key, OpenError, ReadError, Undecodable, Value, Version,
     When,
     content::{
-        Content, Kind,
+        Content,
         map::{Entries, Snapshot},
     },
     delete::{DeleteError, delete_bound},

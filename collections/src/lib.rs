@@ -52,7 +52,6 @@ mod once;
 mod open;
 mod origin;
 mod outcome;
-mod part_id;
 mod prefix;
 mod priority_order;
 mod priority_queue;

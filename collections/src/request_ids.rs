@@ -25,16 +25,14 @@ use mosaik_driver::{
     internal::WriteOptions,
 };
 use mosaik_proto::{
-    collections::{Blob, Exchanged, Table, table::Condition},
+    collections::{Blob, Exchanged, Table, store::Part, table::Condition},
     wire,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Error, Version, When,
-    content::{SessionNumber, map::Entries},
-    key::Raw,
-    part_id::Part,
+    content::SessionNumber,
     store_binding::Binding,
     store_machine::{Command, StoreMachine},
 };

@@ -18,16 +18,18 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Short,
-    collections::{Blob, table::Condition},
+    collections::{
+        Blob,
+        store::{Kind, Part},
+        table::Condition,
+    },
     ids::StoreId,
     inspect::Collection,
 };
 
 use crate::{
     catalog::{Declaration, Lookup},
-    content::Kind,
     key::EncodeError,
-    part_id::Part,
     store_handles::{Generation, StoreHandles},
     store_machine::{Command, StoreMachine, backlog::Ended},
     store_waiters::Subject,

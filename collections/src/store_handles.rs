@@ -13,9 +13,13 @@ use mosaik_driver::{
     groups::{self, Index},
     internal::lock,
 };
-use mosaik_proto::{collections::Blob, inspect::Collection, internal::sorted::SortedMap};
+use mosaik_proto::{
+    collections::{Blob, store::Part},
+    inspect::Collection,
+    internal::sorted::SortedMap,
+};
 
-use crate::{Version, part_id::Part, pruning::prune, store_waiters::Waiters};
+use crate::{Version, pruning::prune, store_waiters::Waiters};
 
 /// The node-local state of a store. It outlives the replacement of the state machine, and can be read
 /// without locking that.

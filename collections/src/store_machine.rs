@@ -11,7 +11,7 @@ mod growth;
 mod hidden;
 mod id_floor;
 mod inspect;
-mod locks;
+pub(crate) mod locks;
 mod parts;
 mod responses;
 mod snapshot;
@@ -36,8 +36,9 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest, PeerId,
     collections::{
-        Blob, Decoder, Encoder, Exchanged, Expiry, Growth, RestoreError, State, Table,
-        queue::{self, Queue, Refusal},
+        Decoder, Encoder, Exchanged, Expiry, Growth, RestoreError, State, Table,
+        queue::{self, Refusal},
+        store::{Kind, Part},
         table::Condition,
     },
     ids::UniqueId,
@@ -50,7 +51,8 @@ use mosaik_proto::{
     },
     wire,
 };
-use serde::{Deserialize, Serialize};
+
+pub(crate) use mosaik_proto::collections::store::Command;
 
 use self::{
     deletion::Stale,
@@ -61,91 +63,38 @@ use self::{
 use crate::{
     catalog::{Declaration, Lookup},
     content::{
-        Content, Kind, SessionNumber, cell::CellContent, counter::CounterContent,
+        Content, SessionNumber, cell::CellContent, counter::CounterContent,
         local_workers::LocalWorkers, lock::holder::Holder, log::LogContent, map::Entries,
         priority_queue::QueueContent, queue::Jobs, vector::VecContent,
     },
     key::Raw,
-    part_id::Part,
     replica::{Recent, Replica},
     store_handles::StoreHandles,
     store_waiters::Subject,
     types::Types,
 };
 
-impl Kind {
-    /// Creates an empty replica of this kind that keeps keys and values as raw bytes.
-    fn untyped(self, generation: u64, session: SessionNumber) -> Box<dyn AnyReplica> {
-        match self {
-            Self::Entries => Box::new(Replica::<Entries<Raw, Raw>>::new(true, generation, session)),
-            Self::Row => Box::new(Replica::<VecContent<Raw>>::new(true, generation, session)),
-            Self::Cell => {
-                Box::new(Replica::<CellContent<Raw, false>>::new(true, generation, session))
-            }
-            Self::Once => {
-                Box::new(Replica::<CellContent<Raw, true>>::new(true, generation, session))
-            }
-            Self::Sum => Box::new(Replica::<CounterContent>::new(true, generation, session)),
-            Self::Ranks => Box::new(Replica::<QueueContent<Raw, Raw, Raw, { u64::MAX }>>::new(
-                true, generation, session,
-            )),
-            Self::Queue => Box::new(Replica::<Jobs<Raw>>::new(true, generation, session)),
-            Self::Log => Box::new(Replica::<LogContent<Raw>>::new(true, generation, session)),
-        }
+/// Creates an empty replica of a kind that keeps keys and values as raw bytes.
+fn untyped(kind: Kind, generation: u64, session: SessionNumber) -> Box<dyn AnyReplica> {
+    fn of<C: Content>(generation: u64, session: SessionNumber) -> Box<dyn AnyReplica> {
+        Box::new(Replica::<C>::new(true, generation, session))
     }
+    let create = match kind {
+        Kind::Entries => of::<Entries<Raw, Raw>>,
+        Kind::Row => of::<VecContent<Raw>>,
+        Kind::Cell => of::<CellContent<Raw, false>>,
+        Kind::Once => of::<CellContent<Raw, true>>,
+        Kind::Sum => of::<CounterContent>,
+        Kind::Ranks => of::<QueueContent<Raw, Raw, Raw, { u64::MAX }>>,
+        Kind::Queue => of::<Jobs<Raw>>,
+        Kind::Log => of::<LogContent<Raw>>,
+    };
+    create(generation, session)
 }
 
 /// The first byte of the response to [`Command::answering`], and of a refusal. Neither is an [`Exchanged`].
 pub(crate) const DECLARED: u8 = 0xfe;
 const REFUSED: u8 = 0xff;
-
-/// A command for a store.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
-    /// Applies an encoded command to one collection.
-    Write(Part, Bytes),
-    /// Applies `then` if all conditions hold, and `or_else` otherwise.
-    Transact { when: Vec<(Part, Condition)>, then: Vec<(Part, Bytes)>, or_else: Vec<(Part, Bytes)> },
-    /// Deletes the collections with this name or family in the catalog, and the one with this id.
-    Delete { prefix: Blob, part: Option<Part> },
-    /// A command whose sender had applied the deletions up to this index. Any other had applied none.
-    /// With index zero, it means the same as `KeepIds`.
-    Since(Index, Box<Self>),
-    /// A deletion after which offsets and job ids continue above those of its collections.
-    KeepIds(Box<Self>),
-    /// Permits the gated commands of queues.
-    EnableSessions,
-}
-
-/// Type declarations are encoded as the first steps of a transaction.
-impl Command {
-    /// Marks the command with the last deletion that this node has applied.
-    pub(crate) fn since(self, deletion: Index) -> Self {
-        if deletion.is_zero() { self } else { Self::Since(deletion, Box::new(self)) }
-    }
-
-    /// Returns a command that only declares a collection's types.
-    pub(crate) fn declaration(declaration: Bytes) -> Self {
-        let then = vec![(Part::CATALOG, declaration)];
-        Self::Transact { when: Vec::new(), then, or_else: Vec::new() }
-    }
-
-    /// Returns a command that writes to a collection, and first declares its types if necessary.
-    pub(crate) fn write(part: Part, declaration: Option<Bytes>, command: Bytes) -> Self {
-        match declaration {
-            Some(declaration) => {
-                Self::answering(vec![(Part::CATALOG, declaration), (part, command)])
-            }
-            None => Self::Write(part, command),
-        }
-    }
-
-    /// Returns a transaction with the response of its last step. The empty `or_else` step never runs;
-    /// it requests that response.
-    pub(crate) fn answering(then: Vec<(Part, Bytes)>) -> Self {
-        Self::Transact { when: Vec::new(), then, or_else: vec![(Part::CATALOG, Bytes::new())] }
-    }
-}
 
 /// How a command reaches a collection.
 #[derive(Clone, Copy)]
@@ -408,9 +357,9 @@ impl StoreMachine {
     }
 
     fn find_unclaimed_data(&self, kind: Kind) -> bool {
-        let untyped = kind.untyped(0, self.session);
+        let raw = untyped(kind, 0, self.session);
         let is_untyped = |replica: &dyn AnyReplica| {
-            (replica as &dyn Any).type_id() == (&*untyped as &dyn Any).type_id()
+            (replica as &dyn Any).type_id() == (&*raw as &dyn Any).type_id()
         };
         let unopened: Vec<_> = (self.parts.read().unwrap_or_else(PoisonError::into_inner).iter())
             .filter(|(part, it)| !part.is_reserved() && is_untyped(&***it) && !it.is_empty())
@@ -458,7 +407,7 @@ impl StoreMachine {
         let (generation, session, from) = (self.generation, self.session, self.journal_start());
         let parts = self.parts.get_mut().unwrap_or_else(PoisonError::into_inner);
         if !parts.contains_key(&part) {
-            let replica = part.kind.untyped(generation, session);
+            let replica = untyped(part.kind, generation, session);
             from.inspect(|from| replica.start_journal(*from, &self.histories));
             parts.insert(part, replica);
         }
@@ -536,7 +485,7 @@ impl StoreMachine {
             Some(replica) => replica.holds(condition),
             // Every write of a client asks this, so it must not build a replica.
             None if *part == Part::REQUESTS && matches!(condition, Condition::Is(_, None)) => true,
-            None => part.kind.untyped(0, session).holds(condition),
+            None => untyped(part.kind, 0, session).holds(condition),
         });
         let steps = if holds { then } else { or_else };
         if let Err(refusal) = self.admit(steps.iter().map(|(part, it)| (actual(part), &it[..]))) {
@@ -679,7 +628,7 @@ impl StateMachine for StoreMachine {
     fn adds_data(command: &Command) -> bool {
         let adds = |part: &Part, command: &[u8]| {
             ![Part::CATALOG, Part::REQUESTS].contains(part)
-                && part.kind.untyped(0, SessionNumber::default()).adds_data(command)
+                && untyped(part.kind, 0, SessionNumber::default()).adds_data(command)
         };
         match command {
             Command::Write(part, command) => adds(part, command),

@@ -5,7 +5,9 @@ use std::{
     vec::Vec,
 };
 
-use crate::{part_id::Part, store_binding::Binding, store_machine::StoreMachine};
+use mosaik_proto::collections::store::Part;
+
+use crate::{store_binding::Binding, store_machine::StoreMachine};
 
 /// The replicas that one handle and its clones have read (COL-17).
 pub(crate) struct PartReader {

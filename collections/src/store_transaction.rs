@@ -10,18 +10,21 @@ use mosaik_driver::{
     internal::{WriteOptions, WriteScope},
 };
 use mosaik_proto::{
-    collections::{Exchanged, register, sequence, table},
+    collections::{
+        Exchanged, register, sequence,
+        store::{Kind, Part},
+        table,
+    },
     ids::GroupId,
 };
 
 use crate::{
     Cell, ClientClaim, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step,
     Value, Version,
-    content::{Content, Kind},
+    content::Content,
     handle::Handle,
     held::Held,
     key::{EncodeError, encode_command},
-    part_id::Part,
     request_ids::Attempt,
     store_binding::{Binding, Refusal},
     store_machine::{Command, StoreMachine},

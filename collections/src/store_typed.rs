@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mosaik_driver::internal::{WriteOptions, outlined};
+use mosaik_proto::collections::store::{Kind, Part};
 
 use crate::{
-    content::{Content, Kind},
+    content::Content,
     held::Held,
     key::Difference,
-    part_id::Part,
     store_binding::{Binding, Refusal, Typed},
     store_machine::{Command, backlog::Ended, conversion},
 };

@@ -10,9 +10,9 @@ use mosaik_driver::{
     groups::GroupFuture,
     internal::{Watched, lock},
 };
-use mosaik_proto::ids::StoreId;
+use mosaik_proto::{collections::store::Part, ids::StoreId};
 
-use crate::{catalog, part_id::Part, pruning::prune};
+use crate::{catalog, pruning::prune};
 
 /// The events for which the tasks of one node wait, by their subjects. Each fires once.
 #[derive(Debug)]

@@ -139,7 +139,7 @@ impl Parameter {
 }
 
 /// Hashes the name of a collection kind together with `ids`.
-pub(crate) fn signature(kind: &str, ids: &[UniqueId]) -> UniqueId {
+fn signature(kind: &str, ids: &[UniqueId]) -> UniqueId {
     let mut parts = Vec::from([kind.as_bytes()]);
     parts.extend(ids.iter().map(|it| &it.as_bytes()[..]));
     UniqueId::from_parts(&parts)

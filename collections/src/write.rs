@@ -12,13 +12,13 @@ use mosaik_driver::{
     groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine},
     internal::{IsRefusal, LocalMember, WriteOptions, WriteScope},
 };
+use mosaik_proto::collections::store::Part;
 
 use crate::{
     Error, Version,
     content::Content,
     held::Held,
     key::{EncodeError, encode_command},
-    part_id::Part,
     replica::Replica,
     request_ids::Attempt,
     store_binding::{Binding, Refusal},

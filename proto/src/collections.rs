@@ -25,6 +25,7 @@ pub mod register;
 pub mod sequence;
 mod session;
 mod state;
+pub mod store;
 pub mod table;
 
 pub(crate) use self::housekeeping::Housekeeping;

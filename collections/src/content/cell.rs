@@ -3,9 +3,9 @@
 use std::{any::type_name, marker::PhantomData};
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{Blob, Exchanged, Register, register::Command};
+use mosaik_proto::collections::{Blob, Exchanged, Register, register::Command, store::Kind};
 
-use super::{Content, Kind, RawChange, SessionNumber};
+use super::{Content, RawChange, SessionNumber};
 use crate::{
     Value,
     key::{Difference, EncodeError},

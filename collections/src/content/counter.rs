@@ -1,9 +1,11 @@
 //! The replicated state of a counter.
 
 use mosaik_driver::groups::Index;
-use mosaik_proto::collections::{Change, Decoder, Encoder, Growth, RestoreError, State};
+use mosaik_proto::collections::{
+    Change, Decoder, Encoder, Growth, RestoreError, State, store::Kind,
+};
 
-use super::{Content, Kind, RawChange, SessionNumber};
+use super::{Content, RawChange, SessionNumber};
 use crate::{Undecodable, types::Types};
 
 /// The current value of a counter.

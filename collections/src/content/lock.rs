@@ -16,6 +16,7 @@ use mosaik_proto::{
     PeerId,
     collections::{
         Blob, Exchanged, Expiry, Lease, Leased, Session, Table,
+        store::Kind,
         table::{Command, Condition},
     },
     ids::UniqueId,
@@ -28,7 +29,7 @@ use mosaik_proto::{
 };
 
 use self::{holder::Holder, order::Order};
-use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
+use super::{Content, RawChange, SessionNumber, leases::Leases};
 use crate::{Undecodable, store_waiters::Waiters, types::Types};
 
 /// LOCK-06: the suffixes of the two keys of a client's claim. They share a lease index at first, and the

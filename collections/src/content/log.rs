@@ -7,6 +7,7 @@ use mosaik_proto::{
     collections::{
         Blob, Encoder, Expiry, State,
         log::{Command, Log},
+        store::Kind,
     },
     internal::{
         abilities::LOG_AGES,
@@ -14,7 +15,7 @@ use mosaik_proto::{
     },
 };
 
-use super::{Content, Kind, RawChange, SessionNumber, leases::Leases};
+use super::{Content, RawChange, SessionNumber, leases::Leases};
 use crate::{
     Value,
     types::{Parameter, Types},

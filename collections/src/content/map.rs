@@ -15,13 +15,14 @@ use mosaik_driver::{
 use mosaik_proto::{
     collections::{
         Blob, Encoder, Exchanged, Expiry, Lease, State, Table, page_sizes,
+        store::Kind,
         table::{Command, Condition, Step},
     },
     internal::invariants::{Check, Invariants},
     time::Instant,
 };
 
-use super::{Content, Kind, RawChange, RawEntries, SessionNumber, leases::Leases};
+use super::{Content, RawChange, RawEntries, SessionNumber, leases::Leases};
 use crate::{
     Key, KeySelection, Value,
     key::{Difference, EncodeError, is_plain},

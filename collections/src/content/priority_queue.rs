@@ -12,11 +12,12 @@ use mosaik_proto::{
     collections::{
         Blob, Ranking,
         ranking::{Came, Command, Ranked},
+        store::Kind,
     },
     internal::invariants::{Check, Invariants},
 };
 
-use super::{Content, Kind, RawChange, SessionNumber};
+use super::{Content, RawChange, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
     key::{Difference, EncodeError, is_plain},

@@ -11,13 +11,14 @@ use mosaik_proto::{
     collections::{
         Blob, Encoder, Expiry, Session, State,
         queue::{Answer, Command, Dead, Failure, Incident, JobId, Queue, Refusal},
+        store::Kind,
     },
     inspect::JobQueue,
     internal::invariants::{Check, Invariants},
     time::{Instant, UnixMillis},
 };
 
-use super::{Content, Kind, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
+use super::{Content, RawChange, SessionNumber, leases::Leases, local_workers::LocalWorkers};
 use crate::{
     DeadLetter, JobFailure, Undecodable, Value,
     types::{Parameter, Types},

@@ -7,11 +7,12 @@ use mosaik_proto::{
     collections::{
         Blob, Sequence,
         sequence::{Came, Command},
+        store::Kind,
     },
     internal::invariants::{Check, Invariants},
 };
 
-use super::{Content, Kind, RawChange, SessionNumber};
+use super::{Content, RawChange, SessionNumber};
 use crate::{
     Value,
     key::decode_value,

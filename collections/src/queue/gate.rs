@@ -4,7 +4,7 @@ use mosaik_driver::{
     groups::{Group, GroupFuture},
     internal::WriteOptions,
 };
-use mosaik_proto::collections::queue::Command;
+use mosaik_proto::collections::{queue::Command, store::Part};
 
 use super::Queue;
 use crate::{
@@ -12,7 +12,6 @@ use crate::{
     content::queue::Jobs,
     handle::Handle,
     open::Creation,
-    part_id::Part,
     store_machine::{self, StoreMachine},
     write::execute,
 };

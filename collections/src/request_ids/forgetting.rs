@@ -5,7 +5,7 @@ use std::vec::Vec;
 use bytes::Bytes;
 use mosaik_driver::groups::{Group, Index};
 use mosaik_proto::{
-    collections::{Blob, State, Table},
+    collections::{Blob, State, Table, store::Part},
     internal::sorted,
     wire,
 };
@@ -13,7 +13,6 @@ use mosaik_proto::{
 use super::{Progress, Record, execute, read, table};
 use crate::{
     Error, catalog,
-    part_id::Part,
     store_machine::{Command, StoreMachine},
 };
 

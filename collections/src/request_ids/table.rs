@@ -9,6 +9,7 @@ use mosaik_driver::{Datum, groups::Index};
 use mosaik_proto::{
     collections::{
         Blob, Lease, State, Table,
+        store::Part,
         table::{self, Condition, Step},
     },
     internal::sorted,
@@ -16,7 +17,7 @@ use mosaik_proto::{
 };
 
 use super::{RequestId, Retention};
-use crate::{part_id::Part, store_machine::Command};
+use crate::store_machine::Command;
 
 /// The number of requests at which the oldest are evicted.
 const REQUESTS: usize = 32_768;

@@ -3,10 +3,17 @@
 use std::{sync::PoisonError, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_proto::{collections::queue::Refusal, internal::sorted::SortedMap, wire};
+use mosaik_proto::{
+    collections::{
+        queue::Refusal,
+        store::{Kind, Part},
+    },
+    internal::sorted::SortedMap,
+    wire,
+};
 
-use super::{REFUSED, StoreMachine};
-use crate::{Error, content::Kind, part_id::Part};
+use super::{REFUSED, StoreMachine, untyped};
+use crate::Error;
 
 /// The first byte of the response to a transaction that a queue has refused.
 const NOT_ADMITTED: u8 = 0xfd;
@@ -24,7 +31,7 @@ impl StoreMachine {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         let admitted = by_part.iter().try_for_each(|(part, commands)| match parts.get(part) {
             Some(replica) => replica.admits(commands),
-            None => part.kind.untyped(0, self.session).admits(commands),
+            None => untyped(part.kind, 0, self.session).admits(commands),
         });
         admitted.map_err(|why| [&[NOT_ADMITTED], &wire::encode(&why)[..]].concat().into())
     }

@@ -9,13 +9,13 @@ use std::{
 };
 
 use mosaik_driver::{groups::Group, internal::outlined};
-use mosaik_proto::collections::State;
+use mosaik_proto::collections::{State, store::Part};
 
 use super::{
     AnyReplica, Parts, StoreMachine,
     backlog::{Backlog, Ended},
 };
-use crate::{content::Content, part_id::Part, replica::Replica};
+use crate::{content::Content, replica::Replica};
 
 /// The most keys that the caller's thread indexes. That takes about a millisecond.
 const INLINE_KEYS: usize = 2_048;

@@ -8,16 +8,13 @@ use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
 use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
     PeerId,
-    collections::{Blob, Table, log, table},
+    collections::{Blob, log, store::Part, table},
     limits, wire,
 };
 
-use super::{AnyReplica, Command, Ids, StoreMachine, bytes_of, encoded};
+use super::{AnyReplica, Command, Ids, StoreMachine, bytes_of, encoded, untyped};
 use crate::{
     catalog::{self, Declaration},
-    content::map::Entries,
-    key::Raw,
-    part_id::Part,
     replica::LARGE_ENTRIES,
 };
 
@@ -169,7 +166,7 @@ impl StoreMachine {
             replica.is_empty()
                 && !part.is_reserved()
                 && !self.handles.has_reader(&part)
-                && bytes_of(replica) == bytes_of(&*part.kind.untyped(0, self.session))
+                && bytes_of(replica) == bytes_of(&*untyped(part.kind, 0, self.session))
         };
         let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
         if parts.get(&part).is_some_and(|replica| is_unused(&**replica))

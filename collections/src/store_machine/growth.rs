@@ -5,21 +5,20 @@ use std::{sync::PoisonError, vec::Vec};
 use bytes::Bytes;
 use mosaik_driver::Datum;
 use mosaik_proto::{
-    collections::queue::{self, Queue},
+    collections::{
+        queue::{self, Queue},
+        store::{Kind, Part},
+    },
     internal::{Steps, sorted::SortedMap},
 };
 
-use super::{AnyReplica, Command, StoreMachine};
-use crate::{
-    content::{Kind, SessionNumber},
-    key::EncodeError,
-    part_id::Part,
-};
+use super::{AnyReplica, Command, StoreMachine, untyped};
+use crate::{content::SessionNumber, key::EncodeError};
 
 /// Returns the most entries that a command can add.
 pub(super) fn entries_in(command: &Command) -> usize {
     let of_step = |part: &Part, command: &[u8]| {
-        part.kind.untyped(0, SessionNumber::default()).entries_in(command)
+        untyped(part.kind, 0, SessionNumber::default()).entries_in(command)
     };
     let of_branch = |steps: &[(Part, Bytes)]| -> usize {
         let steps = steps.iter().filter(|(part, _)| *part != Part::REQUESTS);
@@ -97,7 +96,7 @@ impl StoreMachine {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         match parts.get(part) {
             Some(replica) => f(&**replica),
-            None => f(&*part.kind.untyped(0, self.session)),
+            None => f(&*untyped(part.kind, 0, self.session)),
         }
     }
 }

@@ -51,13 +51,6 @@ impl IdFloor {
     }
 }
 
-impl Command {
-    /// Makes a deletion keep the ids of its collections from repeating.
-    pub(crate) fn keeping_ids(self) -> Self {
-        Self::KeepIds(Box::new(self))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use mosaik_driver::{
@@ -67,13 +60,15 @@ mod tests {
     use mosaik_driver_tokio::Network;
     use mosaik_proto::{
         NetworkId, UniqueId,
-        collections::{Blob, log},
+        collections::{
+            Blob, log,
+            store::{Kind, Part},
+        },
     };
     use mosaik_testkit::soon;
 
     use super::*;
-    use crate::content::{Kind, log::LogContent};
-    use crate::{key::Raw, part_id::Part, store_machine::StoreMachine};
+    use crate::{content::log::LogContent, key::Raw, store_machine::StoreMachine};
 
     /// A store that is not a collection, so that the indexes of each group begin at 1 (GRP-146).
     struct Plain(StoreMachine);
@@ -132,8 +127,8 @@ mod tests {
         let node = Network::new(NetworkId::random()).await.unwrap();
         let (plain, unneeded, needed, since_zero) = tokio::join!(
             recreate(&node, 50, |delete| delete),
-            recreate(&node, 1, Command::keeping_ids),
-            recreate(&node, 50, Command::keeping_ids),
+            recreate(&node, 1, |it| Command::KeepIds(Box::new(it))),
+            recreate(&node, 50, |it| Command::KeepIds(Box::new(it))),
             recreate(&node, 50, |delete| Command::Since(Index::ZERO, Box::new(delete))),
         );
         assert_eq!([&plain, &unneeded, &needed, &since_zero].map(last_offset), [3, 3, 52, 52]);

@@ -6,7 +6,7 @@ use mosaik_driver::{
     groups::{ApplyContext, Index},
     internal::LockLease,
 };
-use mosaik_proto::collections::{Blob, Table};
+use mosaik_proto::collections::{Blob, Table, store::Part};
 
 use super::{AnyReplica, Command, StoreMachine, encoded};
 use crate::{
@@ -15,17 +15,14 @@ use crate::{
         Content,
         lock::{LockContent, holder::Holder},
     },
-    part_id::Part,
 };
 
 /// Marks a deletion that keeps the leases of locks. No deletion has this index.
 const KEEPS_LEASES: Index = Index(u64::MAX);
 
-impl Command {
-    /// Like [`since`](Self::since), for a deletion that keeps the leases of locks.
-    pub(crate) fn keeping_leases(self, deletion: Index) -> Self {
-        Self::Since(KEEPS_LEASES, Box::new(Self::Since(deletion, Box::new(self))))
-    }
+/// Like [`Command::since`], for a deletion that keeps the leases of locks.
+pub(crate) fn keeping_leases(command: Command, deletion: Index) -> Command {
+    Command::Since(KEEPS_LEASES, Box::new(Command::Since(deletion, Box::new(command))))
 }
 
 impl StoreMachine {

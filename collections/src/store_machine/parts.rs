@@ -10,6 +10,7 @@ use mosaik_driver::{
     internal::Stopping,
 };
 use mosaik_proto::{
+    collections::store::Part,
     internal::{
         admission::ContentSize,
         invariants::{Check, Invariants},
@@ -20,7 +21,6 @@ use mosaik_proto::{
 };
 
 use super::{AnyReplica, Command, backlog::Backlog};
-use crate::part_id::Part;
 
 /// The replicas of a store's collections, their total size, and when each needs upkeep.
 #[derive(Default, derive_more::Deref)]

@@ -4,15 +4,12 @@ use std::{io::BufRead, iter, sync::PoisonError, vec::Vec};
 
 use mosaik_driver::groups::{Image, SnapshotMachine};
 use mosaik_proto::{
-    collections::{Decoder, RestoreError},
+    collections::{Decoder, RestoreError, store::Part},
     wire,
 };
 
-use super::{IdFloor, Parts, StoreMachine, bytes_of};
-use crate::{
-    part_id::Part,
-    replica::{BoxError, decode_from},
-};
+use super::{IdFloor, Parts, StoreMachine, bytes_of, untyped};
+use crate::replica::{BoxError, decode_from};
 
 impl SnapshotMachine for StoreMachine {
     fn freeze(&self) -> Image {
@@ -44,7 +41,7 @@ impl StoreMachine {
         floor.into_iter().chain(parts.into_iter().flat_map(move |(part, content)| {
             // The length and the bytes together encode a byte string.
             let length = content.count_bytes();
-            let empty = bytes_of(&*part.kind.untyped(0, session));
+            let empty = bytes_of(&*untyped(part.kind, 0, session));
             let written = length != empty.len() as u64 || content.clone().flatten().ne(empty);
             let pieces = || iter::once(wire::encode(&(part, length)).into()).chain(content);
             written.then(pieces).into_iter().flatten()
@@ -64,7 +61,7 @@ impl StoreMachine {
             }
             let replica = from.section(length, |content| match known.get(&part) {
                 Some(replica) => replica.restore(content),
-                None => part.kind.untyped(generation, session).restore(content),
+                None => untyped(part.kind, generation, session).restore(content),
             })?;
             // Nothing checks that a snapshot names each collection once.
             parts.remove(&part);
@@ -75,7 +72,7 @@ impl StoreMachine {
                 parts.insert(
                     *part,
                     replica
-                        .restore(&mut Decoder::of(&bytes_of(&*part.kind.untyped(0, session))))?,
+                        .restore(&mut Decoder::of(&bytes_of(&*untyped(part.kind, 0, session))))?,
                 );
             }
         }

@@ -5,20 +5,17 @@
 //! command on a stopped node, which knows no types, makes the same one as a member. Whatever it does not
 //! understand counts as content.
 
-use alloc::{boxed::Box, string::String, vec::Vec};
-
-use bytes::Bytes;
-use serde::Deserialize;
+use alloc::string::String;
 
 use super::{
-    Blob, Growth as _, Lease,
+    Growth as _, Lease,
     log::{self, Log},
     queue::{self, Queue},
-    table::{self, Condition, Step},
+    store::{self, Kind, Part},
+    table::{self, Step},
 };
 use crate::{
     Digest,
-    groups::Index,
     raft::{self, Run},
     support::sorted::SortedSet,
     wire,
@@ -41,26 +38,6 @@ pub enum Housekeeping {
     Lock,
     /// A store of collections.
     Store,
-}
-
-/// The encoding of a store's commands, whose type is in the crate of the collections. A test there
-/// keeps the two equal.
-#[derive(Deserialize)]
-#[expect(dead_code, reason = "the fields are part of the encoding")]
-enum StoreCommand {
-    Write(Part, Bytes),
-    Transact { when: Vec<(Part, Condition)>, then: Vec<(Part, Bytes)>, or_else: Vec<(Part, Bytes)> },
-    Delete { prefix: Blob, part: Option<Part> },
-    Since(Index, Box<Self>),
-    KeepIds(Box<Self>),
-    EnableSessions,
-}
-
-/// The id of a collection in a store.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-struct Part {
-    kind: u32,
-    id: Digest,
 }
 
 /// The collections of a store that never hold content: its locks, and the list of its names.
@@ -110,32 +87,17 @@ impl Housekeeping {
     }
 }
 
-impl Part {
-    const CATALOG: Self = Self { kind: 0, id: Digest::zero() };
-    /// The records of requests with ids (COL-43).
-    const REQUESTS: Self = Self { kind: 0, id: Digest::from_bytes([5; 32]) };
-
-    const fn housekeeping(self) -> Option<Housekeeping> {
-        match self.kind {
-            0 => Some(Housekeeping::Table),
-            6 => Some(Housekeeping::Queue),
-            7 => Some(Housekeeping::Log),
-            _ => None,
-        }
-    }
-}
-
 impl Auxiliary {
-    fn covers(&mut self, command: &StoreCommand) -> bool {
+    fn covers(&mut self, command: &store::Command) -> bool {
         match command {
-            StoreCommand::Write(part, command) => self.covers_step(*part, command),
-            StoreCommand::Transact { then, or_else, .. } => {
+            store::Command::Write(part, command) => self.covers_step(*part, command),
+            store::Command::Transact { then, or_else, .. } => {
                 then.iter().chain(or_else).all(|(part, command)| self.covers_step(*part, command))
             }
-            StoreCommand::Since(_, command) | StoreCommand::KeepIds(command) => {
+            store::Command::Since(_, command) | store::Command::KeepIds(command) => {
                 self.covers(command)
             }
-            StoreCommand::Delete { .. } | StoreCommand::EnableSessions => true,
+            store::Command::Delete { .. } | store::Command::EnableSessions => true,
         }
     }
 
@@ -146,7 +108,12 @@ impl Auxiliary {
         }
         part == Part::REQUESTS
             || self.0.contains(&part)
-            || part.housekeeping().is_some_and(|kind| kind.covers(command, self))
+            || match part.kind {
+                Kind::Entries => Housekeeping::Table.covers(command, self),
+                Kind::Queue => Housekeeping::Queue.covers(command, self),
+                Kind::Log => Housekeeping::Log.covers(command, self),
+                _ => false,
+            }
     }
 }
 
