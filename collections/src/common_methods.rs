@@ -2,12 +2,6 @@
 
 use crate::OpenError;
 
-/// A collection that may be part of a store.
-pub trait InStore {
-    /// Starts a transaction in the collection's store, if it has one.
-    fn store_transaction(&self) -> Option<StoreTransaction>;
-}
-
 /// A collection that can be opened again.
 pub trait Reopenable: Sized {
     /// Opens the name again with the same settings, which after a deletion gives a new collection.
@@ -62,6 +56,12 @@ macro_rules! collection {
                 &self,
             ) -> mosaik_driver::groups::GroupFuture<Result<(), $crate::DeleteError>> {
                 Box::pin(self.0.clone().delete())
+            }
+
+            /// Starts a transaction on the collection's store, if it is in one.
+            #[doc(hidden)]
+            pub fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
+                Some($crate::StoreTransaction::new(self.0.store()?.0))
             }
         }
 
@@ -156,15 +156,6 @@ macro_rules! collection {
 
             fn open_writer(network: &Network, id: StoreId, config: CollectionConfig) -> $writer {
                 $name(Handle::open(network, id, config, true) $(, <$settings>::default())?)
-            }
-        }
-
-        impl<$($type: $bound,)* $(const $constant: u64)?> $crate::common_methods::InStore
-            for $name<$($type,)* $($constant,)? true>
-        {
-            fn store_transaction(&self) -> Option<$crate::StoreTransaction> {
-                let (group, _) = self.0.store()?;
-                Some($crate::StoreTransaction::new(group))
             }
         }
 

@@ -3,14 +3,13 @@
 use crate::{CollectionConfig, StoreId};
 pub use crate::{
     batch::Batch,
-    common_methods::{InStore, MarkState, Reopenable},
+    common_methods::{MarkState, Reopenable},
     content::map::Snapshot,
     eventual::when::last_full_member,
     feed::{Feed, FeedEvent, FeedKeys, FeedSince, FeedValues},
     key::{encode_key, encode_value},
     lock::client::{ClientClaim, ClientClaims},
     prefix::{Bounds, after_prefix},
-    queue::{job::TransactionReceipts, scan::QueueScan},
     raw_map::RawMap,
     request_ids::{Applied, Attempt, Progress, RequestId, Retention},
     selection::KeySelection,

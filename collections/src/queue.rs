@@ -1,10 +1,10 @@
 //! The durable job queue.
 
 mod gate;
-pub(crate) mod job;
+mod job;
 mod new_job;
 mod reports;
-pub(crate) mod scan;
+mod scan;
 mod schedule;
 mod steering;
 mod worker;

@@ -10,7 +10,7 @@ use mosaik_proto::{
     limits,
 };
 
-use super::millis;
+use super::{Queue, millis};
 use crate::{
     Error, StoreTransaction, Value,
     content::{local_workers::LocalWorkers, queue::Jobs},
@@ -248,6 +248,24 @@ impl StoreTransaction {
         self.failing_in(&job.claim.handle, job.claim.valid_receipt(), &reason, job.max_bytes)
     }
 
+    /// Confirms the job of a client that has no worker.
+    #[doc(hidden)]
+    pub fn confirming_receipt<T: Value>(self, queue: &Queue<T>, receipt: Receipt) -> Self {
+        self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
+    }
+
+    /// Fails the job of a client that has no worker. The reason of a last attempt is kept only if the
+    /// local replica has the delivery, so the caller catches up if `Queue::is_last_attempt` is `None`.
+    #[doc(hidden)]
+    pub fn failing_receipt<T: Value>(
+        self,
+        queue: &Queue<T>,
+        receipt: Receipt,
+        reason: &str,
+    ) -> Self {
+        self.failing_in(&queue.0, receipt, &reason, queue.1.max_bytes)
+    }
+
     /// QUE-61: uses only commands that release 0.1.7 applies alike.
     fn failing_in<T: Value>(
         self,
@@ -280,36 +298,6 @@ impl StoreTransaction {
             self = self.in_branches(is_running(), is_running(), max_bytes);
         }
         self.in_branches(step(Command::Confirm(receipt)), step(Command::Check(receipt)), max_bytes)
-    }
-}
-
-/// The jobs of clients in a [`StoreTransaction`].
-pub trait TransactionReceipts {
-    /// Confirms the job of a client that has no worker.
-    fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self;
-
-    /// Fails the job of a client that has no worker. The reason of a last attempt is kept only if the
-    /// local replica has the delivery, so the caller catches up if `Queue::is_last_attempt` is `None`.
-    fn failing_receipt<T: Value>(
-        self,
-        queue: &super::Queue<T>,
-        receipt: Receipt,
-        reason: &str,
-    ) -> Self;
-}
-
-impl TransactionReceipts for StoreTransaction {
-    fn confirming_receipt<T: Value>(self, queue: &super::Queue<T>, receipt: Receipt) -> Self {
-        self.confirming_in(&queue.0, receipt, queue.1.max_bytes)
-    }
-
-    fn failing_receipt<T: Value>(
-        self,
-        queue: &super::Queue<T>,
-        receipt: Receipt,
-        reason: &str,
-    ) -> Self {
-        self.failing_in(&queue.0, receipt, &reason, queue.1.max_bytes)
     }
 }
 

@@ -20,6 +20,17 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
         })
     }
 
+    /// Like [`jobs`](Self::jobs) without a limit. It reads no snapshot: each job has the state in which
+    /// the search found it.
+    #[doc(hidden)]
+    pub fn scan_jobs(
+        &self,
+        state: Option<JobState>,
+        after: Option<JobId>,
+    ) -> impl Stream<Item = JobInfo<T>> + Send + use<T, IS_WRITER> {
+        self.scan(state, after).map(|listed| JobInfo::new(&listed))
+    }
+
     pub(super) fn scan(
         &self,
         state: Option<JobState>,
@@ -34,27 +45,6 @@ impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
             Some(found)
         });
         budget.limit(stream::iter(pieces)).flat_map(stream::iter)
-    }
-}
-
-/// The search through the jobs of a [`Queue`].
-pub trait QueueScan<T: Value> {
-    /// Like [`jobs`](Queue::jobs) without a limit. It reads no snapshot: each job has
-    /// the state in which the search found it.
-    fn scan_jobs(
-        &self,
-        state: Option<JobState>,
-        after: Option<JobId>,
-    ) -> impl Stream<Item = JobInfo<T>> + Send + use<Self, T>;
-}
-
-impl<T: Value, const IS_WRITER: bool> QueueScan<T> for Queue<T, IS_WRITER> {
-    fn scan_jobs(
-        &self,
-        state: Option<JobState>,
-        after: Option<JobId>,
-    ) -> impl Stream<Item = JobInfo<T>> + Send + use<T, IS_WRITER> {
-        self.scan(state, after).map(|listed| JobInfo::new(&listed))
     }
 }
 

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, StreamExt, lock::Mutex, stream};
 use mosaik_collections::{
     JobId, JobState, NewJob, Queue, Value,
-    internal::{Attempt, QueueScan, Reopenable},
+    internal::{Attempt, Reopenable},
 };
 use mosaik_driver::LocalNode;
 use mosaik_proto::{

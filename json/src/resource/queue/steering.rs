@@ -3,9 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use futures::StreamExt;
-use mosaik_collections::{
-    DeadLetter, JobId, JobInfo, JobState, Queue, Undecodable, Value, internal::QueueScan,
-};
+use mosaik_collections::{DeadLetter, JobId, JobInfo, JobState, Queue, Undecodable, Value};
 use mosaik_proto::{collections::queue::Command, limits};
 
 use super::{

@@ -6,7 +6,7 @@ use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{
     self as collections, Cell, Counter, Key, Log, OrderedKey, PriorityQueue, Queue,
     StoreTransaction, Transactional, Value,
-    internal::{Batch, ClientClaim, ClientClaims, InStore, TransactionReceipts},
+    internal::{Batch, ClientClaim, ClientClaims},
 };
 use mosaik_proto::{
     collections::table::{Condition, Step},
