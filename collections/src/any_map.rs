@@ -61,7 +61,7 @@ impl<K: Key, V: Value> AnyMap for Handle<Entries<K, V>> {
     }
 
     fn call(&self, command: Command) -> WriteFuture<(), Exchange> {
-        self.call((), Ok(command), |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+        self.exchange((), Ok(command))
     }
 
     fn encoded(&self, command: Command) -> Encoded {

@@ -106,7 +106,7 @@ impl Declaration {
             return Lookup::Declared(part);
         }
         let mut found = Lookup::Unknown;
-        for (_, record) in self.sharing(FAMILY, catalog) {
+        for (_, record) in with_prefix(catalog, self.family()) {
             let Ok(Record { part, schema, .. }) = wire::decode(record) else {
                 return Lookup::Incompatible(
                     "cannot decode the schema that the store recorded for this collection".into(),
@@ -123,24 +123,14 @@ impl Declaration {
     /// Returns the ids and types of collections with the same name but different type names.
     pub(crate) fn same_name(&self, catalog: &Table) -> Vec<(Part, String)> {
         let family = self.key.get(..FAMILY);
-        let others = self.sharing(NAME, catalog).filter(|(key, _)| key.get(..FAMILY) != family);
+        let others =
+            with_prefix(catalog, name(&self.key)).filter(|(key, _)| key.get(..FAMILY) != family);
         others.filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
     }
 
     /// Returns the ids of all collections in the catalog.
     pub(crate) fn parts(catalog: &Table) -> SortedSet<Part> {
         catalog.iter().filter_map(|(_, record)| Some(wire::decode_first(record).ok()?.0)).collect()
-    }
-
-    /// The entries whose keys begin with the same `len` bytes.
-    fn sharing<'a>(
-        &'a self,
-        len: usize,
-        catalog: &'a Table,
-    ) -> impl Iterator<Item = (&'a Blob, &'a Blob)> {
-        let prefix = self.key.get(..len).unwrap_or(&self.key);
-        let from = catalog.range(Bound::Included(prefix.into()), Bound::Unbounded);
-        from.take_while(move |(key, _)| key.starts_with(prefix))
     }
 }
 
@@ -168,8 +158,7 @@ pub(crate) fn family(key: &[u8]) -> Blob {
 
 /// Returns the keys that begin with a name or a family, each with the id of its collection.
 pub(crate) fn entries(catalog: &Table, prefix: &Blob) -> Vec<(Blob, Part)> {
-    let from = catalog.range(Bound::Included(prefix.clone()), Bound::Unbounded);
-    let found = from.take_while(|(key, _)| prefix.len() >= NAME && key.starts_with(prefix));
+    let found = with_prefix(catalog, prefix.clone()).take_while(|_| prefix.len() >= NAME);
     found.filter_map(|(key, it)| Some((key.clone(), wire::decode_first(it).ok()?.0))).collect()
 }
 
@@ -180,4 +169,9 @@ pub(crate) fn collections(catalog: &Table) -> impl Iterator<Item = (Blob, StoreI
         let ((_, type_name), _) = wire::decode_first::<(Part, String)>(record).ok()?;
         Some((family(key), name, type_name))
     })
+}
+
+fn with_prefix(catalog: &Table, prefix: Blob) -> impl Iterator<Item = (&Blob, &Blob)> {
+    let from = catalog.range(Bound::Included(prefix.clone()), Bound::Unbounded);
+    from.take_while(move |(key, _)| key.starts_with(&prefix))
 }

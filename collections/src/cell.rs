@@ -55,7 +55,7 @@ impl<T: Value> Cell<T, true> {
     pub fn exchange_stored(&self, bytes: Blob, new: Option<&T>) -> WriteFuture<(), Exchange> {
         let new = new.map(encode_value).transpose();
         let command = new.map(|new| Command::Exchange { expected: Some(bytes), new });
-        self.0.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+        self.0.exchange((), command)
     }
 
     /// Replaces the value, and returns the version of the write.
@@ -119,9 +119,7 @@ impl<T: Value> Cell<T, true> {
             Ok(Command::Exchange { expected: encode(&expected)?, new: encode(&new)? })
         };
         let command = command();
-        self.0.call((expected, new), command, |version, exchanged, _| {
-            Ok(Exchange { version, exchanged })
-        })
+        self.0.exchange((expected, new), command)
     }
 
     /// Removes the value.

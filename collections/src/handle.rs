@@ -10,7 +10,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::{
-        Blob, Lease, Session,
+        Blob, Exchanged, Lease, Session,
         store::Kind,
         table::{Command, Condition, Step},
     },
@@ -40,8 +40,6 @@ use crate::{
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
 pub(crate) struct Handle<C: Content> {
-    /// The id of the local node.
-    pub(crate) peer: PeerId,
     location: Location<C>,
     when: When,
     pub(crate) origin: Arc<Origin>,
@@ -97,7 +95,7 @@ fn available(member: &LocalMember, when: &When) -> Result<(), ReadError> {
     blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
 }
 
-/// See [`Handle::readable`].
+/// COL-54: like [`Handle::available`], but also fails until the replica is loaded.
 pub(crate) fn readable(member: &LocalMember, when: &When) -> Result<(), ReadError> {
     let is_loaded = when.group().is_loaded();
     available(member, when)?;
@@ -124,7 +122,7 @@ impl<C: Content> Handle<C> {
             group.member().announce_session(group.read(Replica::session));
         }
         let when = When::new(group.when());
-        Self { peer: origin.peer, location: Location::Standalone(group), when, origin }
+        Self { location: Location::Standalone(group), when, origin }
     }
 
     /// Creates a handle to a collection in a store.
@@ -138,7 +136,7 @@ impl<C: Content> Handle<C> {
         let when = When::in_store(group.when(), &binding);
         let reader = Arc::new(PartReader::new(Arc::clone(&binding)));
         binding.build_index();
-        Self { peer: origin.peer, location: Location::Store(group, binding, reader), when, origin }
+        Self { location: Location::Store(group, binding, reader), when, origin }
     }
 
     /// Returns another handle, whose writes belong to this scope.
@@ -150,7 +148,7 @@ impl<C: Content> Handle<C> {
             }
         };
         let origin = Arc::clone(&self.origin);
-        Self { peer: self.peer, location, when: self.when.clone(), origin }
+        Self { location, when: self.when.clone(), origin }
     }
 
     /// Returns a handle for the library's own writes, which neither report failures nor leave any.
@@ -197,11 +195,6 @@ impl<C: Content> Handle<C> {
         let store = (group.clone(), origin.writes);
         let binding = Binding::new(store, StoreId::named(name), Typed::of::<C>(), C::types());
         Self::in_store(Arc::clone(origin), group, Arc::new(binding))
-    }
-
-    /// Returns true if this is a writer's handle.
-    pub(crate) fn writes(&self) -> bool {
-        self.origin.writes
     }
 
     pub(crate) const fn when(&self) -> &When {
@@ -261,11 +254,6 @@ impl<C: Content> Handle<C> {
         available(self.member(), &self.when)
     }
 
-    /// COL-54: like [`available`](Self::available), but also fails until the replica is loaded.
-    fn readable(&self) -> Result<(), ReadError> {
-        readable(self.member(), &self.when)
-    }
-
     /// Decodes the entry that `find` returns, outside the lock.
     pub(crate) fn try_read<E, T>(
         &self,
@@ -273,7 +261,7 @@ impl<C: Content> Handle<C> {
         decode: impl FnOnce(&E) -> Result<T, Undecodable>,
     ) -> Result<Option<T>, ReadError> {
         if !self.group_when().is_loaded() {
-            self.readable()?;
+            readable(self.member(), &self.when)?;
         }
         match self.read(find) {
             Some(entry) => Ok(Some(decode(&entry)?)),
@@ -286,12 +274,16 @@ impl<C: Content> Handle<C> {
         self.read(C::entries)
     }
 
-    /// Yields `entries`, after an error if this replica is not [readable](Self::readable).
+    /// Yields `entries`, after an error if this replica is not [`readable`].
     pub(crate) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
         &self,
         entries: &dyn Fn() -> I,
     ) -> impl Iterator<Item = Result<T, ReadError>> + use<C, T, I> {
-        self.readable().err().map(Err).into_iter().chain(entries().map(|entry| Ok(entry?)))
+        readable(self.member(), &self.when)
+            .err()
+            .map(Err)
+            .into_iter()
+            .chain(entries().map(|entry| Ok(entry?)))
     }
 
     /// The read barrier, which also fails if the collection was deleted or has incompatible types.
@@ -302,11 +294,6 @@ impl<C: Content> Handle<C> {
             when.indexed().await;
             when.blocked().map_or(Ok(version), |why| Err(SyncError::Unavailable(why)))
         })
-    }
-
-    /// Waits until all committed writes are applied locally. Returns `false` if no quorum responds.
-    pub(crate) async fn catch_up(&self) -> bool {
-        self.admin().sync().await.is_ok()
     }
 
     pub(crate) fn admin(&self) -> Admin {
@@ -475,6 +462,17 @@ impl<C: Content> Handle<C> {
     }
 }
 
+impl<C: Content<Answer = Exchanged>> Handle<C> {
+    /// Like [`write`](Self::write), for a conditional command.
+    pub(crate) fn exchange<T: Send + Sync + 'static>(
+        &self,
+        input: T,
+        command: Result<C::Command, EncodeError>,
+    ) -> WriteFuture<T, Exchange> {
+        self.call(input, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+    }
+}
+
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
     /// Returns the encoded entries of a range in this order, or else in the stored one.
     pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
@@ -501,22 +499,13 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
     /// Returns a step that inserts an ephemeral entry owned by this node's session.
     pub(crate) fn ephemeral_step(&self, key: Blob, value: Blob) -> Step {
         let number = self.read(Entries::session);
-        Step::Lend(key, value, Lease::While(Session { peer: self.peer, number }))
-    }
-
-    /// Restarts the TTL of an entry that has this value.
-    pub(crate) fn touch_if(&self, key: &K, expected: &V) -> WriteFuture<K, Exchange> {
-        let command = encode_key(key).and_then(|key| {
-            let condition = Condition::Is(key.clone(), Some(encode_value(expected)?));
-            Ok(Command::of(vec![condition], vec![Step::Renew(key)]))
-        });
-        self.call(key.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        Step::Lend(key, value, Lease::While(Session { peer: self.origin.peer, number }))
     }
 
     /// Restarts the TTL of an entry.
     pub(crate) fn touch(&self, key: &K) -> WriteFuture<K, Exchange> {
         let command = encode_key(key)
             .map(|key| Command::of(vec![Condition::Present(key.clone())], vec![Step::Renew(key)]));
-        self.call(key.clone(), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.exchange(key.clone(), command)
     }
 }

@@ -287,7 +287,11 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Errors
     /// As [`touch`](Self::touch).
     pub fn touch_if(&self, key: &K, expected: &V) -> WriteFuture<K, Exchange> {
-        self.0.touch_if(key, expected)
+        let command = encode_key(key).and_then(|key| {
+            let condition = Condition::Is(key.clone(), Some(encode_value(expected)?));
+            Ok(Command::of(vec![condition], vec![Step::Renew(key)]))
+        });
+        self.0.exchange(key.clone(), command)
     }
 
     /// Starts a [`Transaction`], which applies several writes atomically if its conditions hold.
@@ -398,7 +402,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         };
         let command = command();
         let input = (key, expected, new);
-        self.0.call(input, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.0.exchange(input, command)
     }
 
     /// Removes all entries.

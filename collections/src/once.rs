@@ -116,7 +116,7 @@ impl<T: Value> Once<T, true> {
     /// ```
     pub fn write(&self, value: T) -> WriteFuture<T, Exchange> {
         let command = encode_value(&value).map(|value| Command::Set(Some(value)));
-        self.0.call(value, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.0.exchange(value, command)
     }
 
     /// Alias of [`write`](Self::write).

@@ -80,7 +80,7 @@ impl<C: Content> Handle<C> {
 
     async fn commit_open(&self) -> Result<(), OpenError> {
         let Some((_, binding)) = self.store() else { return Ok(()) };
-        let Some(open) = C::OPEN.filter(|_| self.writes()) else { return Ok(()) };
+        let Some(open) = C::OPEN.filter(|_| self.origin.writes) else { return Ok(()) };
         let creation = Creation {
             member: self.member(),
             when: self.when(),

@@ -244,7 +244,7 @@ impl<T: Value> Queue<T, true> {
     pub fn push(&self, job: impl Into<NewJob<T>>) -> WriteFuture<NewJob<T>, JobId> {
         let job = job.into();
         let command = self.push_command(std::slice::from_ref(&job));
-        call(&self.0, job, command, |_, ids| ids.first().copied())
+        call(&self.0, job, command, |ids| ids.first().copied())
     }
 
     /// Adds all these jobs or none, and returns their ids. Together they must fit in one command.
@@ -257,7 +257,7 @@ impl<T: Value> Queue<T, true> {
     ) -> WriteFuture<Vec<NewJob<T>>, Vec<JobId>> {
         let jobs: Vec<_> = jobs.into_iter().map(Into::into).collect();
         let command = self.push_command(&jobs);
-        call(&self.0, jobs, command, |_, ids| Some(ids))
+        call(&self.0, jobs, command, |ids| Some(ids))
     }
 
     /// Creates a worker that holds up to `slots` jobs at once, at least 1 and at most 1,024. It
@@ -277,7 +277,7 @@ impl<T: Value> Queue<T, true> {
     /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn revive(&self, id: JobId) -> WriteFuture<JobId, Option<JobId>> {
         let command = Command::Revive { ids: vec![id], now: self.0.member().wall_time() };
-        call(&self.0, id, Ok(command), |_, ids| Some(ids.first().copied()))
+        call(&self.0, id, Ok(command), |ids| Some(ids.first().copied()))
     }
 
     /// Removes a job in any state, and returns true if it existed. A worker that has the job gets
@@ -286,7 +286,7 @@ impl<T: Value> Queue<T, true> {
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum.
     pub fn remove(&self, id: JobId) -> WriteFuture<JobId, bool> {
-        call(&self.0, id, Ok(Command::Remove(vec![id])), |_, ids| Some(!ids.is_empty()))
+        call(&self.0, id, Ok(Command::Remove(vec![id])), |ids| Some(!ids.is_empty()))
     }
 
     pub(crate) fn push_command(&self, jobs: &[NewJob<T>]) -> Result<Command, EncodeError> {
@@ -343,7 +343,7 @@ fn call<T: Value, I: Send + Sync + 'static, R: 'static>(
     handle: &Handle<Jobs<T>>,
     input: I,
     command: Result<Command, EncodeError>,
-    result: fn(Version, Vec<JobId>) -> Option<R>,
+    result: fn(Vec<JobId>) -> Option<R>,
 ) -> WriteFuture<I, R> {
     handle.call(input, command, move |version, answer, input| {
         let ids = match answer {
@@ -351,7 +351,7 @@ fn call<T: Value, I: Send + Sync + 'static, R: 'static>(
             Answer::Ids(ids) => ids,
             _ => Vec::new(),
         };
-        result(version, ids).ok_or(Error::Unheard(Some(version)))
+        result(ids).ok_or(Error::Unheard(Some(version)))
     })
 }
 

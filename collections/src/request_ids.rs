@@ -12,7 +12,7 @@ use std::{
     fmt,
     future::poll_fn,
     mem::DropGuard,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
     vec::Vec,
 };
@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use mosaik_driver::{
     Datum,
     groups::{Group, Index},
-    internal::WriteOptions,
+    internal::{WriteOptions, lock},
 };
 use mosaik_proto::{
     collections::{Blob, Exchanged, Table, store::Part, table::Condition},
@@ -378,7 +378,7 @@ impl Attempt {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.state)
     }
 }
 
@@ -399,9 +399,7 @@ async fn execute(store: &Group<StoreMachine>, command: Command) -> Result<(), Er
 }
 
 fn read<R>(store: &Group<StoreMachine>, f: impl FnOnce(&Table) -> R) -> R {
-    store.read(|machine| {
-        machine.read::<Entries<Raw, Raw>, R>(&Part::REQUESTS, |it| f(&it.content().table))
-    })
+    store.read(|machine| machine.table(&Part::REQUESTS, f))
 }
 
 impl fmt::Debug for Attempt {

@@ -4,13 +4,13 @@ use std::{
     any::TypeId,
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use mosaik_driver::{
     Network,
     groups::{Admin, Group, GroupFuture, SyncError},
-    internal::Check,
+    internal::{Check, lock},
 };
 use mosaik_proto::{
     ids::{GroupId, StoreId},
@@ -248,7 +248,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
 
     fn part<C: Content>(&self, name: impl Into<StoreId>) -> Handle<C> {
         let name = StoreId::named(name);
-        let mut bindings = self.bindings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bindings = lock(&self.bindings);
         let key = (name.0, TypeId::of::<C>());
         let open = bindings.get(&key).filter(|it| it.generation.deleted().is_none()).cloned();
         let binding = open.unwrap_or_else(|| {

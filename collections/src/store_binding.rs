@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     vec::Vec,
@@ -14,7 +14,7 @@ use futures_util::future::select_all;
 use mosaik_driver::{
     Datum,
     groups::{Group, GroupFuture, Index},
-    internal::{Versioned, name_conflict, outlined},
+    internal::{Versioned, lock, name_conflict, outlined},
 };
 use mosaik_proto::{
     Short,
@@ -295,7 +295,7 @@ impl Binding {
                 return Err(why);
             }
             Lookup::Unknown => {
-                let guess = &mut *self.guess.lock().unwrap_or_else(PoisonError::into_inner);
+                let guess = &mut *lock(&self.guess);
                 if !machine.has_data(guess) {
                     *guess = machine.first_with_data(self.candidates()).unwrap_or(*guess);
                 }

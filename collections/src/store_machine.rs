@@ -20,7 +20,7 @@ mod tests;
 
 use std::{
     any::Any,
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     vec::Vec,
 };
 
@@ -31,7 +31,7 @@ use mosaik_driver::{
         Answering, ApplyContext, Here, Index, LeadershipPreference, SnapshotSync, StateMachine,
         Upkeep,
     },
-    internal::{Versioned, journal::HistoryBudget, outlined},
+    internal::{Versioned, journal::HistoryBudget, lock, outlined},
 };
 use mosaik_proto::{
     Digest, PeerId,
@@ -332,24 +332,19 @@ impl StoreMachine {
 
     /// Returns a value that changes whenever a collection is written or replaced.
     pub(crate) fn revision(&self, part: &Part) -> (u64, u64, Index) {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        (
-            self.generation,
-            self.restores,
-            parts.get(part).map_or(Index::ZERO, |replica| replica.written()),
-        )
+        let written = self.read_parts().get(part).map_or(Index::ZERO, |replica| replica.written());
+        (self.generation, self.restores, written)
     }
 
     pub(crate) fn has_data(&self, part: &Part) -> bool {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        parts.get(part).is_some_and(|replica| !replica.is_empty())
+        self.read_parts().get(part).is_some_and(|replica| !replica.is_empty())
     }
 
     /// True if a collection of this kind has data, is not in the catalog and is not open on this node.
     pub(crate) fn has_unclaimed_data(&self, kind: Kind) -> bool {
         // The search reads the whole catalog, and a lock per entity opens a name for each call.
         // Such data comes only from logs that predate the catalog, so a negative result is kept.
-        let mut claimed = self.claimed_kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut claimed = lock(&self.claimed_kinds);
         if !claimed.contains(&kind) && !self.find_unclaimed_data(kind) {
             claimed.insert(kind);
         }
@@ -361,7 +356,9 @@ impl StoreMachine {
         let is_untyped = |replica: &dyn AnyReplica| {
             (replica as &dyn Any).type_id() == (&*raw as &dyn Any).type_id()
         };
-        let unopened: Vec<_> = (self.parts.read().unwrap_or_else(PoisonError::into_inner).iter())
+        let unopened: Vec<_> = self
+            .read_parts()
+            .iter()
             .filter(|(part, it)| !part.is_reserved() && is_untyped(&***it) && !it.is_empty())
             .filter(|(_, it)| it.table().and_then(Holder::revoked).is_none())
             .map(|(part, _)| *part)
@@ -377,16 +374,29 @@ impl StoreMachine {
     }
 
     pub(crate) fn catalog<R>(&self, f: impl FnOnce(&Table) -> R) -> R {
-        self.read::<Entries<Raw, Raw>, R>(&Part::CATALOG, |it| f(&it.content().table))
+        self.table(&Part::CATALOG, f)
+    }
+
+    /// Calls `f` with one of the store's own maps.
+    pub(crate) fn table<R>(&self, part: &Part, f: impl FnOnce(&Table) -> R) -> R {
+        self.read::<Entries<Raw, Raw>, R>(part, |it| f(&it.content().table))
     }
 
     /// Makes the next upkeep visit a collection, because its state on this node has changed.
     pub(crate) fn make_due(&self, part: Part) {
-        self.parts.write().unwrap_or_else(PoisonError::into_inner).make_due(part);
+        self.write_parts().make_due(part);
     }
 
     fn size(&self) -> ContentSize {
-        self.parts.read().unwrap_or_else(PoisonError::into_inner).size()
+        self.read_parts().size()
+    }
+
+    fn read_parts(&self) -> RwLockReadGuard<'_, Parts> {
+        self.parts.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_parts(&self) -> RwLockWriteGuard<'_, Parts> {
+        self.parts.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn parts(&mut self) -> &mut Parts {
@@ -413,7 +423,7 @@ impl StoreMachine {
         }
         parts.backlog(&part).inspect(|backlog| backlog.push(context.index(), command));
         let (response, is_empty) = parts.change(part, |replica| {
-            if let Some(floor) = self.id_floor.value() {
+            if let Some(floor) = self.id_floor.value {
                 replica.set_id_floor(floor);
             }
             let response = replica.apply(command, form, context);
@@ -594,10 +604,10 @@ impl StateMachine for StoreMachine {
     /// Hashes the digests of the collections in order. Empty ones are skipped, because members
     /// differ in which they have opened.
     fn digest(&self) -> Option<Digest> {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         let numbers = parts.iter().map(|(part, replica)| (part, replica.digest()));
         let mut filled: Vec<_> = numbers.filter(|(_, number)| *number != 0).collect();
-        filled.extend(self.id_floor.value().map(|floor| (&Part::ID_FLOOR, floor)));
+        filled.extend(self.id_floor.value.map(|floor| (&Part::ID_FLOOR, floor)));
         Some(Digest::hash(&wire::encode(&filled)))
     }
 
@@ -642,7 +652,7 @@ impl StateMachine for StoreMachine {
 
     fn fresh(&self) -> Option<Self> {
         let mut parts = Parts::default();
-        for (part, replica) in self.parts.read().unwrap_or_else(PoisonError::into_inner).iter() {
+        for (part, replica) in self.read_parts().iter() {
             parts.insert(*part, replica.fresh());
         }
         parts.values().for_each(|replica| replica.start_journal(Index::ZERO, &self.histories));
@@ -668,7 +678,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn assert_invariants(&self, check: &Check) {
-        self.parts.read().unwrap_or_else(PoisonError::into_inner).check_invariants(check);
+        self.read_parts().check_invariants(check);
     }
 
     fn leadership_preference(&self) -> LeadershipPreference {

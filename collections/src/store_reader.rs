@@ -5,6 +5,7 @@ use std::{
     vec::Vec,
 };
 
+use mosaik_driver::internal::lock;
 use mosaik_proto::collections::store::Part;
 
 use crate::{store_binding::Binding, store_machine::StoreMachine};
@@ -31,7 +32,7 @@ impl PartReader {
     pub(crate) fn part(&self, machine: &StoreMachine) -> Part {
         let part = self.binding.part(machine);
         if part != self.first {
-            let later = &mut *self.later.lock().unwrap_or_else(PoisonError::into_inner);
+            let later = &mut *lock(&self.later);
             if !later.contains(&part) {
                 later.push(part);
                 machine.handles().add_reader(part);

@@ -46,7 +46,9 @@ pub trait Transactional {
 /// An encoded step or condition with the collection that it addresses, or the encoding error, and the
 /// scope of the handle.
 #[derive(Debug)]
-pub struct Encoded<T = Bytes>(Result<(GroupId, Arc<Binding>, T), EncodeError>, WriteScope);
+pub struct Encoded<T = Bytes>(Addressed<T>, WriteScope);
+
+type Addressed<T> = Result<(GroupId, Arc<Binding>, T), EncodeError>;
 
 impl Encoded {
     /// Returns the same step for another attempt at a transaction.
@@ -201,10 +203,13 @@ impl Inner {
 
     fn step(&mut self, Encoded(step, scope): Encoded) -> Option<(Arc<Binding>, Bytes)> {
         self.scopes.push(scope);
-        match step {
-            Ok((group, part, command)) if group == *self.group.id() => {
-                return Some((part, command));
-            }
+        self.term(step)
+    }
+
+    /// Returns a step or a condition, if it was encoded and belongs to this store.
+    fn term<T>(&mut self, term: Addressed<T>) -> Option<(Arc<Binding>, T)> {
+        match term {
+            Ok((group, part, term)) if group == *self.group.id() => return Some((part, term)),
             Ok(_) => self.fail(WRONG_STORE),
             Err(error) => self.fail(error),
         }
@@ -306,13 +311,8 @@ impl StoreTransaction {
     }
 
     pub(crate) fn when_encoded(mut self, Encoded(condition, _): Encoded<table::Condition>) -> Self {
-        match condition {
-            Ok((group, part, condition)) if group == *self.0.group.id() => {
-                self.0.when.push((part, condition));
-            }
-            Ok(_) => self.0.fail(WRONG_STORE),
-            Err(error) => self.0.fail(error),
-        }
+        let condition = self.0.term(condition);
+        self.0.when.extend(condition);
         self
     }
 

@@ -129,21 +129,16 @@ impl<K: Key, V: Value> Transaction<K, V> {
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
         let command = self.command();
         let map = self.0.map.clone();
-        map.call(self, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        map.exchange(self, command)
     }
 
     fn command(&self) -> Result<Command, EncodeError> {
         let step = |step: &Step<K, V>| step.encoded(&self.0.map);
         let versions =
             self.0.versions.iter().map(|(key, expected)| self.0.map.version_is(key, *expected));
+        let when = self.0.when.iter().map(Condition::encoded).chain(versions);
         Ok(Command::Transact {
-            when: self
-                .0
-                .when
-                .iter()
-                .map(Condition::encoded)
-                .chain(versions)
-                .collect::<Result<_, _>>()?,
+            when: when.collect::<Result<_, _>>()?,
             then: self.0.then.iter().map(step).collect::<Result<_, _>>()?,
             or_else: self.0.or_else.iter().map(step).collect::<Result<_, _>>()?,
         })

@@ -123,8 +123,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
             };
             Ok(Command::of(vec![condition], vec![step]))
         });
-        self.0
-            .call((key, new), command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        self.0.exchange((key, new), command)
     }
 }
 

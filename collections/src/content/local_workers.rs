@@ -2,14 +2,14 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
     vec::Vec,
 };
 
 use mosaik_driver::{
     groups::{Here, Upkeep},
-    internal::{SessionHold, Stopping},
+    internal::{SessionHold, Stopping, lock},
 };
 use mosaik_proto::{
     collections::queue::{Command, Failure, JobId, Queue, Receipt, WorkerId},
@@ -197,7 +197,7 @@ impl LocalWorkers {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -4,20 +4,17 @@ pub(crate) mod holder;
 mod order;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     vec::Vec,
 };
 
 use mosaik_driver::{
     groups::{Here, Index, Upkeep},
-    internal::LockLease,
+    internal::{LockLease, lock},
 };
 use mosaik_proto::{
-    PeerId,
     collections::{
-        Blob, Exchanged, Expiry, Lease, Leased, Session, Table,
-        store::Kind,
-        table::{Command, Condition},
+        Blob, Exchanged, Expiry, Lease, Leased, Session, Table, store::Kind, table::Command,
     },
     ids::UniqueId,
     internal::{
@@ -48,22 +45,16 @@ pub(crate) struct LockContent {
     /// LOCK-01: the claim that holds the lock.
     pub(crate) first: Option<(Blob, Leased)>,
     pub(crate) order: Order,
-    pub(crate) local: SharedClaims,
+    pub(crate) wanted: WantedClaims,
     /// The tasks that wait for a claim to become the first, or to be removed.
     pub(crate) waiters: Arc<Waiters<Blob>>,
     leases: Leases,
     next_sweep: Instant,
 }
 
-/// The claims of this process. They end with the replica's generation.
-#[derive(Clone, Default)]
-pub(crate) struct SharedClaims(Arc<Mutex<LocalClaims>>);
-
-#[derive(Default)]
-pub(crate) struct LocalClaims {
-    /// The keys of the claims that have a waiting caller or a guard.
-    pub(crate) wanted: SortedSet<Blob>,
-}
+/// The keys of this process's claims that have a waiting caller or a guard. They end with the replica's
+/// generation.
+pub(crate) type WantedClaims = Arc<Mutex<SortedSet<Blob>>>;
 
 impl LockContent {
     /// Returns the number of the session that owns this process's claims.
@@ -74,14 +65,14 @@ impl LockContent {
     /// Removes the claims that this process gave up, in case their release was lost (LOCK-03), and
     /// those of clients that have stopped renewing (LOCK-07).
     fn sweep(&self, here: &Here<'_>) -> Option<Command> {
-        let local = self.local.lock();
+        let wanted = lock(&self.wanted);
         let abandoned = self.table.leases().filter(|(key, leased)| {
             matches!(leased.lease, Lease::While(session) if session.is_derived_from(self.session()))
-                && !local.wanted.contains(*key)
+                && !wanted.contains(*key)
         });
         let mut keys: Vec<_> = abandoned.map(|(key, _)| key.clone()).collect();
         // Any other member may be a reader, which cannot write.
-        if here.can_vote() || !local.wanted.is_empty() {
+        if here.can_vote() || !wanted.is_empty() {
             keys.extend(self.order.expired());
         }
         (!keys.is_empty()).then_some(Command::Remove(keys))
@@ -115,7 +106,7 @@ impl Content for LockContent {
             table: Table::default(),
             first: None,
             order: Order::default(),
-            local: SharedClaims::default(),
+            wanted: Arc::default(),
             waiters: Arc::default(),
             leases: Leases::new(Session::working_number(session)),
             next_sweep: Instant::ZERO,
@@ -164,7 +155,7 @@ impl Content for LockContent {
             first: oldest(&table),
             order: Order::of(&table),
             table,
-            local: self.local.clone(),
+            wanted: Arc::clone(&self.wanted),
             waiters: Arc::clone(&self.waiters),
             leases: self.leases.restored(),
             next_sweep: Instant::ZERO,
@@ -244,15 +235,5 @@ impl ClientKeys {
     pub(crate) fn of_claim(key: &[u8]) -> Option<Self> {
         let (id, suffix) = key.split_at_checked(ID_BYTES)?;
         (suffix == [CLAIM]).then(|| Self::new(id))
-    }
-}
-
-impl SharedClaims {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, LocalClaims> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
     }
 }

@@ -18,7 +18,10 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, Key, KeySelection, ReadError, Undecodable, Value,
     common_methods::{impl_into_iterator, map_reads},
-    content::map::Snapshot,
+    content::{
+        Content as _,
+        map::{Entries, Snapshot},
+    },
     feed::FeedKeys,
     key::{decode_value, encode_key, encode_value, search_key},
     prefix::Bounds,
@@ -170,13 +173,13 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     /// # }
     /// ```
     pub fn changes(&self) -> Changes<K, V> {
-        Changes::of_entries(self.0.replica.watch().0, |_, key, value| decode(key, value))
+        Changes::of_entries(self.0.replica.watch().0, decode)
     }
 }
 
 impl<K: Key, V: Value, const IS_WRITER: bool> FeedKeys<K, V> for Map<K, V, IS_WRITER> {
     fn feed(&self, selection: KeySelection, resets: bool) -> Feed<K, V> {
-        self.0.feed(selection, resets, |_, key, value| decode(key, value))
+        self.0.feed(selection, resets, decode)
     }
 }
 
@@ -269,7 +272,6 @@ impl<K: Key, V: Value> Map<K, V, true> {
     }
 }
 
-fn decode<K: Key, V: Value>(key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
-    let entry = Entry::keyed(key, value);
-    Ok((entry.key()?, entry.value()?))
+fn decode<K: Key, V: Value>(_: usize, key: &Blob, value: &Blob) -> Result<(K, V), Undecodable> {
+    Entries::<K, V>::decode(key, value)
 }

@@ -6,7 +6,7 @@ use futures_util::{
     FutureExt,
     future::{Either, select, select_all},
 };
-use mosaik_driver::internal::{OpenClaim, SessionHold};
+use mosaik_driver::internal::{self, OpenClaim, SessionHold};
 use mosaik_proto::collections::{
     Blob, Lease, Session,
     table::{Command, Step},
@@ -14,7 +14,7 @@ use mosaik_proto::collections::{
 
 use crate::{
     Error,
-    content::lock::{LockContent, SharedClaims},
+    content::lock::{LockContent, WantedClaims},
     handle::Handle,
 };
 
@@ -23,7 +23,7 @@ pub(super) struct Claim {
     pub(super) lock: Handle<LockContent>,
     /// Unique to this claim, so that a late command cannot affect another.
     pub(super) key: Blob,
-    local: SharedClaims,
+    wanted: WantedClaims,
     /// The timeout of the claim's session.
     timeout: Duration,
     /// Present once the claim has held the lock.
@@ -53,16 +53,17 @@ impl Claim {
                 lock.member().budget().proceed().await;
                 return Err(Error::NetworkDown);
             }
-            let (local, number) = lock.read(|content| (content.local.clone(), content.session()));
+            let (wanted, number) =
+                lock.read(|content| (Arc::clone(&content.wanted), content.session()));
             let key = Blob::from([number, member.next_serial().to_be_bytes()].concat());
-            let session = Session { peer: lock.peer, number }.with_timeout(timeout);
+            let session = Session { peer: lock.origin.peer, number }.with_timeout(timeout);
             let step = Step::Lend(key.clone(), Blob::new(), Lease::While(session));
-            local.lock().wanted.insert(key.clone());
+            internal::lock(&wanted).insert(key.clone());
             // Only a read confirms a session, since a leader also takes the writes of one that it is
             // about to end. This starts the read beside the write.
             let _hold = member.hold_session();
             let timeout = session.timeout();
-            let claim = Self { lock: lock.clone(), key, local, timeout, hold: None, open };
+            let claim = Self { lock: lock.clone(), key, wanted, timeout, hold: None, open };
             match lock.write((), Ok(Command::of(Vec::new(), vec![step]))).await {
                 Ok(_) => return Ok(claim),
                 // The claim is removed if it was committed after all. A retry must not hide the
@@ -82,7 +83,7 @@ impl Claim {
     pub(super) fn is_current(&self) -> bool {
         !self.open.is_ending()
             && self.place() != Place::Gone
-            && self.local.lock().wanted.contains(&self.key)
+            && internal::lock(&self.wanted).contains(&self.key)
     }
 
     /// Waits until the claim holds the lock, and returns its token. Returns `None` if it was removed.
@@ -122,7 +123,7 @@ impl Claim {
         let holds = !self.is_closed()
             && !self.lock.group_when().is_deleted()
             && matches!(self.place(), Place::Holding(_))
-            && self.local.lock().wanted.contains(&self.key);
+            && internal::lock(&self.wanted).contains(&self.key);
         let lost = !(holds && confirmed);
         if lost {
             self.abandon();
@@ -166,7 +167,7 @@ impl Claim {
 
     /// Returns false if the claim was given up before.
     fn give_up(&self) -> bool {
-        self.local.lock().wanted.remove(&self.key)
+        internal::lock(&self.wanted).remove(&self.key)
     }
 
     fn is_closed(&self) -> bool {
@@ -198,7 +199,7 @@ impl Claim {
 
     fn place(&self) -> Place {
         self.lock.read(|content| match &content.first {
-            _ if !content.local.is_same(&self.local) => Place::Gone,
+            _ if !Arc::ptr_eq(&content.wanted, &self.wanted) => Place::Gone,
             Some((key, leased)) if *key == self.key => Place::Holding(leased.since.0),
             _ if content.table.get(&self.key).is_some() => Place::Waiting,
             _ => Place::Gone,

@@ -187,7 +187,7 @@ impl ClientClaim {
 
     fn write_if(&self, condition: Condition, steps: Vec<Step>) -> WriteFuture<(), Exchange> {
         let command = Ok(Command::of(vec![condition], steps));
-        self.lock.call((), command, |version, exchanged, ()| Ok(Exchange { version, exchanged }))
+        self.lock.exchange((), command)
     }
 }
 

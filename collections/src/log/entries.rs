@@ -162,7 +162,7 @@ impl<T: Value> Reader<T> {
                 if !wait(&when, when.online()).await {
                     return self.end();
                 }
-                caught_up = self.log.catch_up().await;
+                caught_up = self.log.admin().sync().await.is_ok();
             } else if self.page.is_empty() {
                 let changed = match &mut self.subscriber {
                     Some(subscriber) => {

@@ -47,7 +47,7 @@ impl<T: Value> Queue<T, true> {
             let commands = queue
                 .read(|jobs| schedule::commands(&jobs.queue, jobs.timers(), run, max_bytes, now));
             for command in commands {
-                call(&queue, (), Ok(command), |_, _| Some(())).await?;
+                call(&queue, (), Ok(command), |_| Some(())).await?;
             }
             Ok(())
         })

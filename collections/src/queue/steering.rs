@@ -78,7 +78,7 @@ impl<T: Value> Queue<T, true> {
         let max_bytes = self.1.max_bytes;
         let encoded = self.encode(&job, self.0.member().wall_time());
         let command = encoded.map(|job| Command::Replace { job, max_bytes });
-        call(&self.0, job, command, |_, ids| ids.first().copied())
+        call(&self.0, job, command, |ids| ids.first().copied())
     }
 
     /// Removes all jobs, or those in one state, and returns their number. It selects the jobs in one pass,
@@ -97,13 +97,13 @@ impl<T: Value> Queue<T, true> {
         let jobs = self.scan(state.into(), None);
         Box::pin(async move {
             // A write, so that the replica is current and a failure has the usual errors.
-            call(&queue, (), Ok(Command::Remove(Vec::new())), |_, _| Some(())).await?;
+            call(&queue, (), Ok(Command::Remove(Vec::new())), |_| Some(())).await?;
             // The search ends first, because each removal can move a further job into this state.
             let ids: Vec<_> = jobs.map(|job| job.last.receipt.id).collect().await;
             let mut removed = 0;
             for page in ids.chunks(limits::QUEUE_PAGE) {
                 let command = Ok(Command::Remove(page.to_vec()));
-                let result = call(&queue, (), command, |_, ids| Some(ids.len() as u64)).await;
+                let result = call(&queue, (), command, |ids| Some(ids.len() as u64)).await;
                 // The page's own error could say that nothing has changed.
                 removed +=
                     result.map_err(|why| if removed > 0 { Error::Unknown(()) } else { why })?;

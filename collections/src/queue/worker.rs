@@ -284,7 +284,7 @@ impl<T: Value> Worker<T> {
         let worker = self.registration.get_or_insert_with(|| Registration {
             local: Arc::clone(&jobs.local),
             id: jobs.local.open(jobs.session(), replica.generation()),
-            session: Session { peer: self.handle.peer, number: jobs.session() }
+            session: Session { peer: self.handle.origin.peer, number: jobs.session() }
                 .with_timeout(self.session_timeout),
             start_sent_for: 0,
             join: JoinState::Unsent,

@@ -1,6 +1,6 @@
 //! Refuses a transaction as a whole if one of its queues cannot take its steps (QUE-03, QUE-07).
 
-use std::{sync::PoisonError, vec::Vec};
+use std::vec::Vec;
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -28,7 +28,7 @@ impl StoreMachine {
         for (part, command) in steps.filter(|(part, _)| part.kind == Kind::Queue) {
             by_part.entry(part).or_default().push(command);
         }
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         let admitted = by_part.iter().try_for_each(|(part, commands)| match parts.get(part) {
             Some(replica) => replica.admits(commands),
             None => untyped(part.kind, 0, self.session).admits(commands),

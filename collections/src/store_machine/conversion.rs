@@ -3,10 +3,7 @@
 //! A large one is converted without any lock, from a copy of its content, and then catches up with the
 //! commands since. The raw replica stays in place until then, so no read sees a partial index.
 
-use std::{
-    any::Any,
-    sync::{Arc, PoisonError},
-};
+use std::{any::Any, sync::Arc};
 
 use mosaik_driver::{groups::Group, internal::outlined};
 use mosaik_proto::collections::{State, store::Part};
@@ -46,7 +43,7 @@ fn run<C: Content>(
     let mut content = C::empty(store.read(StoreMachine::session)).with_state(state);
     catch_up(&mut content, backlog);
     let raw = store.read(|machine| {
-        let parts = &mut *machine.parts.write().unwrap_or_else(PoisonError::into_inner);
+        let parts = &mut *machine.write_parts();
         // A read, a deletion or a snapshot may have replaced the raw replica.
         parts.backlog(&part).filter(|current| Arc::ptr_eq(current, backlog))?;
         catch_up(&mut content, backlog);
@@ -73,25 +70,20 @@ impl StoreMachine {
     /// Calls `f` with the replica of a collection, converting it to type `C` first if necessary.
     pub(crate) fn read<C: Content, R>(&self, part: &Part, f: impl FnOnce(&Replica<C>) -> R) -> R {
         loop {
-            if let Some(replica) =
-                typed(&self.parts.read().unwrap_or_else(PoisonError::into_inner), part)
-            {
+            if let Some(replica) = typed(&self.read_parts(), part) {
                 return f(replica);
             }
-            self.convert::<C>(
-                &mut self.parts.write().unwrap_or_else(PoisonError::into_inner),
-                *part,
-            );
+            self.convert::<C>(&mut self.write_parts(), *part);
         }
     }
 
     fn begin<C: Content>(&self, part: Part, may_wait: bool) -> Option<Begun<C::State>> {
-        if typed::<C>(&self.parts.read().unwrap_or_else(PoisonError::into_inner), &part).is_some() {
+        if typed::<C>(&self.read_parts(), &part).is_some() {
             return None;
         }
         let parts = &mut *match self.parts.try_write() {
             Ok(parts) => parts,
-            Err(_) if may_wait => self.parts.write().unwrap_or_else(PoisonError::into_inner),
+            Err(_) if may_wait => self.write_parts(),
             Err(_) => return None,
         };
         if let Some(backlog) = parts.backlog(&part) {

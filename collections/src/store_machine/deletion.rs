@@ -3,7 +3,7 @@
 //! A write names the last deletion that its sender had applied. It is skipped if one of its
 //! collections has a later tombstone, so it can neither revive that collection nor touch its successor.
 
-use std::{collections::BTreeSet, ops::Bound, sync::PoisonError, vec::Vec};
+use std::{collections::BTreeSet, ops::Bound, vec::Vec};
 
 use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::{
@@ -38,15 +38,14 @@ pub(super) enum Stale {
 impl StoreMachine {
     /// Returns the nodes that have locks or ephemeral entries in any collection.
     pub(crate) fn holders(&self) -> Vec<PeerId> {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
-        parts.values().flat_map(|replica| replica.holders()).collect()
+        self.read_parts().values().flat_map(|replica| replica.holders()).collect()
     }
 
     /// Returns those of the collections that a deletion names.
     pub(crate) fn holders_of(&self, prefix: &Blob, part: Option<Part>) -> Vec<PeerId> {
         let entries = self.catalog(|catalog| catalog::entries(catalog, prefix));
         let named = entries.into_iter().map(|(_, part)| part).chain(part);
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         named.filter_map(|part| parts.get(&part)).flat_map(|replica| replica.holders()).collect()
     }
 
@@ -99,7 +98,7 @@ impl StoreMachine {
         self.tell_handles();
         // A handle that the deletion does not end has lost its content too.
         self.handles.waiters.wake_name(prefix);
-        let expired = self.tombstones(|table| {
+        let expired = self.table(&Part::TOMBSTONES, |table| {
             let excess = table.len().saturating_sub(limits::TOMBSTONES);
             table.iter().take(excess).map(|(key, _)| key.clone()).collect()
         });
@@ -152,7 +151,8 @@ impl StoreMachine {
         if std::mem::replace(&mut self.restores_finished, self.restores) == self.restores {
             return;
         }
-        let last = self.tombstones(|table| table.iter().next_back().and_then(Tombstone::decode));
+        let last = self
+            .table(&Part::TOMBSTONES, |table| table.iter().next_back().and_then(Tombstone::decode));
         self.last_deletion = last.map_or(Index::ZERO, |tombstone| tombstone.at);
         self.tell_handles();
         for part in self.parts().keys().copied().collect::<Vec<_>>() {
@@ -168,7 +168,7 @@ impl StoreMachine {
                 && !self.handles.has_reader(&part)
                 && bytes_of(replica) == bytes_of(&*untyped(part.kind, 0, self.session))
         };
-        let parts = &mut *self.parts.write().unwrap_or_else(PoisonError::into_inner);
+        let parts = &mut *self.write_parts();
         if parts.get(&part).is_some_and(|replica| is_unused(&**replica))
             && let Some(replica) = parts.remove(&part)
         {
@@ -206,17 +206,13 @@ impl StoreMachine {
 
     /// Returns the tombstones after an index, and whether none of them can have expired.
     fn tombstones_after(&self, index: Index) -> (Vec<Tombstone>, bool) {
-        self.tombstones(|table| {
+        self.table(&Part::TOMBSTONES, |table| {
             let from = Blob::from(&index.0.saturating_add(1).to_be_bytes()[..]);
             let later = table.range(Bound::Included(from), Bound::Unbounded);
             let later: Vec<_> = later.filter_map(Tombstone::decode).collect();
             let complete = later.len() < limits::TOMBSTONES;
             (later, complete)
         })
-    }
-
-    fn tombstones<R>(&self, f: impl FnOnce(&Table) -> R) -> R {
-        self.read::<Entries<Raw, Raw>, R>(&Part::TOMBSTONES, |it| f(&it.content().table))
     }
 
     fn write_reserved(&mut self, part: Part, command: &table::Command, context: &dyn ApplyContext) {

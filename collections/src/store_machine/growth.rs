@@ -1,6 +1,6 @@
 //! The net effect of a store's command, by which a full volume and a full queue judge it.
 
-use std::{sync::PoisonError, vec::Vec};
+use std::vec::Vec;
 
 use bytes::Bytes;
 use mosaik_driver::Datum;
@@ -70,7 +70,7 @@ impl StoreMachine {
         for (part, step) in branch.extract_if(.., |(part, _)| part.kind == Kind::Queue) {
             by_part.entry(part).or_default().push(queue::Command::decode(&step)?);
         }
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         let empty = Queue::default();
         let steps = by_part.iter_mut().map(|(part, commands)| {
             let queue = parts
@@ -93,7 +93,7 @@ impl StoreMachine {
 
     /// Calls `f` with the replica of a collection, or with an empty one.
     fn inspect<R>(&self, part: &Part, f: impl FnOnce(&dyn AnyReplica) -> R) -> R {
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         match parts.get(part) {
             Some(replica) => f(&**replica),
             None => f(&*untyped(part.kind, 0, self.session)),

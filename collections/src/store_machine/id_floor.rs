@@ -11,7 +11,7 @@ use super::Command;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct IdFloor {
     /// Replicated. `None` unless it is above the command index.
-    value: Option<u64>,
+    pub(super) value: Option<u64>,
 }
 
 /// What a deletion does about the ids of its collections.
@@ -23,14 +23,6 @@ pub(super) enum Ids {
 }
 
 impl IdFloor {
-    pub(super) const fn restored(value: u64) -> Self {
-        Self { value: Some(value) }
-    }
-
-    pub(super) const fn value(self) -> Option<u64> {
-        self.value
-    }
-
     /// Prepares for the command at this index. Returns it without its request to keep ids.
     pub(super) fn begin(&mut self, command: Command, at: Index) -> (Command, Ids) {
         self.value.take_if(|floor| *floor <= at.0);

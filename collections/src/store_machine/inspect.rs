@@ -1,7 +1,5 @@
 //! Lists the collections of a store for inspection reports.
 
-use std::sync::PoisonError;
-
 use mosaik_proto::{
     inspect::{Collection, Topic},
     internal::sorted::SortedMap,
@@ -26,7 +24,7 @@ pub(super) fn fill_topic(machine: &StoreMachine, topic: &mut Topic) {
         let id = |family| catalog::entries(table, family).first().map(|(_, part)| *part);
         Vec::from_iter(all.keys().map(id))
     });
-    let parts = machine.parts.read().unwrap_or_else(PoisonError::into_inner);
+    let parts = machine.read_parts();
     let in_use = parts.iter().filter(|(part, replica)| !part.is_reserved() && !replica.is_empty());
     topic.queues = in_use.filter_map(|(_, replica)| replica.job_queue()).take(REPORTED).collect();
     for (mut collection, id) in all.into_values().zip(ids) {

@@ -1,6 +1,6 @@
 //! Keeps a deleted lock from being granted while its holder's lease can run (LOCK-08).
 
-use std::{sync::PoisonError, vec::Vec};
+use std::vec::Vec;
 
 use mosaik_driver::{
     groups::{ApplyContext, Index},
@@ -29,7 +29,7 @@ impl StoreMachine {
     /// Returns the leases of the holders of all locks.
     pub(crate) fn lock_leases(&self) -> Vec<LockLease> {
         let locks = self.catalog(|it| catalog::parts_of_type(it, &LockContent::type_name()));
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         let holder = |part: &Part, replica: &dyn AnyReplica| {
             let table = replica.table()?;
             if locks.contains(part) { Holder::of(table) } else { Holder::revoked(table) }
@@ -70,7 +70,7 @@ impl StoreMachine {
     ) -> Option<(Part, Holder)> {
         let types = LockContent::types().signature();
         let part = Part::new(LockContent::KIND, catalog::name_id(prefix)?, types);
-        let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.read_parts();
         Some((part, find(parts.get(&part)?.table()?)?))
     }
 }

@@ -1,6 +1,6 @@
 //! Writes and restores the snapshots of a store.
 
-use std::{io::BufRead, iter, sync::PoisonError, vec::Vec};
+use std::{io::BufRead, iter, vec::Vec};
 
 use mosaik_driver::groups::{Image, SnapshotMachine};
 use mosaik_proto::{
@@ -29,12 +29,12 @@ impl StoreMachine {
     /// Snapshots the collections in order. Those that were never written are skipped, because
     /// members differ in which they have opened.
     pub(super) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
-        let mut parts = self.parts.write().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.write_parts();
         // COL-03: a snapshot lacks the ages of TTL entries, so the upkeep writes them again.
         parts.make_all_due();
         let parts: Vec<_> = parts.iter().map(|(part, replica)| (*part, replica.freeze())).collect();
         let session = self.session;
-        let floor = self.id_floor.value().map(|floor| {
+        let floor = self.id_floor.value.map(|floor| {
             let content = wire::encode(&floor);
             [wire::encode(&(Part::ID_FLOOR, content.len() as u64)), content].concat()
         });
@@ -50,13 +50,13 @@ impl StoreMachine {
 
     pub(super) fn restored(&self, from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let (generation, session) = (self.generation, self.session);
-        let known = self.parts.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.read_parts();
         let mut parts = Parts::default();
         let mut id_floor = IdFloor::default();
         while from.has_more() {
             let (part, length) = from.decode::<(Part, u64)>()?;
             if part == Part::ID_FLOOR {
-                id_floor = IdFloor::restored(from.section(length, Decoder::decode)?);
+                id_floor.value = Some(from.section(length, Decoder::decode)?);
                 continue;
             }
             let replica = from.section(length, |content| match known.get(&part) {
@@ -69,11 +69,8 @@ impl StoreMachine {
         }
         for (part, replica) in known.iter() {
             if !parts.contains_key(part) {
-                parts.insert(
-                    *part,
-                    replica
-                        .restore(&mut Decoder::of(&bytes_of(&*untyped(part.kind, 0, session))))?,
-                );
+                let empty = bytes_of(&*untyped(part.kind, 0, session));
+                parts.insert(*part, replica.restore(&mut Decoder::of(&empty))?);
             }
         }
         Ok(Self {
