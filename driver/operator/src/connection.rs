@@ -46,7 +46,8 @@ impl<'a> Connection<'a> {
         Ok(client.map(Channel::Files).map(over))
     }
 
-    /// See [`Client::retiring_node`].
+    /// Makes the node stop serving its functions with the operations of the following calls, unless
+    /// one of them fails.
     pub(super) fn retiring_node(self) -> Self {
         Self { retires_node: true, ..self }
     }
@@ -66,12 +67,12 @@ impl<'a> Connection<'a> {
         Ok(self.call(Vec::new()).await?.groups)
     }
 
-    /// See [`Client::call`].
+    /// Runs the operations concurrently, and returns their results and the state of all groups.
     pub(super) async fn call(&self, operations: Vec<(GroupId, Operation)>) -> Fallible<Response> {
         self.send(operations, Vec::new()).await
     }
 
-    /// See [`Client::check_redundancy`].
+    /// Checks whether each group can lose any one voter, with a new response from each that it counts.
     pub(super) async fn check_redundancy(&self, groups: Vec<GroupId>) -> Fallible<Response> {
         self.send(Vec::new(), groups).await
     }

@@ -6,24 +6,23 @@ use std::{
     time::Duration,
 };
 
-use mosaik_proto::{ids::GroupId, limits, time::Backoff};
+use mosaik_proto::{limits, time::Backoff};
 
 use super::{
-    clock::{Clock, block_on},
+    clock::Clock,
     mailbox::{Mailbox, REQUEST, RESPONSE, directory_id},
-    message::{Operation, Request, Response},
+    message::{Request, Response},
     transfer::{PIECE_POLL, Transfer},
 };
 
 /// Time for the node to pick up a request and to respond, on top of the timeout of the operations.
 pub const GRACE: Duration = Duration::from_secs(10);
 
-/// A connection to the node that runs in a data directory. All public methods block.
+/// A connection to the node that runs in a data directory.
 #[derive(Debug)]
 pub struct Client {
     requests: PathBuf,
     responses: Mailbox,
-    retires_node: bool,
 }
 
 impl Client {
@@ -36,47 +35,7 @@ impl Client {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        Ok(responses.is_locked()?.then(|| Self {
-            requests: dir.join(REQUEST),
-            responses,
-            retires_node: false,
-        }))
-    }
-
-    /// Makes the node stop serving its functions with the operations of the following calls, unless
-    /// one of them fails.
-    #[must_use]
-    pub fn retiring_node(self) -> Self {
-        Self { retires_node: true, ..self }
-    }
-
-    /// Runs the operations concurrently, and returns their results and the state of all groups.
-    ///
-    /// # Errors
-    /// Fails if the node stops or does not respond. The error says whether the operations may have run.
-    pub fn call(
-        &self,
-        operations: Vec<(GroupId, Operation)>,
-        timeout: Duration,
-    ) -> io::Result<Response> {
-        let request =
-            Request { operations, timeout, retires_node: self.retires_node, ..Request::default() };
-        block_on(async |clock| self.send(clock, request).await)
-    }
-
-    /// Checks whether each group can lose any one voter, with a new response from each that it
-    /// counts.
-    ///
-    /// # Errors
-    /// Fails if the node stops or does not respond.
-    pub fn check_redundancy(
-        &self,
-        groups: Vec<GroupId>,
-        timeout: Duration,
-    ) -> io::Result<Response> {
-        let retires_node = self.retires_node;
-        let request = Request { checks: groups, timeout, retires_node, ..Request::default() };
-        block_on(async |clock| self.send(clock, request).await)
+        Ok(responses.is_locked()?.then(|| Self { requests: dir.join(REQUEST), responses }))
     }
 
     /// Sends one request, and waits for the response.

@@ -9,7 +9,7 @@ use mosaik_proto::{Digest, limits};
 use super::{
     channel_dir::{self, ChannelDir},
     responder::Responder,
-    server::{Polling, Server},
+    server::Polling,
 };
 use crate::{
     bootstrap::address_book::{Books, HostBook},
@@ -33,13 +33,12 @@ pub(crate) fn spawn(
     let applies = registry.shared.data_dir.is_none();
     let Some(book) = books.host_book().filter(|_| applies).cloned() else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { responder };
-    let task = OnDemand { server, registry: Arc::clone(registry), book, id: Digest::random() };
+    let task = OnDemand { responder, registry: Arc::clone(registry), book, id: Digest::random() };
     runtime.spawn(task.run());
 }
 
 struct OnDemand {
-    server: Server,
+    responder: Responder,
     registry: Arc<Registry>,
     book: HostBook,
     /// Names the channel for the node's whole run, so that a logged command stays valid.
@@ -50,7 +49,7 @@ impl OnDemand {
     async fn run(self) {
         let shared = &self.registry.shared;
         let mut has_warned = false;
-        while self.wanted().await && self.server.responder.pause(OPEN_DELAY).await {
+        while self.wanted().await && self.responder.pause(OPEN_DELAY).await {
             if !self.is_blocked() {
                 continue;
             }
@@ -78,7 +77,7 @@ impl OnDemand {
     async fn wanted(&self) -> bool {
         let control = &self.registry.shared.control;
         let wanted = pin!(control.until(|it| mem::take(&mut it.is_wanted).then_some(())));
-        let stopping = pin!(self.server.responder.stopping());
+        let stopping = pin!(self.responder.stopping());
         self.is_blocked() || matches!(select(stopping, wanted).await, Either::Right(_))
     }
 
@@ -94,8 +93,8 @@ impl OnDemand {
         let background = &self.registry.shared.background;
         let mut polling = Polling::START;
         let mut needed_at = background.now();
-        while self.server.responder.pause(polling.interval).await {
-            if self.server.poll(&channel.files, &mut polling).await || self.is_blocked() {
+        while self.responder.pause(polling.interval).await {
+            if self.responder.poll(&channel.files, &mut polling).await || self.is_blocked() {
                 needed_at = background.now();
             }
             if polling.interval < limits::CONTROL_POLL_MAX {

@@ -29,12 +29,7 @@ pub(in crate::groups) fn spawn(
 ) {
     let Some(data_dir) = &registry.shared.data_dir else { return };
     let responder = Responder::new(Arc::clone(registry), eventual);
-    let server = Server { responder };
-    runtime.spawn(server.run(data_dir.dir().into()));
-}
-
-pub(super) struct Server {
-    pub(super) responder: Responder,
+    runtime.spawn(responder.serve(data_dir.dir().into()));
 }
 
 /// The state of the polling of one channel.
@@ -51,18 +46,18 @@ impl Polling {
         Self { last: [0; 32], is_backing_up: false, interval: limits::CONTROL_POLL_MIN };
 }
 
-impl Server {
-    async fn run(self, dir: Arc<Path>) {
+impl Responder {
+    async fn serve(self, dir: Arc<Path>) {
         let Some(files) = self.open(dir).await else { return };
         let mut polling = Polling::START;
-        while self.responder.pause(polling.interval).await {
+        while self.pause(polling.interval).await {
             self.poll(&files, &mut polling).await;
         }
     }
 
     /// Responds to a new message. Returns false if there is none.
     pub(super) async fn poll(&self, files: &Arc<Files>, polling: &mut Polling) -> bool {
-        let background = self.responder.background();
+        let background = self.background();
         let last = polling.last;
         let polled = Arc::clone(files);
         let Some((id, received)) = background.run_and_wait(move || polled.receive(&last)).await
@@ -83,7 +78,7 @@ impl Server {
                         caller = %"local", operation = %"backup", name = "", outcome = %"unknown"
                     );
                 }
-                Some(Ok(self.responder.respond(request).await))
+                Some(Ok(self.respond(request).await))
             }
             Received::Rejected(why) => Some(Err(why)),
             Received::Piece => {
@@ -101,9 +96,9 @@ impl Server {
     /// Opens the files, and retries while the node runs: a full disk may get space again.
     async fn open(&self, dir: Arc<Path>) -> Option<Arc<Files>> {
         let (mut warned, mut interval) = (false, Duration::ZERO);
-        while self.responder.pause(interval).await {
+        while self.pause(interval).await {
             let dir = Arc::clone(&dir);
-            match self.responder.background().run_and_wait(move || Files::create(&dir)).await {
+            match self.background().run_and_wait(move || Files::create(&dir)).await {
                 Ok(Some(files)) => return Some(Arc::new(files)),
                 Err(error) if !warned => {
                     warned = true;
