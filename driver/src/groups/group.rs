@@ -190,8 +190,7 @@ impl<M: StateMachine> Group<M> {
     /// [`with_history`](Events::with_history) to include earlier ones.
     #[must_use]
     pub fn notices(&self) -> Events<Notice> {
-        let published = &self.member.published;
-        published.notices.subscribe().with_budget(published.budget.for_handle())
+        self.admin().notices()
     }
 
     /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
@@ -277,6 +276,11 @@ impl<M: StateMachine> Group<M> {
         ExecuteFuture::new(&self.member, &self.machine_lock, scope, until, options, command)
     }
 
+    fn send_many(&self, until: Until, commands: Vec<M::Command>) -> ExecuteManyFuture<M> {
+        let scope = self.writes().then_some(&self.scope);
+        ExecuteManyFuture::new(&self.member, &self.machine_lock, scope, until, commands)
+    }
+
     /// Replicates several commands in order. Resolves to the range from the first log index to the
     /// last once all are committed and applied on this member.
     ///
@@ -304,14 +308,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
-        let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(
-            &self.member,
-            &self.machine_lock,
-            self.writes().then_some(&self.scope),
-            Until::Applied,
-            commands,
-        )
+        self.send_many(Until::Applied, commands.into_iter().collect())
     }
 
     /// Replicates a command like [`execute`](Self::execute), but resolves as soon as the leader has
@@ -347,14 +344,7 @@ impl<M: StateMachine> Group<M> {
         &self,
         commands: impl IntoIterator<Item = M::Command>,
     ) -> ExecuteManyFuture<M> {
-        let commands = commands.into_iter().collect();
-        ExecuteManyFuture::new(
-            &self.member,
-            &self.machine_lock,
-            self.writes().then_some(&self.scope),
-            Until::Taken,
-            commands,
-        )
+        self.send_many(Until::Taken, commands.into_iter().collect())
     }
 
     /// Runs [`StateMachine::query`] on this member's state machine.
@@ -603,11 +593,8 @@ impl<M: StateMachine> Group<M> {
     #[doc(hidden)]
     pub fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>) {
         let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self
-            .member
-            .deleted_locks
-            .find
-            .set(Arc::new(move || find(&machine_lock.read().machine)));
+        let leases = move || find(&machine_lock.read().machine);
+        let _ = self.member.deleted_locks.find.set(Arc::new(leases));
     }
 }
 

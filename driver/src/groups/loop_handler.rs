@@ -114,7 +114,7 @@ impl LoopHandler {
     /// Starts a member. Returns `None` if it has left, or must wait for a previous member to close.
     fn open(&mut self, group: GroupId) -> Option<VecDeque<Event>> {
         let member = self.registry.find(&group)?;
-        if member.is_over() {
+        if member.callers.is_closed() {
             member.shut_down();
             return None;
         }

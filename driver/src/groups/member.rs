@@ -50,9 +50,9 @@ use self::{
 use super::{
     apply::{
         environment::Environment,
-        executor::{Executor, Resources, Spawner},
+        executor::{Executor, Spawner},
         jobs::{Job, Jobs, Work},
-        latency::Queries,
+        latency::Latency,
         runner::Runner,
     },
     client::Client,
@@ -66,7 +66,7 @@ use super::{
 };
 use crate::{
     repair::Registration,
-    runtime::clock::Clock,
+    runtime::{Machines, clock::Clock},
     shared::{Shared, lock_claims::LockClaims},
     storage::{self, LogStore, StoreError},
     sync::watch::lock,
@@ -106,7 +106,9 @@ pub struct LocalMember {
     config: GroupConfig,
     /// The state machine: a type-erased [`MachineLock`](super::apply::machine_lock::MachineLock).
     pub(crate) machine_lock: Arc<dyn Any + Send + Sync>,
-    pub(crate) queries: Queries,
+    pub(super) machines: Machines,
+    /// Decides whether queries run inline or on a thread.
+    pub(super) query_latency: Latency,
     pub(crate) published: Arc<Published>,
     pub(crate) callers: Arc<Client>,
     pub(super) renewal: Arc<Renewal>,
@@ -187,7 +189,8 @@ impl LocalMember {
             settings,
             config,
             machine_lock,
-            queries: Queries::new(shared.machines, clock.clone(), shared.background.clone()),
+            machines: shared.machines,
+            query_latency: Latency::default(),
             published,
             callers,
             renewal: Arc::clone(&env.renewal),
@@ -216,8 +219,7 @@ impl LocalMember {
     /// if the member was already started.
     pub(crate) fn start(&self, spawner: Spawner) -> Option<Input> {
         let Idle { runner, env, store } = lock(&self.idle).take()?;
-        let resources = Resources { store: Arc::clone(&self.store), env };
-        Executor::start(resources, runner, self.queries.machines, spawner);
+        Executor::start(env, runner, self.machines, spawner);
         let mut config = self.config.clone();
         config.alias = Some(self.settings.former);
         config.schema.clone_from(&self.settings.schema);
@@ -272,11 +274,6 @@ impl LocalMember {
             .or_else(|| self.callers.take(now).or_else(|| self.next_leave()).map(Message::Input))
     }
 
-    /// Returns true if this node has left the group.
-    pub(crate) fn is_over(&self) -> bool {
-        self.published.view.read(|view| view.closed)
-    }
-
     pub(super) fn is_deleted(&self) -> bool {
         self.published.view.read(|view| view.deleted)
     }
@@ -287,7 +284,7 @@ impl LocalMember {
                 self.space().change(|account| account.set_quorum_room(bytes))
             }
             LimitsOutput::Postponing { is_postponing } => self.on_postponing(is_postponing),
-            LimitsOutput::EvictableTail { bytes } => self.on_evictable_tail(bytes),
+            LimitsOutput::EvictableTail { bytes } => self.space().set_evictable_tail(bytes),
             LimitsOutput::MembersMemory { room, is_worker } => self.space().change(|account| {
                 account.set_others_memory(room);
                 account.set_fullest_is_worker(is_worker);
@@ -332,7 +329,9 @@ impl LocalMember {
     pub(crate) fn output(&self, output: Output) -> bool {
         match output {
             Output::Persist { ticket, write } => self.persist(ticket, *write),
-            Output::RememberBoot { replica, boot } => self.store.remember_boot(replica, boot),
+            Output::RememberBoot { replica, boot } => {
+                self.store.submit(storage::Task::RememberBoot(replica, boot))
+            }
             // The whole directory of a deleted group is removed, which needs no space on the disk.
             Output::Wipe if self.is_deleted() && self.settings.store_dir.is_some() => {}
             Output::Wipe => {

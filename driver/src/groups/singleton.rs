@@ -2,11 +2,9 @@
 
 use std::{
     future::Future,
+    mem::DropGuard,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
 use futures_util::future::{Either, select};
@@ -81,7 +79,10 @@ impl GroupBuilder<'_, NoOp> {
     {
         let registry = Arc::clone(&self.groups.registry);
         let group = self.join_singleton();
-        let recorder = TokenRecorder { group: &group, last_token: &registry.last_token };
+        // Records the last token when the node leaves the group, also by cancellation.
+        let recorder = DropGuard::new(&group, |group| {
+            registry.last_token.fetch_max(group.committed().0, Ordering::Relaxed);
+        });
         loop {
             let leads = pin!(group.when().is_leader());
             if let Either::Right(_) = select(leads, pin!(group.when().closed())).await {
@@ -143,16 +144,4 @@ async fn next_token(group: &Group<NoOp>, seen: Index) -> Option<Index> {
     let skip = |request| AdminInput::SkipPast { request, index: seen };
     group.member().request(skip).await.ok()?;
     group.execute(()).await.ok().filter(|token| *token > seen)
-}
-
-/// Records the last token of a group when the node leaves it, also by cancellation.
-struct TokenRecorder<'a> {
-    group: &'a Group<NoOp>,
-    last_token: &'a AtomicU64,
-}
-
-impl Drop for TokenRecorder<'_> {
-    fn drop(&mut self) {
-        self.last_token.fetch_max(self.group.committed().0, Ordering::Relaxed);
-    }
 }

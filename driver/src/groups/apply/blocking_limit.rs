@@ -4,11 +4,13 @@
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use mosaik_proto::limits;
 use mosaik_storage::internal::{Background, Work};
+
+use crate::sync::watch::lock;
 
 static LIMITER: Mutex<Limiter> = Mutex::new(Limiter { queue: VecDeque::new(), working: 0 });
 
@@ -21,7 +23,7 @@ struct Limiter {
 /// Runs `work` on a blocking thread, as soon as fewer than [`limits::MACHINE_THREADS`] are in use.
 pub(crate) fn run(background: &Background, work: impl FnOnce() + Send + 'static) {
     {
-        let mut limiter = limiter();
+        let mut limiter = lock(&LIMITER);
         if limiter.working >= limits::MACHINE_THREADS {
             return limiter.queue.push_back(Box::new(work));
         }
@@ -46,7 +48,7 @@ struct Permit {
 impl Permit {
     /// Takes the next queued work, or releases the permit if there is none.
     fn next(&mut self) -> Option<Work> {
-        let mut limiter = limiter();
+        let mut limiter = lock(&LIMITER);
         let next = limiter.queue.pop_front();
         if next.is_none() {
             limiter.working -= 1;
@@ -60,16 +62,12 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         if self.held {
-            limiter().working -= 1;
+            lock(&LIMITER).working -= 1;
         }
     }
 }
 
 /// Returns true if work is waiting for a permit.
 pub(crate) fn is_busy() -> bool {
-    !limiter().queue.is_empty()
-}
-
-fn limiter() -> MutexGuard<'static, Limiter> {
-    LIMITER.lock().unwrap_or_else(PoisonError::into_inner)
+    !lock(&LIMITER).queue.is_empty()
 }

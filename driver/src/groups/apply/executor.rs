@@ -24,10 +24,7 @@ use super::{
     latency::Latency,
     runner::{Runner, WorkResult},
 };
-use crate::{
-    groups::{client::read_queue::ReadOutcome, persist::store::Store},
-    runtime::Machines,
-};
+use crate::{groups::client::read_queue::ReadOutcome, runtime::Machines};
 
 /// The number of jobs after which the executor yields to other tasks.
 const JOBS_PER_TURN: usize = 256;
@@ -36,7 +33,7 @@ const LINGER: Duration = Duration::from_millis(200);
 
 /// Runs the jobs of one group, in a task or on a blocking thread.
 pub(crate) struct Executor {
-    resources: Resources,
+    env: Environment,
     runner: Box<Runner>,
     /// Jobs that were taken from the queue and have not started.
     next: VecDeque<Job>,
@@ -51,12 +48,6 @@ pub(crate) struct Executor {
 
 /// Spawns an executor as a task on the runtime.
 pub(crate) type Spawner = Arc<dyn Fn(Task) + Send + Sync>;
-
-/// The parts of a group that its executor uses.
-pub(crate) struct Resources {
-    pub(crate) store: Arc<Store>,
-    pub(crate) env: Environment,
-}
 
 /// The reason why the executor stopped running jobs.
 enum Pause {
@@ -73,23 +64,20 @@ enum Pause {
 impl Executor {
     /// Creates an executor and spawns it as a task.
     pub(crate) fn start(
-        resources: Resources,
+        env: Environment,
         runner: Box<Runner>,
         machines: Machines,
         spawner: Spawner,
     ) {
-        let (next, wakers, latency) = (VecDeque::new(), Vec::new(), Latency::default());
-        let begin = Arc::clone(&spawner);
-        let needs_thread = false;
-        begin(Task(Some(Self {
-            resources,
+        spawner(Task(Some(Self {
+            env,
             runner,
-            next,
-            wakers,
-            latency,
+            next: VecDeque::new(),
+            wakers: Vec::new(),
+            latency: Latency::default(),
             machines,
-            needs_thread,
-            spawner,
+            needs_thread: false,
+            spawner: Arc::clone(&spawner),
         })));
     }
 
@@ -98,7 +86,7 @@ impl Executor {
         for _ in 0..JOBS_PER_TURN {
             let Some(job) = self.next.pop_front() else {
                 let woke = self.wake();
-                match self.resources.env.jobs.poll(&mut self.next, cx) {
+                match self.env.jobs.poll(&mut self.next, cx) {
                     // Yield, because a task that was just woken may be queued on this thread.
                     Poll::Ready(()) if woke && !on_thread => return Pause::Turn,
                     Poll::Ready(()) => continue,
@@ -107,7 +95,7 @@ impl Executor {
             };
             let timed = matches!(job, Job::Work(Work::Apply(_) | Work::Upkeep(_)))
                 && self.machines != Machines::InTasks;
-            let begun = timed.then(|| self.resources.env.now());
+            let begun = timed.then(|| self.env.now());
             if self.must_migrate(&job, on_thread, begun) {
                 self.next.push_front(job);
                 return Pause::Migrate;
@@ -139,44 +127,32 @@ impl Executor {
 
     /// Runs one job. `begun` is its start time if its latency is measured.
     fn perform(&mut self, job: Job, on_thread: bool, begun: Option<Instant>) -> WorkResult {
-        let Resources { store, env } = &self.resources;
+        let env = &self.env;
         let callers = &env.callers;
-        let work = match job {
-            Job::Work(work) => work,
+        match job {
+            Job::Work(work) => {
+                let commands = if let Work::Apply(run) = &work { run.count } else { 1 };
+                let may_block = on_thread || self.machines == Machines::InTasks;
+                let result = self.runner.perform(work, env, may_block);
+                if let Some(begun) = begun {
+                    self.latency.note_batch(commands, begun, env.now());
+                }
+                return result;
+            }
             Job::Outcome { first, count, outcome } => {
                 let answer = |at| self.runner.answer(at);
                 callers.ended((first, count), outcome, answer, &mut self.wakers);
-                return WorkResult::Done;
             }
-            Job::ReadReady(read) => {
-                callers.reads.answer(read, ReadOutcome::Ready);
-                return WorkResult::Done;
-            }
-            Job::ReadFailed(read) => {
-                callers.reads.answer(read, ReadOutcome::Failed);
-                return WorkResult::Done;
-            }
-            Job::Barrier(barrier) => {
-                self.runner.on_barrier(barrier, env);
-                return WorkResult::Done;
-            }
-            Job::Call(callback) => {
-                callback.0();
-                return WorkResult::Done;
-            }
+            Job::ReadReady(read) => callers.reads.answer(read, ReadOutcome::Ready),
+            Job::ReadFailed(read) => callers.reads.answer(read, ReadOutcome::Failed),
+            Job::Barrier(barrier) => self.runner.on_barrier(barrier, env),
+            Job::Call(callback) => callback.0(),
             Job::End => {
                 callers.end();
-                store.close();
-                return WorkResult::Done;
+                env.snapshots.store.close();
             }
-        };
-        let commands = if let Work::Apply(run) = &work { run.count } else { 1 };
-        let may_block = on_thread || self.machines == Machines::InTasks;
-        let result = self.runner.perform(work, env, may_block);
-        if let Some(begun) = begun {
-            self.latency.note_batch(commands, begun, env.now());
         }
-        result
+        WorkResult::Done
     }
 
     /// Returns true if the job needs a thread and this is a task, or the other way round.
@@ -214,7 +190,7 @@ impl Executor {
                 Pause::Idle if blocking_limit::is_busy() => break,
                 Pause::Idle => {
                     thread::park_timeout(LINGER);
-                    if self.resources.env.jobs.is_empty() {
+                    if self.env.jobs.is_empty() {
                         break;
                     }
                 }
@@ -246,7 +222,7 @@ impl Future for Task {
             }
             Pause::Migrate => {
                 if let Some(executor) = self.0.take() {
-                    let background = executor.resources.env.background.clone();
+                    let background = executor.env.background.clone();
                     blocking_limit::run(&background, move || executor.on_thread());
                 }
             }

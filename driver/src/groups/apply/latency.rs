@@ -6,9 +6,6 @@ use std::{
 };
 
 use mosaik_proto::time::Instant;
-use mosaik_storage::internal::Background;
-
-use crate::runtime::{Machines, clock::Clock};
 
 /// The number of consecutive fast calls after which a state machine may run in a task.
 const FAST_CALLS: u32 = 1_000;
@@ -73,27 +70,6 @@ impl Latency {
 
     fn last(&self) -> Instant {
         Instant::from_nanos(self.last.load(Relaxed))
-    }
-}
-
-/// The policy and latency record that decide whether a group's queries run inline or on a thread.
-#[derive(Debug)]
-pub(crate) struct Queries {
-    pub(crate) machines: Machines,
-    pub(crate) latency: Latency,
-    /// Runs slow queries on a blocking thread.
-    pub(crate) background: Background,
-    clock: Clock,
-}
-
-impl Queries {
-    pub(crate) fn new(machines: Machines, clock: Clock, background: Background) -> Self {
-        Self { machines, latency: Latency::default(), background, clock }
-    }
-
-    /// The node's monotonic time.
-    pub(crate) fn now(&self) -> Instant {
-        self.clock.mono()
     }
 }
 

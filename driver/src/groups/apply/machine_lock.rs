@@ -95,12 +95,11 @@ fn acquired<G>(guard: Result<G, TryLockError<G>>) -> Option<G> {
 
 /// Retries `attempt` up to [`YIELDS`] times, yielding the thread in between.
 fn spin<T>(attempt: impl Fn() -> Option<T>) -> Option<T> {
-    let mut attempts = (0..YIELDS).map(|_| {
-        let result = attempt();
-        if result.is_none() {
-            thread::yield_now();
+    for _ in 0..YIELDS {
+        match attempt() {
+            None => thread::yield_now(),
+            result => return result,
         }
-        result
-    });
-    attempts.find_map(|result| result)
+    }
+    None
 }

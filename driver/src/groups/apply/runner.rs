@@ -74,19 +74,15 @@ impl Runner {
         sync: Box<dyn ErasedSync>,
         initial: InitialState,
     ) -> Self {
-        let slice = TimeSlice::new();
-        let answers = ResponseCache::default();
-        let (untouched, interrupted) = (true, false);
-        let timers = UpkeepTimers::default();
         Self {
             machine_lock,
             sync,
             initial,
-            untouched,
-            slice,
-            answers,
-            interrupted,
-            timers,
+            untouched: true,
+            slice: TimeSlice::new(),
+            answers: ResponseCache::default(),
+            interrupted: false,
+            timers: UpkeepTimers::default(),
             invariant_checks: Pace::default(),
         }
     }

@@ -6,6 +6,7 @@ use std::{
     fmt,
     future::poll_fn,
     hash::{Hash, Hasher},
+    mem::DropGuard,
     pin::{Pin, pin},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
@@ -57,7 +58,8 @@ impl WriteContext {
     /// Calls `work` in this context.
     #[inline]
     pub fn enter<R>(self, work: impl FnOnce() -> R) -> R {
-        let _restore = Restore(DECLARED.replace(Some(self.0)));
+        // The outer context is restored after a panic too.
+        let _restore = DropGuard::new(DECLARED.replace(Some(self.0)), |outer| DECLARED.set(outer));
         work()
     }
 
@@ -65,16 +67,6 @@ impl WriteContext {
     pub async fn run<F: Future>(self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|cx| self.enter(|| future.as_mut().poll(cx))).await
-    }
-}
-
-/// Restores the outer context, also after a panic.
-struct Restore(Option<Caller>);
-
-impl Drop for Restore {
-    #[inline]
-    fn drop(&mut self) {
-        DECLARED.set(self.0);
     }
 }
 
@@ -97,7 +89,7 @@ impl WriteLoad {
     /// Calls `work` as a step of a batch, and returns its load too.
     #[inline]
     pub fn of<R>(work: impl FnOnce() -> R) -> (R, Self) {
-        let _restore = RestoreLoad(LOAD.take());
+        let _restore = DropGuard::new(LOAD.take(), |outer| drop(LOAD.replace(outer)));
         (WriteContext(Caller::Batch).enter(work), LOAD.take())
     }
 
@@ -120,15 +112,6 @@ impl WriteLoad {
 impl fmt::Debug for WriteLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WriteLoad").field("bytes", &self.bytes).finish_non_exhaustive()
-    }
-}
-
-/// Restores the load of an outer batch, also after a panic.
-struct RestoreLoad(WriteLoad);
-
-impl Drop for RestoreLoad {
-    fn drop(&mut self) {
-        drop(LOAD.replace(std::mem::take(&mut self.0)));
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{Arc, RwLockReadGuard},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use event_listener::EventListener;
@@ -70,27 +70,27 @@ impl<M: StateMachine> QueryFuture<M> {
     /// that it cannot stall the caller's runtime.
     fn run_query(&mut self, query: M::Query, cx: &mut Context<'_>) -> Poll<Answer<M>> {
         let member = &self.member;
-        if member.queries.machines == Machines::InTasks {
+        if member.machines == Machines::InTasks {
             return Poll::Ready(answer(member, self.machine_lock.read(), query));
         }
-        let begun = member.queries.now();
-        if member.queries.machines == Machines::WhereQuick
-            && member.queries.latency.is_fast(begun)
+        let begun = member.clock.mono();
+        if member.machines == Machines::WhereQuick
+            && member.query_latency.is_fast(begun)
             && let Some(state) = self.machine_lock.try_read()
         {
             let answer = answer(member, state, query);
-            member.queries.latency.note(begun, member.queries.now());
+            member.query_latency.note(begun, member.clock.mono());
             return Poll::Ready(answer);
         }
         let slot = Arc::new(Watched::new(None));
         let (member, machine_lock, result_slot) =
             (Arc::clone(member), Arc::clone(&self.machine_lock), Arc::clone(&slot));
-        let background = member.queries.background.clone();
+        let background = member.background.clone();
         blocking_limit::run(&background, move || {
             let state = machine_lock.read();
-            let begun = member.queries.now();
+            let begun = member.clock.mono();
             let answer = answer(&member, state, query);
-            member.queries.latency.note(begun, member.queries.now());
+            member.query_latency.note(begun, member.clock.mono());
             result_slot.change(|slot| *slot = Some(answer));
         });
         self.on_thread = Some((slot, None));
@@ -136,19 +136,14 @@ impl<M: StateMachine> Future for QueryFuture<M> {
         if this.on_thread.is_some() {
             return this.poll_thread(cx);
         }
-        std::task::ready!(this.member.published.budget.poll(cx));
+        ready!(this.member.published.budget.poll(cx));
         let outcome = match &mut this.waiter {
             Ok(None) => ReadOutcome::Ready,
-            Ok(Some(waiter)) => match waiter.poll(cx) {
-                Poll::Ready(outcome) => outcome,
-                Poll::Pending => return Poll::Pending,
-            },
+            Ok(Some(waiter)) => ready!(waiter.poll(cx)),
             Err(read_queue::Refused::Ended) => ReadOutcome::Ended,
             Err(read_queue::Refused::Full) => {
-                return this
-                    .query
-                    .take()
-                    .map_or(Poll::Pending, |query| Poll::Ready(Err(QueryError::Busy(query))));
+                let Some(query) = this.query.take() else { return Poll::Pending };
+                return Poll::Ready(Err(QueryError::Busy(query)));
             }
         };
         let Some(query) = this.query.take() else { return Poll::Pending };

@@ -40,11 +40,6 @@ impl LocalMember {
         }
         self.store.space.set_postponing(is_postponing);
     }
-
-    /// MEM-28: charges the applied entries that the core could free.
-    pub(crate) fn on_evictable_tail(&self, bytes: u64) {
-        self.store.space.set_evictable_tail(bytes);
-    }
 }
 
 impl Admin {

@@ -11,7 +11,7 @@ use mosaik_proto::{
     groups::{CommitPoint, Index},
     internal::LOST_STORE,
     limits,
-    raft::{Lineage, LogIndex, Position, ReplicaId, Run, Ticket, Write},
+    raft::{Lineage, LogIndex, Position, Run, Ticket, Write},
 };
 use mosaik_storage::internal::{Background, Hints, Request, Space, Work, last_command};
 
@@ -193,10 +193,6 @@ impl Store {
             // This wakes an idle store, which then settles and deletes the files.
             thread.save_commit(point);
         }
-    }
-
-    pub(crate) fn remember_boot(&self, replica: ReplicaId, boot: u64) {
-        self.submit(Task::RememberBoot(replica, boot));
     }
 
     /// Makes the next wipe keep the old files, because the store was corrupt or rolled back.
