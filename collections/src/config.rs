@@ -1,6 +1,6 @@
 //! Options for opening a collection.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use mosaik_driver::{groups::FoundersArg, internal::Check};
 use mosaik_proto::{
@@ -16,9 +16,11 @@ use crate::types::bare_name;
 /// The handles of a node share one replica, which keeps the requirements of the first. A later handle
 /// may have the same requirements, or fewer. One with others is refused: it reads nothing, and its writes
 /// fail with [`Rejection::OtherRequirements`](mosaik_proto::groups::Rejection::OtherRequirements).
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
 pub struct CollectionConfig {
+    #[debug("{}", checks.len())]
     pub(crate) checks: Vec<Check>,
+    #[debug("{}", validators.len())]
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) zone: Option<Zone>,
     pub(crate) founders: Option<FoundersArg>,
@@ -128,22 +130,6 @@ impl CollectionConfig {
     pub fn in_zone(mut self, zone: &Zone) -> Self {
         self.zone = Some(zone.clone().within(self.zone.as_ref()));
         self
-    }
-}
-
-impl fmt::Debug for CollectionConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CollectionConfig")
-            .field("require", &self.checks.len())
-            .field("tickets", &self.validators.len())
-            .field("zone", &self.zone)
-            .field("founders", &self.founders)
-            .field("non_voting", &self.non_voting)
-            .field("is_cache", &self.is_cache)
-            .field("name", &self.name)
-            .field("renames", &self.renames)
-            .field("max_bytes", &self.max_bytes)
-            .finish()
     }
 }
 

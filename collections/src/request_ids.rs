@@ -9,7 +9,6 @@ mod table;
 
 use std::{
     cell::RefCell,
-    fmt,
     future::poll_fn,
     mem::DropGuard,
     sync::{Arc, Mutex, MutexGuard},
@@ -43,7 +42,8 @@ thread_local! {
 }
 
 /// One node's execution of a request that has an id. It awaits its writes one at a time.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Attempt({:?})", _0.request)]
 pub struct Attempt(Arc<Shared>);
 
 struct Shared {
@@ -400,10 +400,4 @@ async fn execute(store: &Group<StoreMachine>, command: Command) -> Result<(), Er
 
 fn read<R>(store: &Group<StoreMachine>, f: impl FnOnce(&Table) -> R) -> R {
     store.read(|machine| machine.table(&Part::REQUESTS, f))
-}
-
-impl fmt::Debug for Attempt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Attempt").field(&self.0.request).finish()
-    }
 }

@@ -1,7 +1,6 @@
 //! Resolves a collection's name and types to its content in a store.
 
 use std::{
-    fmt,
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -40,6 +39,8 @@ use crate::{
 const REPORTED_NAME_BYTES: usize = 128;
 
 /// The link between a collection opened on this node and its content in the store.
+#[derive(derive_more::Debug)]
+#[debug("Binding {{ type: {:?}, .. }}", types.name())]
 pub(crate) struct Binding {
     pub(crate) group: Group<StoreMachine>,
     writes: bool,
@@ -342,12 +343,6 @@ impl Binding {
             let earlier = earlier.map(|signature| Part::new(own.kind, self.name, *signature));
             [own].into_iter().chain(earlier).collect()
         })
-    }
-}
-
-impl fmt::Debug for Binding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Binding").field("type", &self.types.name()).finish_non_exhaustive()
     }
 }
 

@@ -48,7 +48,8 @@ const COLLECT_INTERVAL: usize = 64;
 /// ```
 #[must_use = "await `finish()` to learn whether the writes succeeded"]
 #[doc(alias = "bulk", alias = "pipeline")]
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("WriteBatch {{ started: {started}, pending: {}, .. }}", pending.len())]
 pub struct WriteBatch {
     /// Oldest first.
     pending: VecDeque<Pending>,
@@ -208,15 +209,6 @@ impl Pending {
             result
         });
         self.result.poll_unpin(cx)
-    }
-}
-
-impl fmt::Debug for WriteBatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WriteBatch")
-            .field("started", &self.started)
-            .field("pending", &self.pending.len())
-            .finish_non_exhaustive()
     }
 }
 

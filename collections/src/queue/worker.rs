@@ -26,7 +26,6 @@
 //! - A command is given to `LocalWorkers` before it is sent, so that it is repeated if it is lost.
 
 use std::{
-    fmt,
     future::poll_fn,
     num::NonZeroU8,
     pin::Pin,
@@ -95,6 +94,8 @@ use crate::{
 /// # }
 /// ```
 #[must_use = "a worker joins the queue at its first `next()`"]
+#[derive(derive_more::Debug)]
+#[debug("Worker {{ group: {:?}, slots: {slots}, .. }}", handle.member().id())]
 pub struct Worker<T: Value> {
     /// Detached, because the failure of a write for one job does not concern the next.
     handle: Arc<Handle<Jobs<T>>>,
@@ -408,14 +409,5 @@ impl<T: Value> Stream for Worker<T> {
 impl<T: Value> FusedStream for Worker<T> {
     fn is_terminated(&self) -> bool {
         self.closed.is_none()
-    }
-}
-
-impl<T: Value> fmt::Debug for Worker<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker")
-            .field("group", self.handle.member().id())
-            .field("slots", &self.slots)
-            .finish_non_exhaustive()
     }
 }

@@ -1,14 +1,9 @@
 //! Keeps a deleted lock from being granted while its holder's lease can run (LOCK-08).
 
-use std::vec::Vec;
-
-use mosaik_driver::{
-    groups::{ApplyContext, Index},
-    internal::LockLease,
-};
+use mosaik_driver::groups::{ApplyContext, Index};
 use mosaik_proto::collections::{Blob, Table, store::Part};
 
-use super::{AnyReplica, Command, StoreMachine, encoded};
+use super::{Command, StoreMachine, encoded};
 use crate::{
     catalog,
     content::{

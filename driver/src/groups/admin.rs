@@ -23,7 +23,8 @@ use crate::sync::broadcast::Events;
 ///
 /// Returned by their `admin` methods and by [`Groups::admins`](crate::groups::Groups::admins). An `Admin`
 /// does not keep the node in the group. See `docs/operations/operating-groups.md`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Admin({self})")]
 pub struct Admin {
     pub(super) member: Arc<LocalMember>,
 }
@@ -269,12 +270,6 @@ impl Admin {
 impl fmt::Display for Admin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.member.settings.title())
-    }
-}
-
-impl fmt::Debug for Admin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Admin({self})")
     }
 }
 

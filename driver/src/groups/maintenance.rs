@@ -1,7 +1,6 @@
 //! The argument and result of [`StateMachine::upkeep`](super::StateMachine::upkeep).
 
 use std::{
-    fmt,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -30,7 +29,8 @@ use crate::{sync::watch::lock, telemetry::job_queues::QueueMetrics};
 
 /// The local member's clock and role, passed to [`upkeep`](super::StateMachine::upkeep). Unlike the
 /// apply context, it differs between members.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("Here {{ group: {:?}, .. }}", _0.out.group)]
 #[doc(alias = "UpkeepContext")]
 pub struct Here<'a>(pub(super) &'a Environment, pub(super) &'a Requests, pub(super) Envelope<'a>);
 
@@ -260,11 +260,5 @@ pub struct Upkeep<C> {
 impl<C> Default for Upkeep<C> {
     fn default() -> Self {
         Self { commands: Vec::new(), again: None }
-    }
-}
-
-impl fmt::Debug for Here<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Here").field("group", &self.0.out.group).finish_non_exhaustive()
     }
 }

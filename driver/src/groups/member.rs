@@ -20,7 +20,6 @@ pub(crate) mod view;
 
 use std::{
     any::Any,
-    fmt,
     sync::{
         Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -101,6 +100,8 @@ type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + 
 /// This node's member of one group, shared by its handles and the event loop.
 ///
 /// Its public methods are the interface through which collections reach the driver.
+#[derive(derive_more::Debug)]
+#[debug("LocalMember {{ id: {:?}, .. }}", out.group)]
 pub struct LocalMember {
     pub(crate) settings: Settings,
     config: GroupConfig,
@@ -502,10 +503,4 @@ fn join_memory(space: &Arc<Space>, config: &GroupConfig, shared: &Shared) {
     let reserved =
         if config.snapshots && !config.durable { Reserved::Snapshot } else { Reserved::Nothing };
     space.join_node(shared.me, &shared.memory, &shared.metrics.refused_writes, reserved);
-}
-
-impl fmt::Debug for LocalMember {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupCell").field("id", self.id()).finish_non_exhaustive()
-    }
 }

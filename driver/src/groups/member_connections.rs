@@ -93,7 +93,8 @@ impl fmt::Debug for Bonds {
 }
 
 /// An authenticated connection to another member of the group.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Bond({:?})", peer.id())]
 pub struct Bond {
     peer: SignedPeerEntry,
     published: Arc<Published>,
@@ -129,11 +130,5 @@ impl Bond {
 impl fmt::Display for Bond {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Bond({})", self.peer.id())
-    }
-}
-
-impl fmt::Debug for Bond {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Bond({:?})", self.peer.id())
     }
 }

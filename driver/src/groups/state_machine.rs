@@ -1,6 +1,6 @@
 //! The traits that an application implements to replicate its state in a group.
 
-use std::{fmt, io::BufRead, iter, sync::Arc};
+use std::{io::BufRead, iter, sync::Arc};
 
 use bytes::Bytes;
 use mosaik_proto::{
@@ -334,6 +334,8 @@ pub trait StateSync: Send + Sync + 'static {
 
 /// A snapshot of a state machine: its bytes, or code that serializes them later.
 #[doc(alias = "snapshot")]
+#[derive(derive_more::Debug)]
+#[debug("Image")]
 pub struct Image(Pieces);
 
 /// The bytes of a snapshot, in order.
@@ -370,12 +372,6 @@ impl Image {
 
     pub(crate) fn into_pieces(self) -> impl Iterator<Item = Vec<u8>> + Send {
         self.0
-    }
-}
-
-impl fmt::Debug for Image {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Image")
     }
 }
 

@@ -1,6 +1,6 @@
 //! The two ways in which a new or lagging member catches up: snapshots and log replay.
 
-use std::{error::Error, fmt, io::BufRead, marker::PhantomData, num::NonZeroU64, time::Duration};
+use std::{error::Error, io::BufRead, marker::PhantomData, num::NonZeroU64, time::Duration};
 
 use mosaik_proto::{Digest, ids::UniqueId};
 
@@ -124,6 +124,8 @@ pub trait SnapshotMachine: StateMachine {
 
 /// Catch-up by snapshots: members keep a snapshot and the log entries after it. A member that needs
 /// compacted entries fetches the snapshot, from several members in parallel.
+#[derive(derive_more::Debug)]
+#[debug("SnapshotSync")]
 pub struct SnapshotSync<M>(PhantomData<fn() -> M>);
 
 impl<M> Default for SnapshotSync<M> {
@@ -135,12 +137,6 @@ impl<M> Default for SnapshotSync<M> {
 impl<M> Clone for SnapshotSync<M> {
     fn clone(&self) -> Self {
         Self::default()
-    }
-}
-
-impl<M> fmt::Debug for SnapshotSync<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SnapshotSync")
     }
 }
 
@@ -174,9 +170,11 @@ pub(super) fn snapshot_signature() -> UniqueId {
 
 /// Catch-up by replaying the log. The log is never compacted, so writes fail once it reaches
 /// [`limits::LOG_BYTES`](mosaik_proto::limits::LOG_BYTES).
+#[derive(derive_more::Debug)]
 pub struct LogReplaySync<M> {
     batch_size: u64,
     fetch_timeout: Duration,
+    #[debug(skip)]
     machine: PhantomData<fn() -> M>,
 }
 
@@ -213,15 +211,6 @@ impl<M> Default for LogReplaySync<M> {
 impl<M> Clone for LogReplaySync<M> {
     fn clone(&self) -> Self {
         Self { machine: PhantomData, ..*self }
-    }
-}
-
-impl<M> fmt::Debug for LogReplaySync<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogReplaySync")
-            .field("batch_size", &self.batch_size)
-            .field("fetch_timeout", &self.fetch_timeout)
-            .finish()
     }
 }
 

@@ -4,13 +4,14 @@
 mod tests;
 
 use alloc::{boxed::Box, vec::Vec};
-use core::fmt;
 
 use serde::de::DeserializeOwned;
 
 use crate::{limits, wire::DecodeError};
 
 /// Decodes consecutive values from a source of bytes. It buffers one value and one piece.
+#[derive(derive_more::Debug)]
+#[debug("Decoder {{ left: {left:?}, .. }}")]
 pub struct Decoder<'a> {
     fill: Fill<'a>,
     buffer: Vec<u8>,
@@ -126,11 +127,5 @@ impl<'a> Decoder<'a> {
         self.buffer.drain(..self.at);
         self.at = 0;
         (self.fill)(&mut self.buffer)
-    }
-}
-
-impl fmt::Debug for Decoder<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoder").field("left", &self.left).finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! Serializes a collection's snapshot piece by piece.
 
 use alloc::{boxed::Box, vec::Vec};
-use core::{convert::Infallible, fmt};
+use core::convert::Infallible;
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
@@ -13,6 +13,8 @@ use crate::limits;
 ///
 /// It releases the elements that it has passed, so that they are freed if the collection has
 /// overwritten them since.
+#[derive(derive_more::Debug)]
+#[debug("Encoder")]
 pub struct Encoder(Box<dyn Elements>);
 
 impl Encoder {
@@ -60,12 +62,6 @@ impl Iterator for Encoder {
 impl Clone for Encoder {
     fn clone(&self) -> Self {
         Self(self.0.fork())
-    }
-}
-
-impl fmt::Debug for Encoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Encoder")
     }
 }
 

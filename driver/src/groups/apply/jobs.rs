@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     sync::{Arc, Mutex},
     task::{Context, Poll},
 };
@@ -63,24 +62,16 @@ pub(crate) enum Work {
 }
 
 /// The function of a [`Job::Call`].
+#[derive(derive_more::Debug)]
+#[debug("Callback {{ .. }}")]
 pub(crate) struct Callback(pub(crate) Box<dyn FnOnce() + Send>);
 
-impl fmt::Debug for Callback {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Callback").finish_non_exhaustive()
-    }
-}
-
 /// A snapshot to restore the state machine from, and the epoch in which it was opened.
+#[derive(derive_more::Debug)]
+#[debug("Source {{ epoch: {epoch}, .. }}")]
 pub(crate) struct Source {
     pub(crate) epoch: u64,
     pub(crate) reader: Arc<dyn SnapshotReader>,
-}
-
-impl fmt::Debug for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Source").field("epoch", &self.epoch).finish_non_exhaustive()
-    }
 }
 
 impl Job {

@@ -75,6 +75,8 @@ impl<M: StateMachine, A: Datum> std::error::Error for CallError<M, A> {}
 ///
 /// Dropping it does not undo the command, but [may give it up](Group#dropping-a-write).
 #[must_use = "await it to get the state machine's response"]
+#[derive(derive_more::Debug)]
+#[debug("CallFuture {{ .. }}")]
 pub struct CallFuture<M: StateMachine, A: Datum> {
     command: ExecuteFuture<M>,
     /// Creates the `()` response for a state machine that is not [`Answering`].
@@ -105,12 +107,6 @@ impl<M: StateMachine, A: Datum> Future for CallFuture<M, A> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let (at, response) = ready!(self.command.poll_answer(cx)).map_err(CallError::Command)?;
         Poll::Ready(self.read(at, response).map(|answer| (at, answer)))
-    }
-}
-
-impl<M: StateMachine, A: Datum> fmt::Debug for CallFuture<M, A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallFuture").finish_non_exhaustive()
     }
 }
 

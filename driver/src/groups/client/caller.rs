@@ -3,7 +3,6 @@
 
 use std::{
     cell::{Cell, RefCell},
-    fmt,
     future::poll_fn,
     hash::{Hash, Hasher},
     mem::DropGuard,
@@ -74,7 +73,8 @@ impl WriteContext {
 pub type DroppedWrite = Pin<Box<dyn Future<Output = bool> + Send>>;
 
 /// What one step of a batch has queued.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("WriteLoad {{ bytes: {bytes}, .. }}")]
 #[non_exhaustive]
 pub struct WriteLoad {
     /// The encoded size.
@@ -106,12 +106,6 @@ impl WriteLoad {
         if DECLARED.get() == Some(Caller::Batch) {
             LOAD.with_borrow_mut(|load| load.dropped.push(Box::pin(succeeds)));
         }
-    }
-}
-
-impl fmt::Debug for WriteLoad {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WriteLoad").field("bytes", &self.bytes).finish_non_exhaustive()
     }
 }
 

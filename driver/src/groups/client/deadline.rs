@@ -5,7 +5,6 @@
 //! submitted while its future is polled, as a tracing span does.
 
 use std::{
-    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -70,6 +69,8 @@ pub fn with_deadline<W: IntoFuture>(
 
 /// The future of [`with_deadline`].
 #[must_use = "await it to learn whether the write succeeded"]
+#[derive(derive_more::Debug)]
+#[debug("WithDeadline {{ .. }}")]
 pub struct WithDeadline<F> {
     write: Pin<Box<F>>,
     /// `None` during a poll.
@@ -86,13 +87,9 @@ impl<F: Future> Future for WithDeadline<F> {
     }
 }
 
-impl<F> fmt::Debug for WithDeadline<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WithDeadline").finish_non_exhaustive()
-    }
-}
-
 /// The future of [`for_client`].
+#[derive(derive_more::Debug)]
+#[debug("ForClient {{ .. }}")]
 pub struct ForClient<'a, T> {
     work: BoxFuture<'a, T>,
     member: Arc<LocalMember>,
@@ -138,11 +135,5 @@ impl<T> Drop for ForClient<'_, T> {
         {
             self.member.out.report(CommandInput::Abandoned { command });
         }
-    }
-}
-
-impl<T> fmt::Debug for ForClient<'_, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ForClient").finish_non_exhaustive()
     }
 }

@@ -1,7 +1,6 @@
 //! The futures returned by `execute`, `feed` and their variants.
 
 use std::{
-    fmt,
     future::{self, Future, poll_fn},
     pin::Pin,
     slice,
@@ -35,6 +34,8 @@ use crate::{
 ///
 /// Dropping it does not undo the command, but may [give it up](crate::groups::Group#dropping-a-write).
 #[must_use = "await it to learn whether the command was committed"]
+#[derive(derive_more::Debug)]
+#[debug("ExecuteFuture {{ .. }}")]
 pub struct ExecuteFuture<M: StateMachine> {
     command: Option<M::Command>,
     stage: Stage<M>,
@@ -84,6 +85,8 @@ impl<M: StateMachine> Future for ExecuteFuture<M> {
 ///
 /// Dropping it does not undo the commands, but may [give them up](crate::groups::Group#dropping-a-write).
 #[must_use = "await it to learn whether the commands were committed"]
+#[derive(derive_more::Debug)]
+#[debug("ExecuteManyFuture {{ .. }}")]
 pub struct ExecuteManyFuture<M: StateMachine> {
     commands: Vec<M::Command>,
     stage: Stage<M>,
@@ -374,15 +377,3 @@ impl<M: StateMachine> Drop for ExecuteManyFuture<M> {
 impl<M: StateMachine> Unpin for ExecuteFuture<M> {}
 
 impl<M: StateMachine> Unpin for ExecuteManyFuture<M> {}
-
-impl<M: StateMachine> fmt::Debug for ExecuteFuture<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ExecuteFuture").finish_non_exhaustive()
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for ExecuteManyFuture<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ExecuteManyFuture").finish_non_exhaustive()
-    }
-}

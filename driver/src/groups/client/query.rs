@@ -32,6 +32,8 @@ use crate::{
 /// The future of [`Group::query`](crate::groups::Group::query). Resolves to the query's result.
 /// Cancel safe.
 #[must_use = "await it to get the result of the query"]
+#[derive(derive_more::Debug)]
+#[debug("QueryFuture({waiter:?})")]
 pub struct QueryFuture<M: StateMachine> {
     machine_lock: Arc<MachineLock<M>>,
     member: Arc<LocalMember>,
@@ -158,12 +160,6 @@ impl<M: StateMachine> Future for QueryFuture<M> {
                 })
             }
         })
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for QueryFuture<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "QueryFuture({:?})", self.waiter)
     }
 }
 

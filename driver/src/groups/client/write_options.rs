@@ -1,6 +1,6 @@
 //! What a collection tells the group about one write, so that no failure goes unseen (GRP-70).
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -20,7 +20,8 @@ pub struct WriteOptions {
 }
 
 /// Makes a held command again.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Revision")]
 pub struct Revision(pub Arc<dyn Fn() -> Revised + Send + Sync>);
 
 /// The result of a [`Revision`].
@@ -32,10 +33,4 @@ pub enum Revised {
     Changed(Bytes),
     /// The command is rejected.
     Refused,
-}
-
-impl fmt::Debug for Revision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Revision")
-    }
 }

@@ -1,6 +1,6 @@
 //! Executes the requests of commands, which come through the control channel or run in the node.
 
-use std::{collections::BTreeSet, fmt, path::Path, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, join_all, select};
 use mosaik_proto::{PeerId, discovery::PeerEntry, ids::GroupId, limits, time::Now};
@@ -20,6 +20,8 @@ use crate::{
 };
 
 /// A node's access to its own groups on behalf of an operator. It does not keep the node running.
+#[derive(derive_more::Debug)]
+#[debug("Responder {{ .. }}")]
 pub struct Responder {
     registry: Arc<Registry>,
     eventual: Arc<dyn Eventual>,
@@ -205,11 +207,5 @@ impl Responder {
     /// Sleeps, or returns false as soon as the node shuts down.
     pub(super) async fn pause(&self, time: Duration) -> bool {
         matches!(select(pin!(self.stopping()), pin!(self.sleep(time))).await, Either::Right(_))
-    }
-}
-
-impl fmt::Debug for Responder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Responder").finish_non_exhaustive()
     }
 }

@@ -1,7 +1,7 @@
 //! Legacy group ids, which are derived from the key and all settings. Unlabelled stores are named
 //! after them.
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use mosaik_proto::{
     groups::{ConsensusConfig, GroupKey},
@@ -30,7 +30,8 @@ const MAX_HEARTBEAT_MS: u64 = 10_000;
 const MAX_FOUNDERS: usize = 5;
 
 /// The settings from which a group's legacy id is derived.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("LegacyId {{ key: {key:?}, .. }}")]
 pub(crate) struct LegacyId {
     pub(crate) key: GroupKey,
     pub(crate) machine: UniqueId,
@@ -121,12 +122,6 @@ fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
         }
     }
     kept
-}
-
-impl fmt::Debug for LegacyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Former").field("key", &self.key).finish_non_exhaustive()
-    }
 }
 
 /// The [signatures](StateSync::signature) of the state syncs of this crate, with default settings.

@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     sync::{Arc, Mutex},
 };
 
@@ -63,14 +62,9 @@ struct State {
 }
 
 /// Blocking work that runs after the store's files are closed, and before that is reported.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Cleanup({})", _0.len())]
 struct Cleanup(Vec<Work>);
-
-impl fmt::Debug for Cleanup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Cleanup({})", self.0.len())
-    }
-}
 
 /// Counts of writes, for callers that wait for the disk.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,6 +1,6 @@
 //! Runs the reads and the timer of a member's [`LeaseCore`] and [`ExpiryCheck`].
 
-use std::{fmt, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
@@ -161,6 +161,8 @@ impl Renewal {
 }
 
 /// Keeps a member renewing its session, for a lock or a job.
+#[derive(derive_more::Debug)]
+#[debug("SessionHold {{ .. }}")]
 pub struct SessionHold(Arc<Renewal>);
 
 impl SessionHold {
@@ -193,11 +195,5 @@ impl SessionHold {
 impl Drop for SessionHold {
     fn drop(&mut self) {
         self.0.step(Input::Release);
-    }
-}
-
-impl fmt::Debug for SessionHold {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SessionHold").finish_non_exhaustive()
     }
 }

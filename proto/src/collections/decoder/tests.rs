@@ -1,6 +1,7 @@
 //! Tests snapshots that are encoded and decoded in pieces (GRP-106).
 
 use alloc::{sync::Arc, vec};
+use core::fmt;
 
 use super::*;
 use crate::{
