@@ -13,7 +13,7 @@ pub(super) fn replace(disk: &dyn Disk, name: &str, content: &[u8]) -> io::Result
     // A crash may have left one.
     let _ = disk.remove(&new_name);
     let file = disk.create(&new_name)?;
-    write_full(&*file, &[Digest::hash(content).as_bytes(), content].concat(), 0)?;
+    write_full(&*file, &seal(content), 0)?;
     file.sync()?;
     drop(file);
     disk.rename(&new_name, name)?;
@@ -25,6 +25,16 @@ pub(super) fn read(disk: &dyn Disk, name: &str) -> io::Result<Vec<u8>> {
     let file = disk.open(name)?;
     let mut bytes = vec![0; file.length()? as usize];
     read_full(&*file, &mut bytes, 0)?;
-    let intact = bytes.split_first_chunk().filter(|(sum, it)| Digest::hash(it).as_bytes() == *sum);
-    Ok(intact.ok_or(io::ErrorKind::InvalidData)?.1.to_vec())
+    Ok(unseal(&bytes).ok_or(io::ErrorKind::InvalidData)?.to_vec())
+}
+
+/// Returns the content behind its checksum.
+pub(super) fn seal(content: &[u8]) -> Vec<u8> {
+    [Digest::hash(content).as_bytes(), content].concat()
+}
+
+/// Returns what was [sealed](seal), if it is intact.
+pub(super) fn unseal(bytes: &[u8]) -> Option<&[u8]> {
+    let (checksum, content) = bytes.split_first_chunk()?;
+    (Digest::hash(content).as_bytes() == checksum).then_some(content)
 }

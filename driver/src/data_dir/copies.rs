@@ -7,13 +7,16 @@ use std::{io, path::Path};
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{
-    Digest, PeerId,
+    PeerId,
     eventual::{Dot, Neighbour, Vector},
     wire,
 };
 use mosaik_storage::internal::{Directory, Scan};
 
-use super::eventual_log::Replay;
+use super::{
+    checked_file::{seal, unseal},
+    eventual_log::Replay,
+};
 use crate::storage::StoreError;
 
 /// The name of the file in a store. A store may lack it.
@@ -50,18 +53,13 @@ impl Copies {
         }
         let rows: Vec<(PeerId, Vec<Dot>)> =
             all.0.iter().map(|(peer, has)| (*peer, has.iter().collect())).collect();
-        let bytes = wire::encode(&rows);
-        fs::write(store.join(FILE), [&Digest::hash(&bytes).as_bytes()[..], &bytes[..]].concat())
+        fs::write(store.join(FILE), seal(&wire::encode(&rows)))
     }
 
     fn load(store: &Path) -> Self {
         let bytes = fs::read(store.join(FILE)).unwrap_or_default();
-        let rows: Vec<(PeerId, Vec<Dot>)> = match bytes.split_first_chunk() {
-            Some((checksum, rows)) if Digest::hash(rows).as_bytes() == checksum => {
-                wire::decode(rows).unwrap_or_default()
-            }
-            _ => Vec::new(),
-        };
+        let rows: Vec<(PeerId, Vec<Dot>)> =
+            unseal(&bytes).and_then(|rows| wire::decode(rows).ok()).unwrap_or_default();
         Self(rows.into_iter().map(|(peer, has)| (peer, has.into_iter().collect())).collect())
     }
 

@@ -11,7 +11,6 @@ use std::{
 
 use mosaik_host::internal::fs;
 use mosaik_proto::{
-    Digest,
     groups::{Mismatch, Schema},
     ids::UniqueId,
     internal::{Housekeeping, LayoutHistory, UsedName},
@@ -20,6 +19,7 @@ use mosaik_proto::{
 use mosaik_storage::internal::{Directory, Scan};
 use serde::{Deserialize, Serialize};
 
+use super::checked_file::{seal, unseal};
 use crate::storage::StoreError;
 
 /// The file that holds a store's [`Record`].
@@ -67,9 +67,7 @@ impl Record {
 
     /// Like [`read`](Self::read), but also returns the record of a group's commands.
     pub(crate) fn read_any(store: &Path) -> Option<Self> {
-        let bytes = fs::read(store.join(FILE)).ok()?;
-        let (checksum, record) = bytes.split_first_chunk()?;
-        (Digest::hash(record).as_bytes() == checksum).then(|| wire::decode(record).ok())?
+        wire::decode(unseal(&fs::read(store.join(FILE)).ok()?)?).ok()
     }
 
     /// GRP-83: the record of a store once `types` use it. Fails if they are incompatible with its data.
@@ -98,8 +96,7 @@ impl Record {
 
     /// Returns the contents of the file.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let record = wire::encode(self);
-        [Digest::hash(&record).as_bytes(), &record[..]].concat()
+        seal(&wire::encode(self))
     }
 
     /// Replaces the record atomically.
