@@ -16,7 +16,10 @@ use std::{
 
 use criterion::{BatchSize, Bencher};
 use mosaik_bench_support::{report, timing::Timer};
-use mosaik_driver::storage::{LogStore, Report, StoreThread, Task, Wal};
+use mosaik_driver::{
+    internal::storage::{Report, StoreThread, Task},
+    storage::{LogStore, Wal},
+};
 use mosaik_proto::{
     raft::{Kind, LogIndex, Origin, Run, Term, Ticket, Write},
     streams::item,

@@ -12,12 +12,10 @@ use std::{
 };
 
 use mosaik::{
-    driver::storage::{
-        Loaded, LogStore, SnapshotReader, StoreError, Wal,
-        disk::{Disk, DiskFile},
-    },
+    driver::storage::{Loaded, LogStore, SnapshotReader, StoreError, Wal},
     proto::raft::{Position, ReplicaId, Snapshot, Write},
 };
+use mosaik_driver::internal::storage::disk::{Disk, DiskFile};
 
 /// Counters that the logs of all members share.
 #[derive(Debug, Default)]

@@ -66,7 +66,7 @@ pub use self::{
     error::Error,
     manifest::{GroupInfo, Manifest, Phase, Progress},
     prefix::{Prefix, prefixes},
-    restoring::{RestoreOptions, Restored, check_restore, force_new_cluster, holder, restore},
+    restoring::{RestoreOptions, Restored, force_new_cluster, restore},
     saved::Saved,
     saving::{list, save, verify},
 };

@@ -96,7 +96,7 @@ pub mod backup {
         confirmation::Confirmation,
         file::{Parser, Writer},
         prefix::{describe_intact, find_prefix},
-        restoring::finish_interrupted,
+        restoring::{check_restore, finish_interrupted, holder},
         saving::{Saving, describe, save_groups},
     };
 
@@ -147,6 +147,11 @@ pub mod room {
 
 pub mod saved_members {
     pub use crate::bootstrap::saved_members::{addresses, names};
+}
+
+/// The thread of a store, and the disk below a `Wal`, for the simulator and benchmarks.
+pub mod storage {
+    pub use mosaik_storage::{Report, StoreThread, Task, disk};
 }
 
 pub mod store_removal {

@@ -1,6 +1,7 @@
 //! Durable storage for a Raft member: its log, hard state (term and vote), snapshot and replica id.
 //!
-//! These are the items of [`mosaik_storage`], whose documentation explains how they work.
+//! These are the items of [`mosaik_storage`] that a program needs to choose or implement a [`LogStore`].
+//! That crate's documentation explains how they work.
 
 #[cfg(feature = "conformance")]
 pub(crate) mod store_factory;
@@ -9,6 +10,6 @@ pub(crate) mod store_factory;
 pub use mosaik_storage::internal::Freed;
 #[doc(inline)]
 pub use mosaik_storage::{
-    Busy, Copied, Damage, InMemoryLogStore, Loaded, LogReader, LogStore, Report, SnapshotReader,
-    StoreError, StoreThread, Task, Wal, disk,
+    Copied, Damage, InMemoryLogStore, Loaded, LogReader, LogStore, SnapshotReader, StoreError, Wal,
 };
+pub(crate) use mosaik_storage::{Report, StoreThread, Task, disk};

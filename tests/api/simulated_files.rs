@@ -47,7 +47,10 @@ async fn a_real_and_a_simulated_node_use_one_path_on_one_thread() {
     assert_ne!(std::fs::read(dir.join("key.pub")).unwrap(), simulated_key);
     world.volume(host).wipe();
     drop(world);
-    assert!(mosaik::backup::holder(&*dir).unwrap().is_some(), "the real lock is still held");
+    assert!(
+        mosaik_driver::internal::backup::holder(&*dir).unwrap().is_some(),
+        "the real lock is still held"
+    );
     soon(network.shutdown()).await;
 
     let (_network, map) = start_real(id, &dir).await;

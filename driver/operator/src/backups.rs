@@ -15,7 +15,7 @@ use mosaik_driver::{
     backup::{self, GroupInfo, Manifest, RestoreOptions, Restored},
     groups::control::{FailureReason, Operation},
     internal::{
-        backup::{Saving, Writer},
+        backup::{Saving, Writer, check_restore},
         data_dir::RestoreMark,
     },
 };
@@ -169,7 +169,7 @@ pub fn check_backup(
     let manifest = backup::verify(file, console.progress())?;
     let (options, groups) = select_groups(&manifest, options)?;
     if let Some(dir) = dir {
-        backup::check_restore(&manifest, dir, &options)?;
+        check_restore(&manifest, dir, &options)?;
     }
     for group in groups {
         console.out(&describe(group));
@@ -188,7 +188,7 @@ pub async fn restore(
     let _mark = RestoreMark::new(dir);
     let manifest = backup::verify(file, console.progress())?;
     let (options, groups) = &select_groups(&manifest, options)?;
-    backup::check_restore(&manifest, dir, options)?;
+    check_restore(&manifest, dir, options)?;
     let created = created(&manifest);
     let replaced =
         if options.replaces() { " The groups in that directory are moved aside." } else { "" };

@@ -41,7 +41,9 @@ impl Target {
 
     /// Fails if a process holds the directory's lock. Call it after finding no control channel.
     pub(super) fn stopped(&self) -> Fallible<()> {
-        let Some(holder) = backup::holder(&self.dir)? else { return Ok(()) };
+        let Some(holder) = mosaik_driver::internal::backup::holder(&self.dir)? else {
+            return Ok(());
+        };
         Err(format!(
             "{:?} is in use by {}, which has no control channel: it is starting or stopping",
             self.dir,

@@ -175,7 +175,8 @@ impl Restored {
 /// ```
 ///
 /// # Errors
-/// Any error of [`verify`] and [`check_restore`], or one of the file system.
+/// Any error of [`verify`], or one of the file system. It changes nothing if a node runs in `dir`, or
+/// if the backup does not fit the contents of `dir` or the options.
 pub fn restore(
     file: impl AsRef<Path>,
     dir: impl AsRef<Path>,

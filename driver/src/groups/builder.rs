@@ -243,6 +243,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// Takes a snapshot after `after` bytes of log, and keeps `tail` bytes of log when compacting.
     /// For simulators, whose groups are too short-lived to reach the defaults.
     #[cfg(feature = "conformance")]
+    #[doc(hidden)]
     pub const fn with_log_bytes(mut self, after: u64, tail: u64) -> Self {
         self.options.log_bytes = (after, tail);
         self

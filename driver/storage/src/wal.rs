@@ -97,6 +97,7 @@ impl Wal {
 
     /// Creates a store on a custom [`Disk`], such as a simulated one.
     #[must_use]
+    #[doc(hidden)]
     pub fn on(disk: Box<dyn Disk>) -> Self {
         let segment_bytes = limits::SEGMENT_BYTES;
         Self {

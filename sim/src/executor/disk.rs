@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_driver::storage::disk::{Disk, DiskFile};
+use mosaik_driver::internal::storage::disk::{Disk, DiskFile};
 use mosaik_proto::host::{
     fs::{File, OpenOptions},
     simulation::{FileSystem as _, OpenFile},

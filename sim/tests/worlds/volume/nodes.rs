@@ -176,7 +176,7 @@ fn an_operator_lists_backs_up_and_restores_groups() -> Result<(), Failure> {
             let target = Target { dir: DATA.into(), group: None, timeout: TIMEOUT };
             let groups = operator::groups(&terminal, &target, Some(Goal::Online)).await.unwrap();
             assert_eq!(groups.len(), 1);
-            assert!(backup::holder(DATA).unwrap().is_some());
+            assert!(mosaik_driver::internal::backup::holder(DATA).unwrap().is_some());
             let file = Path::new(BACKUP);
             operator::backup(&terminal, &target.dir, file, false, TIMEOUT).await.unwrap();
         })?;
