@@ -115,8 +115,7 @@ impl<C: Content> Handle<C> {
     fn standalone(origin: Arc<Origin>) -> Self {
         let replica = Replica::<C>::new(origin.writes, 0, origin.session());
         let group = origin.join(replica.with_types(origin.types::<C>()));
-        group.on_find_holders(|replica| replica.content().holders());
-        group.on_find_lock_leases(|replica| replica.content().lock_lease().into_iter().collect());
+        group.register_collections();
         if origin.writes && matches!(C::KIND, Kind::Entries | Kind::Queue) {
             // The member may be that of an earlier handle, with another number.
             group.member().announce_session(group.read(Replica::session));

@@ -74,9 +74,7 @@ impl Origin {
             group.member().announce_session(group.read(StoreMachine::session));
         }
         group.on_delete_collection(delete_for_cli);
-        group.on_find_hidden(StoreMachine::hiding_collections);
-        group.on_find_holders(StoreMachine::holders);
-        group.on_find_lock_leases(StoreMachine::lock_leases);
+        group.register_collections();
         group
     }
 }

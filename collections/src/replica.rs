@@ -11,13 +11,13 @@ use mosaik_driver::{
         SnapshotSync, StateMachine, Upkeep,
     },
     internal::{
-        Versioned,
+        CollectionMachine, LockLease, Versioned,
         journal::{HistoryBudget, SharedJournal},
         memory::{Replaced, StateMark},
     },
 };
 use mosaik_proto::{
-    Digest,
+    Digest, PeerId,
     collections::{Change, Decoder, Growth, RestoreError, State, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
@@ -300,6 +300,16 @@ impl<C: Content> StateMachine for Replica<C> {
 
     fn leadership_preference(&self) -> LeadershipPreference {
         if self.writes { LeadershipPreference::Normal } else { LeadershipPreference::Observer }
+    }
+}
+
+impl<C: Content> CollectionMachine for Replica<C> {
+    fn holders(&self) -> Vec<PeerId> {
+        self.content.holders()
+    }
+
+    fn lock_leases(&self) -> Vec<LockLease> {
+        self.content.lock_lease().into_iter().collect()
     }
 }
 

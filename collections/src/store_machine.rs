@@ -8,11 +8,11 @@ pub(crate) mod backlog;
 pub(crate) mod conversion;
 mod deletion;
 mod growth;
-mod hidden;
 mod id_floor;
 mod inspect;
 pub(crate) mod locks;
 mod parts;
+mod reports;
 mod responses;
 mod snapshot;
 #[cfg(test)]

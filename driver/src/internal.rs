@@ -15,7 +15,10 @@ pub use crate::{
             write_options::{IsRefusal, Revised, Revision, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
-        member::{LocalMember, interface::OpenClaim},
+        member::{
+            LocalMember,
+            interface::{CollectionMachine, OpenClaim},
+        },
         sessions::{deleted_locks::LockLease, drain::Stopping, renewal::SessionHold},
     },
     network::{readiness::NetworkDraining, remote_workers::WorkerTasks},

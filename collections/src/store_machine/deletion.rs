@@ -36,11 +36,6 @@ pub(super) enum Stale {
 }
 
 impl StoreMachine {
-    /// Returns the nodes that have locks or ephemeral entries in any collection.
-    pub(crate) fn holders(&self) -> Vec<PeerId> {
-        self.read_parts().values().flat_map(|replica| replica.holders()).collect()
-    }
-
     /// Returns those of the collections that a deletion names.
     pub(crate) fn holders_of(&self, prefix: &Blob, part: Option<Part>) -> Vec<PeerId> {
         let entries = self.catalog(|catalog| catalog::entries(catalog, prefix));

@@ -21,20 +21,6 @@ pub(crate) fn keeping_leases(command: Command, deletion: Index) -> Command {
 }
 
 impl StoreMachine {
-    /// Returns the leases of the holders of all locks.
-    pub(crate) fn lock_leases(&self) -> Vec<LockLease> {
-        let locks = self.catalog(|it| catalog::parts_of_type(it, &LockContent::type_name()));
-        let parts = self.read_parts();
-        let holder = |part: &Part, replica: &dyn AnyReplica| {
-            let table = replica.table()?;
-            if locks.contains(part) { Holder::of(table) } else { Holder::revoked(table) }
-        };
-        parts
-            .iter()
-            .filter_map(|(part, it)| Some(holder(part, &**it)?.lease_on(part.id())))
-            .collect()
-    }
-
     /// Returns the holder that the deletion of the lock with this name has left behind.
     pub(crate) fn revoked_holder(&self, prefix: &Blob) -> Option<Holder> {
         Some(self.find_holder(prefix, Holder::revoked)?.1)

@@ -289,7 +289,8 @@ impl<'a> Audit<'a> {
             }
         }
         for member in self.registry.members() {
-            for name in member.find_hidden.get().map(|find| find()).unwrap_or_default() {
+            let hiding = member.collections.get().map(|it| it.read().machine.hiding_collections());
+            for name in hiding.unwrap_or_default() {
                 let reason = format!(
                     "its collection {name:?} is empty, and hides data that other types have stored \
                      under the same name. {GUIDE}, or delete the collection of the old types"

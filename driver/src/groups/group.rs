@@ -21,9 +21,8 @@ use super::{
         write_scope::WriteScope,
     },
     config::GroupConfig,
-    member::{LocalMember, handle_counts::Access, view::View},
+    member::{LocalMember, handle_counts::Access, interface::CollectionMachine, view::View},
     member_connections::Bonds,
-    sessions::deleted_locks::LockLease,
     state_machine::StateMachine,
     wait_conditions::{GroupFuture, When},
 };
@@ -575,26 +574,13 @@ impl<M: StateMachine> Group<M> {
         }));
     }
 
-    /// Lets redundancy checks find the empty collections of a store that hide data of other types.
+    /// Lets deletions and redundancy checks ask the state machine about its collections.
     #[doc(hidden)]
-    pub fn on_find_hidden(&self, find: fn(&M) -> Vec<String>) {
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self.member.find_hidden.set(Box::new(move || find(&machine_lock.read().machine)));
-    }
-
-    /// Lets a deletion of the group find the nodes that have locks or ephemeral entries in it.
-    #[doc(hidden)]
-    pub fn on_find_holders(&self, find: fn(&M) -> Vec<PeerId>) {
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let _ = self.member.find_holders.set(Box::new(move || find(&machine_lock.read().machine)));
-    }
-
-    /// Lets the leases on its locks outlive a deletion of the group.
-    #[doc(hidden)]
-    pub fn on_find_lock_leases(&self, find: fn(&M) -> Vec<LockLease>) {
-        let machine_lock = Arc::clone(&self.machine_lock);
-        let leases = move || find(&machine_lock.read().machine);
-        let _ = self.member.deleted_locks.find.set(Arc::new(leases));
+    pub fn register_collections(&self)
+    where
+        M: CollectionMachine,
+    {
+        let _ = self.member.collections.set(Arc::<MachineLock<M>>::clone(&self.machine_lock));
     }
 }
 

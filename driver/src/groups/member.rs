@@ -42,6 +42,7 @@ use mosaik_storage::internal::{Background, Reserved, Space};
 use self::{
     handle_counts::{Access, HandleCounts},
     health_metrics::HealthGauges,
+    interface::CollectionMachine,
     outbox::{Message, Outbox},
     status_log::StatusLog,
     view::Published,
@@ -52,6 +53,7 @@ use super::{
         executor::{Executor, Spawner},
         jobs::{Job, Jobs, Work},
         latency::Latency,
+        machine_lock::MachineLock,
         runner::Runner,
     },
     client::Client,
@@ -92,9 +94,6 @@ struct Idle {
 
 /// Deletes the collections of a name in a store. Returns `None` if the node has left the store.
 type DeleteCollection = Box<dyn Fn(&str) -> Option<DeleteFuture> + Send + Sync>;
-/// Returns the names of a store's empty collections that hide data of other types.
-type FindHidden = Box<dyn Fn() -> Vec<String> + Send + Sync>;
-type FindHolders = Box<dyn Fn() -> Vec<PeerId> + Send + Sync>;
 type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + Send + Sync>>;
 
 /// This node's member of one group, shared by its handles and the event loop.
@@ -105,7 +104,7 @@ type DeleteFuture = std::pin::Pin<Box<dyn Future<Output = Result<(), String>> + 
 pub struct LocalMember {
     pub(crate) settings: Settings,
     config: GroupConfig,
-    /// The state machine: a type-erased [`MachineLock`](super::apply::machine_lock::MachineLock).
+    /// The state machine: a type-erased [`MachineLock`].
     pub(crate) machine_lock: Arc<dyn Any + Send + Sync>,
     pub(super) machines: Machines,
     /// Decides whether queries run inline or on a thread.
@@ -126,10 +125,8 @@ pub struct LocalMember {
     pub(crate) gauges: OnceLock<Weak<HealthGauges>>,
     /// Set if the group is a store, for the CLI.
     pub(super) delete_collection: OnceLock<DeleteCollection>,
-    /// Set if the group is a store, for redundancy checks.
-    pub(super) find_hidden: OnceLock<FindHidden>,
-    /// Set if the group is a collection or a store, for its deletion.
-    pub(super) find_holders: OnceLock<FindHolders>,
+    /// Set if the group is a collection or a store.
+    pub(super) collections: OnceLock<Arc<MachineLock<dyn CollectionMachine>>>,
     pub(super) deleted_locks: DeletedLocks,
     pub(super) me: PeerId,
     pub(super) background: Background,
@@ -205,8 +202,7 @@ impl LocalMember {
             handles: Mutex::new(handles),
             gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
-            find_hidden: OnceLock::new(),
-            find_holders: OnceLock::new(),
+            collections: OnceLock::new(),
             deleted_locks: DeletedLocks::default(),
             serials: AtomicU64::new(0),
             is_name_listed: AtomicBool::new(false),

@@ -21,6 +21,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use mosaik_proto::{
+    PeerId,
     discovery::Abilities,
     groups::{
         AdminInput, Blocked, DeletionInput, Index, Input, LimitsInput, MachineInput, NodeInput,
@@ -38,7 +39,10 @@ use crate::{
         Admin, GroupFuture, SyncError, UnsentWrite, When, WriteScope,
         apply::jobs::{Job, Work},
         client::{current_request, read_barrier},
-        sessions::{deleted_locks::public_id, renewal::SessionHold},
+        sessions::{
+            deleted_locks::{LockLease, public_id},
+            renewal::SessionHold,
+        },
     },
     sync::budget::Budget,
 };
@@ -334,6 +338,21 @@ impl LocalMember {
             budget.proceed_if_stopping().await;
             answer.until(Option::take).await
         })
+    }
+}
+
+/// What the driver asks the state machine of a collection or a store. See
+/// [`Group::register_collections`](crate::groups::Group::register_collections).
+pub trait CollectionMachine: Send + Sync {
+    /// Returns the nodes that have locks or ephemeral entries, for which a deletion waits.
+    fn holders(&self) -> Vec<PeerId>;
+
+    /// Returns the leases on locks, which outlive a deletion.
+    fn lock_leases(&self) -> Vec<LockLease>;
+
+    /// Returns the names of a store's empty collections that hide data of other types.
+    fn hiding_collections(&self) -> Vec<String> {
+        Vec::new()
     }
 }
 

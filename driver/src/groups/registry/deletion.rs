@@ -224,7 +224,10 @@ impl Registry {
         };
         let this = Arc::clone(self);
         let is_zoned = member.settings.is_zoned;
-        member.deleted_locks.search(member.me, *member.id(), tombstone.key, move |mut leases| {
+        let collections = member.collections.get().cloned();
+        let find = collections.map(|it| move || it.read().machine.lock_leases());
+        let (me, group) = (member.me, *member.id());
+        member.deleted_locks.search(me, group, tombstone.key, find, move |mut leases| {
             if is_zoned {
                 leases = leases.into_iter().map(DeletedLease::of_zone).collect();
             }

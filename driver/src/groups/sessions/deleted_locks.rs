@@ -1,9 +1,6 @@
 //! Finds the holders of locks in a deleted replica, and shows their leases to its successor (GRP-149).
 
-use std::{
-    sync::{Arc, Mutex, OnceLock},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use mosaik_proto::{
     PeerId,
@@ -29,13 +26,9 @@ pub struct LockLease {
     pub time: Duration,
 }
 
-type FindLeases = Arc<dyn Fn() -> Vec<LockLease> + Send + Sync>;
-
 /// A member's part in the deletion of locks with their group.
 #[derive(Default)]
 pub(crate) struct DeletedLocks {
-    /// Set if the group is a collection or a store.
-    pub(crate) find: OnceLock<FindLeases>,
     /// The leases that the core has last reported for this group.
     pub(crate) withheld: Watched<Vec<DeletedLease>>,
     search: Mutex<Option<Search>>,
@@ -69,12 +62,11 @@ impl DeletedLocks {
         me: PeerId,
         group: GroupId,
         key: UniqueId,
+        find: Option<impl FnOnce() -> Vec<LockLease> + Send + 'static>,
         then: impl FnOnce(Vec<DeletedLease>) + Send + 'static,
     ) {
-        let Self { find, search, .. } = self;
-        let requested = lock(search).take();
-        let Some((Search::Requested { is_current }, find)) = requested.zip(find.get().cloned())
-        else {
+        let requested = lock(&self.search).take();
+        let Some((Search::Requested { is_current }, find)) = requested.zip(find) else {
             return then(Vec::new());
         };
         let convert = move |it: LockLease| {
@@ -86,7 +78,7 @@ impl DeletedLocks {
             }
         };
         let callback = move || then(find().into_iter().filter_map(convert).collect());
-        *lock(search) = Some(Search::BeforeReset(Callback(Box::new(callback))));
+        *lock(&self.search) = Some(Search::BeforeReset(Callback(Box::new(callback))));
     }
 }
 

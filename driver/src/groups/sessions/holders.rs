@@ -65,7 +65,7 @@ impl Admin {
     }
 
     fn holders(&self) -> Vec<PeerId> {
-        self.member.find_holders.get().map(|find| find()).unwrap_or_default()
+        self.member.collections.get().map(|it| it.read().machine.holders()).unwrap_or_default()
     }
 }
 
