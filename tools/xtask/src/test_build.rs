@@ -44,3 +44,15 @@ pub(crate) fn build_quietly(root: &Path, targets: &str) -> Result<(), Finding> {
 fn wrapper(root: &Path) -> String {
     if cfg!(unix) { root.join(WRAPPER).display().to_string() } else { String::new() }
 }
+
+#[cfg(all(test, unix))]
+mod tests {
+    /// The runner in `.cargo/config.toml` knows tests by their path. This binary does not link the
+    /// test kit, which would set the variables too.
+    #[test]
+    fn cargo_starts_tests_without_mdns_and_port_mapping() {
+        for name in ["MOSAIK_MDNS", "MOSAIK_PORT_MAPPING"] {
+            assert_eq!(std::env::var(name).as_deref(), Ok("off"), "{name}");
+        }
+    }
+}
