@@ -119,6 +119,7 @@ use self::{
     consumer::Consumer,
     context::{Cx, Direction, Route, Shared},
     frames::{Credit, SubscribeRequest},
+    loopback::LoopbackEvent,
     producer::Producer,
 };
 pub use crate::authorization::Predicate;
@@ -156,6 +157,13 @@ pub use self::{
 /// The sans-I/O state machine for streams (pub/sub). See the module's documentation.
 #[derive(Debug)]
 pub struct StreamsCore {
+    endpoints: Endpoints,
+    shared: Shared,
+}
+
+/// The producers and consumers of a node, to which the core routes each event.
+#[derive(Debug)]
+struct Endpoints {
     me: PeerId,
     producers: SortedMap<ProducerId, Producer>,
     /// The open producer of each stream. Closing producers are not included.
@@ -164,7 +172,6 @@ pub struct StreamsCore {
     closing: SortedSet<(StreamId, ProducerId)>,
     consumers: SortedMap<ConsumerId, Consumer>,
     by_stream: SortedSet<(StreamId, ConsumerId)>,
-    shared: Shared,
     /// True if a consumer has ever subscribed to this node's own producers.
     follows_own: bool,
 }
@@ -172,17 +179,17 @@ pub struct StreamsCore {
 impl StreamsCore {
     /// Creates a core with no producers or consumers.
     #[must_use]
-    pub const fn new(me: PeerId, rng: Rng) -> Self {
-        Self {
+    pub fn new(me: PeerId, rng: Rng) -> Self {
+        let endpoints = Endpoints {
             me,
             producers: SortedMap::new(),
             serving: SortedMap::new(),
             closing: SortedSet::new(),
             consumers: SortedMap::new(),
             by_stream: SortedSet::new(),
-            shared: Shared::new(rng),
             follows_own: false,
-        }
+        };
+        Self { endpoints, shared: Shared::new(rng) }
     }
 
     /// Makes this core share the resources of its node.
@@ -191,30 +198,66 @@ impl StreamsCore {
         self.shared.resources = resources.clone();
         self
     }
+}
+
+impl Endpoints {
+    fn on_input(&mut self, input: Input, cx: &mut Cx<'_>) {
+        match input {
+            Input::Timeout => self.on_timeout(cx),
+            // With a link there is a round-trip time, which predicates may ask for.
+            Input::Connected { peer, .. } => self.on_peer_changed(peer, cx),
+            Input::Disconnected { peer, .. } => self.on_disconnected(peer, cx),
+            Input::PeerChanged(peer) => self.on_peer_changed(peer, cx),
+            Input::Accepted { peer, channel } => {
+                cx.shared.channels.accept(peer, channel, cx.now());
+            }
+            Input::Data { channel, chunk } => self.on_data(channel, chunk, cx),
+            Input::Drained { channel, bytes } => self.on_drained(channel, bytes, cx),
+            Input::ChannelDown { channel, reason } => {
+                self.on_channel_down(channel, reason, cx);
+            }
+            Input::OpenProducer { producer, config } => {
+                self.open_producer(producer, config, cx);
+            }
+            Input::CloseProducer(producer) => {
+                self.with_producer(producer, cx, Producer::seal_offered);
+                self.close_producer(producer, cx);
+            }
+            Input::OpenConsumer { consumer, config } => {
+                self.open_consumer(consumer, config, cx);
+            }
+            Input::CloseConsumer(consumer) => self.close_consumer(consumer, cx),
+            Input::Offer { producer, items, payload, data } => {
+                self.with_producer(producer, cx, |p, cx| p.offer(items, payload, data, cx));
+            }
+            Input::Consumed { consumer, subscription, items, bytes } => {
+                self.with_consumer(consumer, cx, |c, cx| {
+                    c.on_consumed(subscription, Credit { items, bytes }, cx);
+                });
+            }
+            Input::Request(request) => self.on_request(request, cx),
+            Input::MemoryShort => cx.watch_budget(),
+            Input::Shutdown => self.on_shutdown(cx),
+        }
+        self.deliver_loopback(cx);
+    }
 
     // --- producers -------------------------------------------------------------------------
 
-    fn open_producer(
-        &mut self,
-        env: Env<'_>,
-        id: ProducerId,
-        config: ProducerConfig,
-        out: &mut Outbox<Output>,
-    ) {
+    fn open_producer(&mut self, id: ProducerId, config: ProducerConfig, cx: &mut Cx<'_>) {
         assert!(
             self.producers.len() < limits::STREAMS,
             "the host must not exceed `limits::STREAMS` producers"
         );
         // Wall time distinguishes incarnations across restarts; within a process they must rise.
-        let incarnation = env.now.wall.0.max(self.shared.last_incarnation + 1);
-        self.shared.last_incarnation = incarnation;
+        let incarnation = cx.env.now.wall.0.max(cx.shared.last_incarnation + 1);
+        cx.shared.last_incarnation = incarnation;
         self.serving.insert(config.stream, id);
-        let mut cx = Cx { env, shared: &mut self.shared, out };
-        let producer = Producer::open(id, config, incarnation, &mut cx);
+        let producer = Producer::open(id, config, incarnation, cx);
         self.producers.insert(id, producer);
     }
 
-    fn close_producer(&mut self, env: Env<'_>, id: ProducerId, out: &mut Outbox<Output>) {
+    fn close_producer(&mut self, id: ProducerId, cx: &mut Cx<'_>) {
         let Some(producer) = self.producers.get(&id) else { return };
         let stream = producer.config.stream;
         if self.serving.get(&stream) == Some(&id) {
@@ -222,25 +265,23 @@ impl StreamsCore {
         }
         self.closing.insert((stream, id));
         if self.closing.len() > limits::LINGERING_PRODUCERS {
-            self.with_producer(env, id, out, Producer::end_linger);
+            self.with_producer(id, cx, Producer::end_linger);
         }
-        self.with_producer(env, id, out, Producer::close);
+        self.with_producer(id, cx, Producer::close);
     }
 
-    fn withdraw_producer(&mut self, env: Env<'_>, id: ProducerId, out: &mut Outbox<Output>) {
-        self.with_producer(env, id, out, Producer::withdraw);
-        self.close_producer(env, id, out);
+    fn withdraw_producer(&mut self, id: ProducerId, cx: &mut Cx<'_>) {
+        self.with_producer(id, cx, Producer::withdraw);
+        self.close_producer(id, cx);
     }
 
     fn with_producer(
         &mut self,
-        env: Env<'_>,
         id: ProducerId,
-        out: &mut Outbox<Output>,
+        cx: &mut Cx<'_>,
         act: impl FnOnce(&mut Producer, &mut Cx<'_>),
     ) {
         let Some(producer) = self.producers.get_mut(&id) else { return };
-        let cx = &mut Cx { env, shared: &mut self.shared, out };
         act(producer, cx);
         producer.ask(cx);
         producer.ask_while_leaving(cx);
@@ -255,34 +296,27 @@ impl StreamsCore {
 
     // --- consumers -------------------------------------------------------------------------
 
-    fn open_consumer(
-        &mut self,
-        env: Env<'_>,
-        id: ConsumerId,
-        config: ConsumerConfig,
-        out: &mut Outbox<Output>,
-    ) {
+    fn open_consumer(&mut self, id: ConsumerId, config: ConsumerConfig, cx: &mut Cx<'_>) {
         assert!(
             self.consumers.len() < limits::STREAMS,
             "the host must not exceed `limits::STREAMS` consumers"
         );
         if let Some(item_type) = &config.item_type {
-            self.shared.types.learn(config.stream, **item_type);
+            cx.shared.types.learn(config.stream, **item_type);
         }
         self.by_stream.insert((config.stream, id));
         self.follows_own |= config.own;
-        let mut cx = Cx { env, shared: &mut self.shared, out };
-        let consumer = Consumer::open(id, config, &mut cx);
+        let consumer = Consumer::open(id, config, cx);
         self.consumers.insert(id, consumer);
     }
 
-    fn close_consumer(&mut self, env: Env<'_>, id: ConsumerId, out: &mut Outbox<Output>) {
+    fn close_consumer(&mut self, id: ConsumerId, cx: &mut Cx<'_>) {
         if let Some(mut consumer) = self.consumers.remove(&id) {
             let stream = consumer.config.stream;
             self.by_stream.remove(&(stream, id));
-            consumer.close(&mut Cx { env, shared: &mut self.shared, out });
+            consumer.close(cx);
             if self.consumers_of(stream).next().is_none() {
-                self.shared.types.forget(&stream);
+                cx.shared.types.forget(&stream);
             }
         }
     }
@@ -294,24 +328,22 @@ impl StreamsCore {
 
     fn with_consumer(
         &mut self,
-        env: Env<'_>,
         id: ConsumerId,
-        out: &mut Outbox<Output>,
+        cx: &mut Cx<'_>,
         act: impl FnOnce(&mut Consumer, &mut Cx<'_>),
     ) {
         if let Some(consumer) = self.consumers.get_mut(&id) {
-            act(consumer, &mut Cx { env, shared: &mut self.shared, out });
+            act(consumer, cx);
         }
     }
 
     // --- peers -----------------------------------------------------------------------------
 
-    fn on_own_record(&mut self, env: Env<'_>, ours: &PeerEntry, out: &mut Outbox<Output>) {
+    fn on_own_record(&mut self, ours: &PeerEntry, cx: &mut Cx<'_>) {
         for producer in self.producers.values_mut() {
             producer.on_own_record(ours);
         }
-        let Some(before) = self.shared.records.set_ours(ours, env.now.mono) else { return };
-        let cx = &mut Cx { env, shared: &mut self.shared, out };
+        let Some(before) = cx.shared.records.set_ours(ours, cx.now()) else { return };
         for producer in self.producers.values_mut() {
             producer.on_credentials_changed(before.update_version(), cx);
         }
@@ -321,22 +353,22 @@ impl StreamsCore {
     }
 
     /// STR-02: re-evaluates all subscriptions to and from a peer whose entry changed.
-    fn on_peer_changed(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
-        let ranking: Vec<_> = self.shared.ranked.of(&peer).collect();
+    fn on_peer_changed(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        let ranking: Vec<_> = cx.shared.ranked.of(&peer).collect();
         for id in &ranking {
-            self.with_consumer(env, *id, out, |consumer, cx| consumer.review_soon(cx));
+            self.with_consumer(*id, cx, |consumer, cx| consumer.review_soon(cx));
         }
-        let ours = env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
-        let entry = ours.or_else(|| env.catalog.get(&peer));
+        let ours = cx.env.catalog.local().map(SignedPeerEntry::entry).filter(|_| peer == self.me);
+        let entry = ours.or_else(|| cx.env.catalog.get(&peer));
         if peer != self.me {
-            self.shared.records.set_known(peer, entry.is_some(), env.now.mono);
+            cx.shared.records.set_known(peer, entry.is_some(), cx.now());
         }
         if let Some(ours) = ours {
-            self.on_own_record(env, ours, out);
+            self.on_own_record(ours, cx);
         }
-        let restricted = self.shared.restricted.iter().copied();
-        for id in restricted.chain(self.shared.audiences.of(&peer)).collect::<SortedSet<_>>() {
-            self.with_producer(env, id, out, |producer, cx| match entry {
+        let restricted = cx.shared.restricted.iter().copied();
+        for id in restricted.chain(cx.shared.audiences.of(&peer)).collect::<SortedSet<_>>() {
+            self.with_producer(id, cx, |producer, cx| match entry {
                 Some(entry) => producer.on_audience_changed(entry, cx),
                 None => producer.on_audience_left(&peer),
             });
@@ -344,7 +376,7 @@ impl StreamsCore {
         if peer == self.me && !self.follows_own {
             return;
         }
-        let mut concerned: SortedSet<_> = self.shared.followers.of(&peer).chain(ranking).collect();
+        let mut concerned: SortedSet<_> = cx.shared.followers.of(&peer).chain(ranking).collect();
         if let Some(entry) = entry {
             for stream in entry.streams().iter().chain(entry.hidden_streams()) {
                 concerned.extend(self.consumers_of(*stream));
@@ -353,30 +385,28 @@ impl StreamsCore {
                 let consumed = self.by_stream.iter().filter(|(stream, _)| entry.produces(stream));
                 concerned.extend(consumed.map(|(_, id)| *id));
             }
-            for stream in self.shared.types.namesakes(entry) {
+            for stream in cx.shared.types.namesakes(entry) {
                 concerned.extend(self.consumers_of(stream));
             }
         }
         for id in concerned {
-            self.with_consumer(env, id, out, |consumer, cx| {
-                consumer.on_peer_changed(&peer, entry, cx)
-            });
+            self.with_consumer(id, cx, |consumer, cx| consumer.on_peer_changed(&peer, entry, cx));
         }
-        let subscriptions: Vec<_> = self.shared.subscribers.of(&peer).collect();
+        let subscriptions: Vec<_> = cx.shared.subscribers.of(&peer).collect();
         for at_one in subscriptions.chunk_by(|(one, _), (other, _)| one == other) {
-            self.with_producer(env, at_one[0].0, out, |producer, cx| {
+            self.with_producer(at_one[0].0, cx, |producer, cx| {
                 producer.on_peer_changed(at_one.iter().map(|(_, id)| *id), entry, cx);
             });
         }
     }
 
-    fn on_disconnected(&mut self, env: Env<'_>, peer: PeerId, out: &mut Outbox<Output>) {
-        self.shared.channels.on_disconnected(&peer);
-        for id in self.shared.followers.of(&peer).collect::<Vec<_>>() {
-            self.with_consumer(env, id, out, |consumer, cx| consumer.on_disconnected(&peer, cx));
+    fn on_disconnected(&mut self, peer: PeerId, cx: &mut Cx<'_>) {
+        cx.shared.channels.on_disconnected(&peer);
+        for id in cx.shared.followers.of(&peer).collect::<Vec<_>>() {
+            self.with_consumer(id, cx, |consumer, cx| consumer.on_disconnected(&peer, cx));
         }
-        for (id, subscription) in self.shared.subscribers.of(&peer).collect::<Vec<_>>() {
-            self.with_producer(env, id, out, |producer, cx| {
+        for (id, subscription) in cx.shared.subscribers.of(&peer).collect::<Vec<_>>() {
+            self.with_producer(id, cx, |producer, cx| {
                 producer.on_disconnected(subscription, cx);
             });
         }
@@ -384,20 +414,14 @@ impl StreamsCore {
 
     // --- channels --------------------------------------------------------------------------
 
-    fn on_data(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        mut chunk: Bytes,
-        out: &mut Outbox<Output>,
-    ) {
-        match self.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
-            Some(Ok(opened)) => self.on_subscribe(env, opened, out),
-            Some(Err(_)) => self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out),
+    fn on_data(&mut self, channel: ChannelId, mut chunk: Bytes, cx: &mut Cx<'_>) {
+        match cx.shared.channels.first_frame(channel, &mut chunk, frames::to_producer) {
+            Some(Ok(opened)) => self.on_subscribe(opened, cx),
+            Some(Err(_)) => cx.refuse(channel, CloseCode::PROTOCOL_VIOLATION),
             None => {}
         }
         // The owner may change with each frame, so it is looked up every time.
-        while let Some(route) = self.shared.channels.owner(channel) {
+        while let Some(route) = cx.shared.channels.owner(channel) {
             let (reader, limit): (_, fn(u8) -> Option<u32>) = match route {
                 Route::Producer(id, subscription) => {
                     let producer = self.producers.get_mut(&id);
@@ -412,15 +436,15 @@ impl StreamsCore {
             let frame = match reader.read(&mut chunk, limit) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(_) => return self.on_malformed(env, route, out),
+                Err(_) => return self.on_malformed(route, cx),
             };
             match route {
                 Route::Producer(id, subscription) => {
-                    self.with_producer(env, id, out, |producer, cx| {
+                    self.with_producer(id, cx, |producer, cx| {
                         producer.on_frame(subscription, frame.kind, &frame.payload, cx);
                     });
                 }
-                Route::Consumer(id, peer) => self.with_consumer(env, id, out, |consumer, cx| {
+                Route::Consumer(id, peer) => self.with_consumer(id, cx, |consumer, cx| {
                     consumer.on_frame(&peer, frame.kind, frame.payload, cx);
                 }),
             }
@@ -428,30 +452,29 @@ impl StreamsCore {
     }
 
     /// Closes a channel that received malformed frames. Other channels are not affected.
-    fn on_malformed(&mut self, env: Env<'_>, route: Route, out: &mut Outbox<Output>) {
+    fn on_malformed(&mut self, route: Route, cx: &mut Cx<'_>) {
         match route {
             Route::Producer(id, subscription) => {
-                self.with_producer(env, id, out, |producer, cx| {
+                self.with_producer(id, cx, |producer, cx| {
                     producer.on_violation(subscription, cx);
                 });
             }
             Route::Consumer(id, peer) => {
-                self.with_consumer(env, id, out, |consumer, cx| consumer.on_violation(&peer, cx));
+                self.with_consumer(id, cx, |consumer, cx| consumer.on_violation(&peer, cx));
             }
         }
     }
 
     /// STR-03: handles the subscription request in the first frame of a channel.
-    fn on_subscribe(&mut self, env: Env<'_>, opened: Opened, out: &mut Outbox<Output>) {
+    fn on_subscribe(&mut self, opened: Opened, cx: &mut Cx<'_>) {
         let Opened { peer, channel, frame, reader } = opened;
         let Ok((request, layout)) = SubscribeRequest::read_typed(frame.kind, &frame.payload) else {
-            return self.refuse(env, channel, CloseCode::PROTOCOL_VIOLATION, out);
+            return cx.refuse(channel, CloseCode::PROTOCOL_VIOLATION);
         };
         let stream = request.stream();
-        let serving = self.producer_for(env, &peer, &request, out);
-        let mut cx = Cx { env, shared: &mut self.shared, out };
+        let serving = self.producer_for(&peer, &request, cx);
         let Some(entry) = cx.entry(&peer) else {
-            return self.refuse(env, channel, CloseCode::UNKNOWN_PEER, out);
+            return cx.refuse(channel, CloseCode::UNKNOWN_PEER);
         };
         let of = (Direction::Out, stream, peer);
         let Some(producer) = serving.and_then(|id| self.producers.get_mut(&id)) else {
@@ -459,9 +482,9 @@ impl StreamsCore {
             if request.known_incarnation().is_none() {
                 cx.refused(of, By::Us, CloseCode::STREAM_NOT_FOUND);
             }
-            return self.refuse(env, channel, CloseCode::STREAM_NOT_FOUND, out);
+            return cx.refuse(channel, CloseCode::STREAM_NOT_FOUND);
         };
-        let admitted = producer.admit(entry, &request, &mut cx);
+        let admitted = producer.admit(entry, &request, cx);
         // STR-63: only a consumer that may have the items learns their type.
         if let Some(ours) = producer.config.layouts.as_ref().filter(|_| admitted.is_ok())
             && let Some(difference) = ours.difference(&layout)
@@ -472,99 +495,95 @@ impl StreamsCore {
             // Any other code would discard the frame.
             cx.close(channel, CloseCode::SUCCESS);
             let code = CloseCode::STREAM_OTHER_TYPE;
-            return out.extend(
+            return cx.out.extend(
                 [Counter::Rejected(stream, code), Counter::Refused(code)].map(Output::Count),
             );
         }
         let accepted = match (admitted, &request) {
             (Ok(()), SubscribeRequest::All(subscribe)) => {
-                producer.accept(entry.clone(), channel, reader, subscribe, &mut cx)
+                producer.accept(entry.clone(), channel, reader, subscribe, cx)
             }
             (Ok(()), SubscribeRequest::Worker(share)) => {
-                producer.accept_worker(entry.clone(), channel, reader, share, &mut cx)
+                producer.accept_worker(entry.clone(), channel, reader, share, cx)
             }
             (Err(code), _) => Err(code),
         };
-        let accepted = accepted.map(|id| producer.welcome(id, peer, &request, &mut cx));
+        let accepted = accepted.map(|id| producer.welcome(id, peer, &request, cx));
         let Err(code) = accepted else {
             cx.shared.refusals.forget(&of);
             if let Some(id) = serving {
-                self.on_accepted(env, stream, id, out);
+                self.on_accepted(stream, id, cx);
             }
             return;
         };
         cx.refused(of, By::Us, code);
-        out.push(Output::Count(Counter::Rejected(stream, code)));
+        cx.out.push(Output::Count(Counter::Rejected(stream, code)));
         // TKT-10: peers outside the zone must not learn that the stream exists.
         let has = |zone: &Presence| zone.streams.contains(&stream);
-        let hidden = env.catalog.conceals_from(&peer, has, &mut self.shared.resources, env.now);
+        let hidden = cx.env.catalog.conceals_from(&peer, has, &mut cx.shared.resources, cx.env.now);
         let code = if hidden { CloseCode::STREAM_NOT_FOUND } else { code };
-        self.refuse(env, channel, code, out);
+        cx.refuse(channel, code);
     }
 
-    fn refuse(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        code: CloseCode,
-        out: &mut Outbox<Output>,
-    ) {
-        out.push(Output::Count(Counter::Refused(code)));
-        Cx { env, shared: &mut self.shared, out }.close(channel, code);
-    }
-
-    fn on_drained(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        bytes: u32,
-        out: &mut Outbox<Output>,
-    ) {
-        match self.shared.channels.owner(channel) {
+    fn on_drained(&mut self, channel: ChannelId, bytes: u32, cx: &mut Cx<'_>) {
+        match cx.shared.channels.owner(channel) {
             Some(Route::Producer(id, subscription)) => {
-                self.with_producer(env, id, out, |producer, cx| {
+                self.with_producer(id, cx, |producer, cx| {
                     producer.on_drained(subscription, bytes, cx);
                 });
             }
             Some(Route::Consumer(id, peer)) => {
-                self.with_consumer(env, id, out, |c, cx| c.on_drained(&peer, bytes, cx));
+                self.with_consumer(id, cx, |c, cx| c.on_drained(&peer, bytes, cx));
             }
             None => {}
         }
     }
 
-    fn on_channel_down(
-        &mut self,
-        env: Env<'_>,
-        channel: ChannelId,
-        reason: DownReason,
-        out: &mut Outbox<Output>,
-    ) {
-        match self.shared.channels.end(channel) {
+    fn on_channel_down(&mut self, channel: ChannelId, reason: DownReason, cx: &mut Cx<'_>) {
+        match cx.shared.channels.end(channel) {
             Some(Route::Producer(id, subscription)) => {
-                self.with_producer(env, id, out, |p, cx| {
+                self.with_producer(id, cx, |p, cx| {
                     p.on_channel_down(subscription, reason, cx);
                 });
             }
             Some(Route::Consumer(id, peer)) => {
-                self.with_consumer(env, id, out, |c, cx| c.on_channel_down(&peer, reason, cx));
+                self.with_consumer(id, cx, |c, cx| c.on_channel_down(&peer, reason, cx));
             }
             None => {}
         }
     }
 
-    fn on_shutdown(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+    /// STR-26: delivers the queued events of all loopback channels.
+    fn deliver_loopback(&mut self, cx: &mut Cx<'_>) {
+        while let Some((channel, due)) = cx.shared.loopback.pop() {
+            match due {
+                LoopbackEvent::Accepted => cx.shared.channels.accept(self.me, channel, cx.now()),
+                LoopbackEvent::Data(from, head, body) => {
+                    let bytes = (head.len() + body.len()) as u32;
+                    self.on_data(channel, Bytes::copy_from_slice(head.as_slice()), cx);
+                    self.on_data(channel, body, cx);
+                    self.on_drained(from, bytes, cx);
+                }
+                LoopbackEvent::Down(code) => {
+                    self.on_channel_down(channel, DownReason::Closed(code), cx);
+                    cx.shared.loopback.forget(channel);
+                }
+            }
+        }
+    }
+
+    fn on_shutdown(&mut self, cx: &mut Cx<'_>) {
         self.serving.clear();
         for id in self.producers.keys().copied().collect::<Vec<_>>() {
-            self.with_producer(env, id, out, Producer::cut_off);
-            self.close_producer(env, id, out);
-            self.with_producer(env, id, out, Producer::end_all);
+            self.with_producer(id, cx, Producer::cut_off);
+            self.close_producer(id, cx);
+            self.with_producer(id, cx, Producer::end_all);
         }
         // Local consumers are about to close, so they learn now what they will not get.
-        self.deliver_loopback(env, out);
+        self.deliver_loopback(cx);
         for id in self.consumers.keys().copied().collect::<Vec<_>>() {
-            self.with_consumer(env, id, out, Consumer::report_at_shutdown);
-            self.close_consumer(env, id, out);
+            self.with_consumer(id, cx, Consumer::report_at_shutdown);
+            self.close_consumer(id, cx);
         }
     }
 }
@@ -576,51 +595,13 @@ impl Core for StreamsCore {
 
     fn handle(&mut self, env: Env<'_>, event: Input, out: &mut Outbox<Output>) {
         let start = out.len();
-        match event {
-            Input::Timeout => self.on_timeout(env, out),
-            // With a link there is a round-trip time, which predicates may ask for.
-            Input::Connected { peer, .. } => self.on_peer_changed(env, peer, out),
-            Input::Disconnected { peer, .. } => self.on_disconnected(env, peer, out),
-            Input::PeerChanged(peer) => self.on_peer_changed(env, peer, out),
-            Input::Accepted { peer, channel } => {
-                self.shared.channels.accept(peer, channel, env.now.mono);
-            }
-            Input::Data { channel, chunk } => self.on_data(env, channel, chunk, out),
-            Input::Drained { channel, bytes } => self.on_drained(env, channel, bytes, out),
-            Input::ChannelDown { channel, reason } => {
-                self.on_channel_down(env, channel, reason, out);
-            }
-            Input::OpenProducer { producer, config } => {
-                self.open_producer(env, producer, config, out);
-            }
-            Input::CloseProducer(producer) => {
-                self.with_producer(env, producer, out, Producer::seal_offered);
-                self.close_producer(env, producer, out);
-            }
-            Input::OpenConsumer { consumer, config } => {
-                self.open_consumer(env, consumer, config, out);
-            }
-            Input::CloseConsumer(consumer) => self.close_consumer(env, consumer, out),
-            Input::Offer { producer, items, payload, data } => {
-                self.with_producer(env, producer, out, |p, cx| p.offer(items, payload, data, cx));
-            }
-            Input::Consumed { consumer, subscription, items, bytes } => {
-                self.with_consumer(env, consumer, out, |c, cx| {
-                    c.on_consumed(subscription, Credit { items, bytes }, cx);
-                });
-            }
-            Input::Request(request) => self.on_request(env, request, out),
-            Input::MemoryShort => self.watch_budget(env.now.mono),
-            Input::Shutdown => self.on_shutdown(env, out),
-        }
-        self.deliver_loopback(env, out);
+        self.endpoints.on_input(event, &mut Cx { env, shared: &mut self.shared, out });
         if !self.shared.reports.is_empty() {
             self.shared.reports.flush(start, out);
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let all = [self.shared.timers.next(), self.shared.channels.deadline()];
-        earliest(all)
+        earliest([self.shared.timers.next(), self.shared.channels.deadline()])
     }
 }

@@ -3,86 +3,61 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Env, Output, StreamsCore, context::Cx, frames::SubscribeRequest, producer::Producer};
+use super::{Endpoints, context::Cx, frames::SubscribeRequest, producer::Producer};
 use crate::{
-    core::Outbox,
     ids::{PeerId, ProducerId, StreamId},
     time::Instant,
 };
 
-impl StreamsCore {
+impl Endpoints {
     /// Returns the oldest closing producer that still has items for a consumer, or else the open one.
     pub(super) fn producer_for(
-        &mut self,
-        env: Env<'_>,
+        &self,
         peer: &PeerId,
         request: &SubscribeRequest,
-        out: &mut Outbox<Output>,
+        cx: &Cx<'_>,
     ) -> Option<ProducerId> {
         let closing = self.closing_of(request.stream());
-        let cx = Cx { env, shared: &mut self.shared, out };
         let owing = closing.into_iter().find(|id| {
             let producer = &self.producers[id];
-            producer.expects(peer, request) || producer.owes(peer, request, &cx)
+            producer.expects(peer, request) || producer.owes(peer, request, cx)
         });
         owing.or_else(|| self.serving.get(&request.stream()).copied())
     }
 
     /// STR-66: tells the new subscriber of a producer whether a later one has items for it.
-    pub(super) fn on_accepted(
-        &mut self,
-        env: Env<'_>,
-        stream: StreamId,
-        by: ProducerId,
-        out: &mut Outbox<Output>,
-    ) {
+    pub(super) fn on_accepted(&mut self, stream: StreamId, by: ProducerId, cx: &mut Cx<'_>) {
         let mut all = self.closing_of(stream);
         all.extend(self.serving.get(&stream));
-        let cx = &mut Cx { env, shared: &mut self.shared, out };
         for id in all.iter().filter(|id| **id > by) {
             self.producers[id].announce(cx);
         }
         // The consumer may be the last one that a closing producer waited for.
-        self.with_producer(env, by, out, |_, _| ());
+        self.with_producer(by, cx, |_, _| ());
     }
 
-    pub(super) fn on_searching(
-        &mut self,
-        env: Env<'_>,
-        is_searching: bool,
-        out: &mut Outbox<Output>,
-    ) {
-        self.shared.is_searching = is_searching;
-        self.update_lingering(env, out);
+    pub(super) fn on_searching(&mut self, is_searching: bool, cx: &mut Cx<'_>) {
+        cx.shared.is_searching = is_searching;
+        self.update_lingering(cx);
     }
 
-    pub(super) fn on_leave_within(
-        &mut self,
-        env: Env<'_>,
-        time: Duration,
-        out: &mut Outbox<Output>,
-    ) {
+    pub(super) fn on_leave_within(&mut self, time: Duration, cx: &mut Cx<'_>) {
         // Groups need the other half for their handover.
-        self.shared.linger_limit = Some(env.now.mono + time / 2);
-        self.update_lingering(env, out);
+        cx.shared.linger_limit = Some(cx.now() + time / 2);
+        self.update_lingering(cx);
     }
 
-    fn update_lingering(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+    fn update_lingering(&mut self, cx: &mut Cx<'_>) {
         for id in self.closing.iter().map(|(_, id)| *id).collect::<Vec<_>>() {
-            self.with_producer(env, id, out, Producer::update_linger);
+            self.with_producer(id, cx, Producer::update_linger);
         }
     }
 
-    pub(super) fn on_linger_timer(
-        &mut self,
-        env: Env<'_>,
-        id: ProducerId,
-        out: &mut Outbox<Output>,
-    ) {
+    pub(super) fn on_linger_timer(&mut self, id: ProducerId, cx: &mut Cx<'_>) {
         let Some(producer) = self.producers.get(&id) else { return };
         let closing = self.closing_of(producer.config.stream);
         let is_next = closing.iter().any(|it| *it < id && self.producers[it].has_subscribers());
-        self.with_producer(env, id, out, |producer, cx| {
+        self.with_producer(id, cx, |producer, cx| {
             if is_next {
                 producer.renew_linger(cx.now());
             }

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use super::{
-    Change, Env, Output, loopback::LoopbackChannels, records::Records, reports::Reports,
+    Change, Counter, Env, Output, loopback::LoopbackChannels, records::Records, reports::Reports,
     type_matching::Types, visitors::Succession,
 };
 use crate::{
@@ -120,23 +120,23 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) const fn new(rng: Rng) -> Self {
+    pub(super) fn new(rng: Rng) -> Self {
         Self {
             timers: TimerQueue::new(),
             channels: ChannelTable::new(limits::SUBSCRIBE_TIMEOUT),
             rng,
             resources: Resources::unshared(0),
-            types: Types::new(),
+            types: Types::default(),
             refusals: Refusals::new(),
-            loopback: LoopbackChannels::new(),
-            reports: Reports::new(),
+            loopback: LoopbackChannels::default(),
+            reports: Reports::default(),
             followers: ByPeer::new(),
             ranked: ByPeer::new(),
             subscribers: ByPeer::new(),
             audiences: ByPeer::new(),
             restricted: SortedSet::new(),
-            records: Records::new(),
-            succession: Succession::new(),
+            records: Records::default(),
+            succession: Succession::default(),
             is_searching: false,
             linger_limit: None,
             last_incarnation: 0,
@@ -268,6 +268,12 @@ impl<'a> Cx<'a> {
         } else {
             self.out.push(Output::Close { channel, code });
         }
+    }
+
+    /// Closes a channel that has no subscription, and counts that.
+    pub(super) fn refuse(&mut self, channel: ChannelId, code: CloseCode) {
+        self.out.push(Output::Count(Counter::Refused(code)));
+        self.close(channel, code);
     }
 
     /// Records that a consumer needs a peer, and requests a connection unless the peer is

@@ -36,10 +36,12 @@ impl StreamsCore {
             env.catalog.local().map(|entry| entry.entry().stream_types().collect::<Vec<_>>());
         let of_type = ours.into_iter().flatten().filter(|(_, mark)| mark.is_named(&question.name));
         let typed: BTreeSet<_> = of_type.map(|(stream, _)| stream).collect();
-        let produced = self.serving.keys().filter(|id| **id == named || typed.contains(id));
+        let produced =
+            self.endpoints.serving.keys().filter(|id| **id == named || typed.contains(id));
         let mut topics: Vec<_> = produced.map(|stream| self.why_produced(env, stream)).collect();
 
-        let mut consumed: Vec<_> = self.by_stream.iter().map(|(stream, _)| *stream).collect();
+        let mut consumed: Vec<_> =
+            self.endpoints.by_stream.iter().map(|(stream, _)| *stream).collect();
         consumed.dedup();
         let is_named = |stream: &StreamId| {
             let mark = self.shared.types.mark(stream);
@@ -69,7 +71,11 @@ impl StreamsCore {
         link: &dyn Fn(&PeerId) -> Reason,
     ) -> Vec<Finding> {
         if topic.role == Role::Producer {
-            let producer = self.serving.get(&topic.id).and_then(|id| self.producers.get(id));
+            let producer = self
+                .endpoints
+                .serving
+                .get(&topic.id)
+                .and_then(|id| self.endpoints.producers.get(id));
             producer.into_iter().for_each(|producer| producer.inspect(env.now.mono, topic));
             return self.why_produced(env, &topic.id).findings;
         }
@@ -83,12 +89,17 @@ impl StreamsCore {
 
     /// Returns true if this node produces or consumes the stream.
     pub(crate) fn uses(&self, stream: &StreamId) -> bool {
-        self.serving.contains_key(stream) || self.consumers_of(*stream).next().is_some()
+        self.endpoints.serving.contains_key(stream)
+            || self.endpoints.consumers_of(*stream).next().is_some()
     }
 
     /// Returns the status of each consumer group of a producer.
     pub(crate) fn job_queues(&self, now: Instant, id: ProducerId, unoffered: u64) -> Vec<JobQueue> {
-        self.producers.get(&id).map(|it| it.job_queues(now, unoffered)).unwrap_or_default()
+        self.endpoints
+            .producers
+            .get(&id)
+            .map(|it| it.job_queues(now, unoffered))
+            .unwrap_or_default()
     }
 
     /// Returns the latest difference between this node's types and a peer's.
@@ -107,7 +118,8 @@ impl StreamsCore {
 
     pub(crate) fn why_produced(&self, env: Env<'_>, stream: &StreamId) -> Topic {
         let mut findings = Findings::default();
-        let producer = self.serving.get(stream).and_then(|id| self.producers.get(id));
+        let producer =
+            self.endpoints.serving.get(stream).and_then(|id| self.endpoints.producers.get(id));
         for (peer, reason) in producer.into_iter().flat_map(|producer| producer.peers()) {
             findings.push(peer, reason);
         }
@@ -118,7 +130,7 @@ impl StreamsCore {
         }
         let problem = match producer.map_or(0, |producer| producer.failed_jobs()) {
             0 if !findings.is_empty() => None,
-            0 if self.consumers_of(*stream).next().is_some() => Some(ONLY_OWN.into()),
+            0 if self.endpoints.consumers_of(*stream).next().is_some() => Some(ONLY_OWN.into()),
             0 => env.catalog.peers().next().map(|_| UNSEEN_REFUSAL.into()),
             jobs => {
                 Some(format!("{jobs} jobs came back without `confirm()`, and are being retried"))
@@ -137,7 +149,10 @@ impl StreamsCore {
         let mark = self.shared.types.mark(stream);
         for entry in env.catalog.peers() {
             let peer = entry.id();
-            let consumers = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+            let consumers = self
+                .endpoints
+                .consumers_of(*stream)
+                .filter_map(|id| self.endpoints.consumers.get(&id));
             let is_candidate = consumers.clone().any(|consumer| consumer.is_candidate(&peer));
             // The furthest of several consumers counts.
             let states = consumers.map(|consumer| consumer.state(&peer));
@@ -168,11 +183,12 @@ impl StreamsCore {
             }
         }
         let me = env.catalog.local_id();
-        let mut consumers = self.consumers_of(*stream).filter_map(|id| self.consumers.get(&id));
+        let mut consumers =
+            self.endpoints.consumers_of(*stream).filter_map(|id| self.endpoints.consumers.get(&id));
         if consumers.any(|consumer| consumer.state(&me) == Some(true)) {
             findings.push(me, Reason::Connected);
         }
-        let only_own = findings.is_empty() && self.serving.contains_key(stream);
+        let only_own = findings.is_empty() && self.endpoints.serving.contains_key(stream);
         Topic { problem: only_own.then(|| ONLY_OWN.into()), ..findings.of(What::Consumes(*stream)) }
     }
 }

@@ -1,15 +1,20 @@
 //! The invariants of [`StreamsCore`].
 
 use super::{
-    StreamsCore,
+    Endpoints, StreamsCore,
     consumer::Consumer,
-    context::{Route, Timer},
+    context::{Route, Shared, Timer},
 };
 use crate::support::invariants::{Check, Invariants};
 
 impl Invariants for StreamsCore {
     fn check_invariants(&self, check: &Check) {
-        let shared = &self.shared;
+        self.endpoints.check_invariants(&self.shared, check);
+    }
+}
+
+impl Endpoints {
+    fn check_invariants(&self, shared: &Shared, check: &Check) {
         shared.timers.check_invariants(check);
         shared.channels.check_invariants(check);
 
@@ -63,9 +68,7 @@ impl Invariants for StreamsCore {
             assert!(self.has_owner(timer), "{timer:?} has no owner");
         }
     }
-}
 
-impl StreamsCore {
     fn has_owner(&self, timer: &Timer) -> bool {
         match *timer {
             Timer::Lag(id, subscription)

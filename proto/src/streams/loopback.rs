@@ -7,11 +7,8 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Env, Output, StreamsCore};
 use crate::{
-    core::Outbox,
     ids::ChannelId,
-    links::DownReason,
     support::sorted::SortedMap,
     wire::{CloseCode, Head},
 };
@@ -37,10 +34,6 @@ pub(super) struct LoopbackChannels {
 }
 
 impl LoopbackChannels {
-    pub(super) const fn new() -> Self {
-        Self { opened: 0, ends: SortedMap::new(), due: VecDeque::new() }
-    }
-
     /// Opens a loopback channel and returns the consumer's end.
     pub(super) fn open(&mut self) -> ChannelId {
         // Counting down avoids the ids of the transport's channels, which count up.
@@ -64,30 +57,12 @@ impl LoopbackChannels {
         self.due.extend(self.ends.remove(&end).map(|other| (other, LoopbackEvent::Down(code))));
     }
 
+    /// Removes an end that has learned of the close.
+    pub(super) fn forget(&mut self, end: ChannelId) {
+        self.ends.remove(&end);
+    }
+
     pub(super) fn pop(&mut self) -> Option<(ChannelId, LoopbackEvent)> {
         self.due.pop_front()
-    }
-}
-
-impl StreamsCore {
-    /// STR-26: delivers the queued events of all loopback channels.
-    pub(super) fn deliver_loopback(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
-        while let Some((channel, due)) = self.shared.loopback.pop() {
-            match due {
-                LoopbackEvent::Accepted => {
-                    self.shared.channels.accept(self.me, channel, env.now.mono)
-                }
-                LoopbackEvent::Data(from, head, body) => {
-                    let bytes = (head.len() + body.len()) as u32;
-                    self.on_data(env, channel, Bytes::copy_from_slice(head.as_slice()), out);
-                    self.on_data(env, channel, body, out);
-                    self.on_drained(env, from, bytes, out);
-                }
-                LoopbackEvent::Down(code) => {
-                    self.on_channel_down(env, channel, DownReason::Closed(code), out);
-                    self.shared.loopback.ends.remove(&channel);
-                }
-            }
-        }
     }
 }

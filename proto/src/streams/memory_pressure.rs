@@ -2,28 +2,35 @@
 
 use alloc::vec::Vec;
 
-use super::{Env, Output, StreamsCore, consumer::Consumer, context::Timer, producer::Producer};
-use crate::{core::Outbox, limits, time::Instant};
+use super::{
+    Endpoints,
+    consumer::Consumer,
+    context::{Cx, Timer},
+    producer::Producer,
+};
+use crate::limits;
 
-impl StreamsCore {
-    /// Schedules [`reclaim`](Self::reclaim) if any buffer of the node got less memory than it wanted.
-    pub(super) fn watch_budget(&mut self, now: Instant) {
+impl Cx<'_> {
+    /// Schedules [`Endpoints::reclaim`] if any buffer of the node got less memory than it wanted.
+    pub(super) fn watch_budget(&mut self) {
         if self.shared.resources.budget.take_shortage()
             && self.shared.timers.at(&Timer::Reclaim).is_none()
         {
-            self.shared.timers.set(Timer::Reclaim, Some(now + limits::RECLAIM_INTERVAL));
+            self.set_timer(Timer::Reclaim, Some(self.now() + limits::RECLAIM_INTERVAL));
         }
     }
+}
 
+impl Endpoints {
     /// Shrinks every window and replay buffer to its share. Busy ones also do that by themselves.
-    pub(super) fn reclaim(&mut self, env: Env<'_>, out: &mut Outbox<Output>) {
+    pub(super) fn reclaim(&mut self, cx: &mut Cx<'_>) {
         for id in self.consumers.keys().copied().collect::<Vec<_>>() {
-            self.with_consumer(env, id, out, Consumer::reclaim);
+            self.with_consumer(id, cx, Consumer::reclaim);
         }
         for id in self.producers.keys().copied().collect::<Vec<_>>() {
-            self.with_producer(env, id, out, Producer::open_window);
+            self.with_producer(id, cx, Producer::open_window);
         }
         // Only new demand schedules another pass, so an idle node stays idle.
-        self.shared.resources.budget.take_shortage();
+        cx.shared.resources.budget.take_shortage();
     }
 }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The last record of this node, and since when it knows each peer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Records {
     ours: Option<PeerEntry>,
     /// Its latest versions, and when they were made.
@@ -28,17 +28,6 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) const fn new() -> Self {
-        Self {
-            ours: None,
-            versions: VecDeque::new(),
-            admitted_at: Instant::ZERO,
-            first_ticket_at: Instant::ZERO,
-            renewed_at: Instant::ZERO,
-            known_since: SortedMap::new(),
-        }
-    }
-
     /// Records this node's entry. Returns the previous one if that had other credentials.
     pub(super) fn set_ours(&mut self, entry: &PeerEntry, now: Instant) -> Option<PeerEntry> {
         if self.versions.len() >= limits::CREDENTIAL_CHANGES {

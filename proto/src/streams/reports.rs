@@ -204,7 +204,7 @@ pub struct Jobs {
 }
 
 /// The reports of the current step. They are output together at its end, in the order of the fields.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Reports {
     /// A dead letter reaches its sink before the `flush` that waited for it returns.
     pub(super) dead: Vec<DeadJob>,
@@ -214,10 +214,6 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) const fn new() -> Self {
-        Self { dead: Vec::new(), general: Vec::new(), jobs: Vec::new() }
-    }
-
     pub(super) fn push(&mut self, mut report: Report) {
         // Spans that arrive together make one report.
         if let Report::Spans { subscription, spans, .. } = &mut report

@@ -3,12 +3,12 @@
 use core::time::Duration;
 
 use super::{
-    Claim, Env, JobUpdate, Output, Replay, StreamsCore,
+    Claim, Endpoints, JobUpdate, Replay,
     consumer::Consumer,
+    context::Cx,
     frames::{Settle, Undecodable},
 };
 use crate::{
-    core::Outbox,
     discovery::PeerEntryVersion,
     ids::{ConsumerId, ProducerId, SubscriptionId},
     time::Instant,
@@ -143,21 +143,21 @@ pub enum Milestone {
     },
 }
 
-impl StreamsCore {
-    pub(super) fn on_request(&mut self, env: Env<'_>, request: Request, out: &mut Outbox<Output>) {
+impl Endpoints {
+    pub(super) fn on_request(&mut self, request: Request, cx: &mut Cx<'_>) {
         match request {
             Request::Await { producer, upto } => {
-                self.with_producer(env, producer, out, |producer, _| producer.wait_for(upto));
+                self.with_producer(producer, cx, |producer, _| producer.wait_for(upto));
             }
             Request::Seal { producer, total } => {
-                self.with_producer(env, producer, out, |producer, cx| producer.seal(total, cx));
+                self.with_producer(producer, cx, |producer, cx| producer.seal(total, cx));
             }
             Request::Undecodable { consumer, subscription, items, last } => {
-                self.with_consumer(env, consumer, out, |consumer, cx| {
+                self.with_consumer(consumer, cx, |consumer, cx| {
                     consumer.on_undecodable(subscription, Undecodable { items, last }, cx);
                 });
             }
-            Request::Unsubscribe(id) => self.with_consumer(env, id, out, Consumer::unsubscribe),
+            Request::Unsubscribe(id) => self.with_consumer(id, cx, Consumer::unsubscribe),
             Request::Settle {
                 consumer,
                 subscription,
@@ -168,47 +168,41 @@ impl StreamsCore {
                 done,
             } => {
                 let ack = Settle { done, deliveries, first, last };
-                self.with_consumer(env, consumer, out, |consumer, cx| {
+                self.with_consumer(consumer, cx, |consumer, cx| {
                     consumer.on_settled(subscription, incarnation, ack, cx);
                 });
             }
             Request::Job { consumer, claim, update } => {
-                self.with_consumer(env, consumer, out, |c, cx| c.update_job(claim, update, cx));
+                self.with_consumer(consumer, cx, |c, cx| c.update_job(claim, update, cx));
             }
             Request::Resume { consumer, subscription } => {
-                self.with_consumer(env, consumer, out, |c, cx| c.resume(subscription, cx));
+                self.with_consumer(consumer, cx, |c, cx| c.resume(subscription, cx));
             }
             Request::Spans { producer, spans } => {
-                self.with_producer(env, producer, out, |producer, _| producer.spans.keep(0, spans));
+                self.with_producer(producer, cx, |producer, _| producer.spans.keep(0, spans));
             }
             Request::Accepted { producer, total } => {
-                self.with_producer(env, producer, out, |producer, _| producer.on_accepted(total));
+                self.with_producer(producer, cx, |producer, _| producer.on_accepted(total));
             }
             Request::Credentials { producer, version, total, at } => {
-                self.with_producer(env, producer, out, |p, cx| {
+                self.with_producer(producer, cx, |p, cx| {
                     p.on_credentials_reported(version, total, at, cx)
                 });
             }
-            Request::Reached(milestone, at) => self.on_milestone(milestone, at, env.now.mono),
-            Request::Withdraw(producer) => self.withdraw_producer(env, producer, out),
-            Request::SetReplay { consumer, replay } => {
-                self.with_consumer(env, consumer, out, |it, _| it.config.replay = replay);
-            }
-            Request::Searching(is_searching) => self.on_searching(env, is_searching, out),
-            Request::LeaveWithin(time) => self.on_leave_within(env, time, out),
-        }
-    }
-
-    fn on_milestone(&mut self, milestone: Milestone, at: Instant, now: Instant) {
-        match milestone {
-            Milestone::FirstItem(id) => {
+            Request::Reached(Milestone::FirstItem(id), at) => {
                 if let Some(producer) = self.producers.get_mut(&id) {
                     producer.on_first_item(at);
                 }
             }
-            Milestone::FirstTicket { is_renewed } => {
-                self.shared.records.on_first_ticket(at, is_renewed, now);
+            Request::Reached(Milestone::FirstTicket { is_renewed }, at) => {
+                cx.shared.records.on_first_ticket(at, is_renewed, cx.now());
             }
+            Request::Withdraw(producer) => self.withdraw_producer(producer, cx),
+            Request::SetReplay { consumer, replay } => {
+                self.with_consumer(consumer, cx, |it, _| it.config.replay = replay);
+            }
+            Request::Searching(is_searching) => self.on_searching(is_searching, cx),
+            Request::LeaveWithin(time) => self.on_leave_within(time, cx),
         }
     }
 }

@@ -76,10 +76,6 @@ pub(super) struct Types {
 }
 
 impl Types {
-    pub(super) const fn new() -> Self {
-        Self { known: SortedMap::new(), by_mark: SortedSet::new(), logged: SortedSet::new() }
-    }
-
     pub(super) fn learn(&mut self, stream: StreamId, of: StreamType) {
         if self.known.len() < limits::STREAMS {
             self.forget(&stream);

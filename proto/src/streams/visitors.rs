@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The consumers that are expected at the next producer of their stream.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Succession {
     /// The consumers, by their last subscription.
     pub(super) visitors: SortedMap<(StreamId, SubscriptionId), Visitor>,
@@ -33,10 +33,6 @@ pub(super) struct Visitor {
 }
 
 impl Succession {
-    pub(super) const fn new() -> Self {
-        Self { visitors: SortedMap::new(), ended: SortedSet::new() }
-    }
-
     /// Records the end of a subscription. A consumer that is no longer interested is forgotten.
     pub(super) fn on_end(&mut self, of: StreamId, id: SubscriptionId, why: EndReason, at: Instant) {
         let Some(visitor) = self.visitors.get_mut(&(of, id)) else { return };
