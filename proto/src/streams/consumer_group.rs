@@ -45,7 +45,7 @@ use crate::{
 const ZERO_COPY_MIN: usize = limits::BATCH_BYTES as usize / 4;
 
 /// A consumer group: its workers and their unconfirmed jobs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ConsumerGroup {
     /// The log position of the next item that has never been assigned.
     pub(super) cursor: Cursor,
@@ -168,35 +168,12 @@ pub(super) struct Assignment {
 
 impl ConsumerGroup {
     /// Creates an empty consumer group that starts at `cursor`.
-    pub(super) const fn new(
+    pub(super) fn new(
         cursor: Cursor,
         max_deliveries: Option<u32>,
         silence: Option<Duration>,
     ) -> Self {
-        Self {
-            cursor,
-            lost_from: None,
-            first_due: 0,
-            vacancy: None,
-            withheld: Withheld::new(),
-            jobs: SortedMap::new(),
-            bytes: 0,
-            failing: Credit { items: 0, bytes: 0 },
-            retry_queue: SortedSet::new(),
-            undecoded: SortedMap::new(),
-            next_position: 0,
-            isolating: SortedMap::new(),
-            check_at: None,
-            silence,
-            silence_check_at: None,
-            max_deliveries,
-            dead: Vec::new(),
-            dead_letters: 0,
-            workers: SortedMap::new(),
-            ready: SortedSet::new(),
-            turns: 0,
-            empty_since: None,
-        }
+        Self { cursor, silence, max_deliveries, ..Self::default() }
     }
 
     /// Adds a worker with this limit on unconfirmed items and bytes.

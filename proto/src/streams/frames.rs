@@ -402,6 +402,6 @@ pub(super) fn read_jobs(payload: Bytes) -> Result<(u64, u32, u32, Bytes), Decode
     Ok((first, items, rest.get_u32(), rest))
 }
 
-/// The error returned when the producer violates the protocol.
+/// The error returned when the peer violates the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Violation;

@@ -342,14 +342,8 @@ impl Incoming {
             return None;
         }
         let grant = self.grantable();
-        let gain = Credit {
-            items: grant.items.saturating_sub(self.granted.items),
-            bytes: grant.bytes.saturating_sub(self.granted.bytes),
-        };
-        let left = Credit {
-            items: self.granted.items.saturating_sub(self.received.items),
-            bytes: self.granted.bytes.saturating_sub(self.received.bytes),
-        };
+        let gain = grant.minus(self.granted);
+        let left = self.granted.minus(self.received);
         // Grant after a quarter of the window, or at once if the producer may be blocked, so that a
         // slow consumer does not look stalled.
         let quarter = |of: u64| of.div_ceil(4);
@@ -368,10 +362,7 @@ impl Incoming {
         if !worth || !self.is_active() || self.undrained >= limits::CREDIT_DEBT {
             return None;
         }
-        self.granted = Credit {
-            items: grant.items.max(self.granted.items),
-            bytes: grant.bytes.max(self.granted.bytes),
-        };
+        self.granted = grant.max(self.granted);
         Some(self.granted)
     }
 

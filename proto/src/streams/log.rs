@@ -33,7 +33,7 @@ impl Batch {
 }
 
 /// A position in the log, pointing at the next item to send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cursor {
     /// The item's sequence number.
     pub(super) seq: u64,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{
     Change, Owner, StreamKind, Terms,
     context::Cx,
-    frames::{self, Credit, Resize, Subscribe},
+    frames::{self, Credit, Resize, Violation},
     incoming_subscription::half,
     log::{Cursor, Log, Slice},
     reported_gaps::Gaps,
@@ -21,10 +21,6 @@ use crate::{
     time::Instant,
     wire::{FrameReader, Head},
 };
-
-/// The error returned when a consumer's credit grant or window is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Overflow;
 
 /// One accepted consumer.
 #[derive(Debug)]
@@ -88,17 +84,16 @@ pub(super) struct ItemsFrame {
 }
 
 impl Outgoing {
-    /// Creates the state of an accepted subscription that starts at `cursor`.
+    /// Creates the state of an accepted subscription that starts at `cursor`, without credit.
     pub(super) fn new(
-        peer: PeerId,
         entry: PeerEntry,
         channel: ChannelId,
         reader: FrameReader,
-        subscribe: &Subscribe,
+        window: Credit,
         (cursor, kind): (Cursor, StreamKind),
-    ) -> Result<Self, Overflow> {
-        let mut outgoing = Self {
-            peer,
+    ) -> Self {
+        Self {
+            peer: entry.id(),
             entry,
             channel,
             reader,
@@ -108,7 +103,7 @@ impl Outgoing {
             expected: cursor.seq,
             first_allowed: 0,
             gaps: Gaps::new(cursor.seq),
-            window: subscribe.window,
+            window,
             resized: Credit::default(),
             pending_resized: 0,
             granted: Credit::default(),
@@ -124,9 +119,7 @@ impl Outgoing {
             first_unconfirmed: cursor.seq,
             asked: None,
             acknowledged: None,
-        };
-        outgoing.grant(subscribe.grant)?;
-        Ok(outgoing)
+        }
     }
 
     /// Records the position that `ACCEPT` names. Any items between it and the cursor are a gap.
@@ -144,12 +137,12 @@ impl Outgoing {
     }
 
     /// Applies a credit grant. STR-05: the totals never decrease and are bounded.
-    pub(super) fn grant(&mut self, total: Credit) -> Result<(), Overflow> {
+    pub(super) fn grant(&mut self, total: Credit) -> Result<(), Violation> {
         let falls = total.items < self.granted.items || total.bytes < self.granted.bytes;
         let excessive = total.items - self.sent.items.min(total.items) > limits::GRANT_ITEMS
             || total.bytes - self.sent.bytes.min(total.bytes) > limits::GRANT_BYTES;
         if falls || excessive {
-            return Err(Overflow);
+            return Err(Violation);
         }
         self.granted = total;
         let items = if self.resized.items > 0 { limits::WINDOW_ITEMS } else { u64::MAX };
@@ -159,11 +152,11 @@ impl Outgoing {
     }
 
     /// WIN-04: applies a new window, and a grant that may be lower than the last.
-    pub(super) fn resize(&mut self, Resize { window, grant }: Resize) -> Result<(), Overflow> {
+    pub(super) fn resize(&mut self, Resize { window, grant }: Resize) -> Result<(), Violation> {
         let valid = (1..=limits::GRANT_ITEMS).contains(&window.items)
             && (1..=limits::GRANT_BYTES).contains(&window.bytes);
         if !valid {
-            return Err(Overflow);
+            return Err(Violation);
         }
         self.pending_resized += u64::from(grant.is_below(self.granted));
         self.granted = self.granted.min(grant);
@@ -172,13 +165,12 @@ impl Outgoing {
         self.grant(grant)
     }
 
-    /// Returns the next `RESIZED` frame, if one is owed and the channel has room.
-    pub(super) fn next_resized(&mut self) -> Option<(Head, bytes::Bytes)> {
-        self.pending_resized =
-            self.pending_resized.checked_sub(1).filter(|_| !self.is_channel_full())?;
-        let frame = frames::bare(frames::RESIZED);
-        self.add_undrained(frame.0.len());
-        Some(frame)
+    /// Sends the `RESIZED` frames that are owed, as far as the channel has room.
+    pub(super) fn send_resized(&mut self, cx: &mut Cx<'_>) {
+        while self.pending_resized > 0 && !self.is_channel_full() {
+            self.pending_resized -= 1;
+            self.write(frames::bare(frames::RESIZED), cx);
+        }
     }
 
     /// Returns the granted bytes minus the window. This value increases whenever the consumer's
@@ -264,9 +256,12 @@ impl Outgoing {
         self.undrained += bytes as u64;
     }
 
-    /// Sends an `END` or `SKIPPED` frame.
+    /// Sends a control frame with a message.
     pub(super) fn notify(&mut self, kind: u8, message: &impl Serialize, cx: &mut Cx<'_>) {
-        let (head, body) = frames::message(kind, message);
+        self.write(frames::message(kind, message), cx);
+    }
+
+    fn write(&mut self, (head, body): (Head, bytes::Bytes), cx: &mut Cx<'_>) {
         self.add_undrained(head.len() + body.len());
         cx.write(self.channel, head, body);
     }
@@ -309,9 +304,7 @@ impl Outgoing {
     pub(super) fn ask(&mut self, upto: u64, cx: &mut Cx<'_>) {
         if !self.is_worker() && self.asked.is_none() && self.cursor.seq >= upto {
             self.asked = Some((self.cursor.seq, self.sent));
-            let (head, body) = frames::bare(frames::ASK);
-            self.add_undrained(head.len());
-            cx.write(self.channel, head, body);
+            self.write(frames::bare(frames::ASK), cx);
         }
     }
 

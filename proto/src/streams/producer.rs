@@ -347,9 +347,7 @@ impl Producer {
         let (stream, channel) = (self.config.stream, consumer.channel);
         let mut progress = false;
         let owner = Owner::Producer(self.id);
-        while let Some((head, body)) = consumer.next_resized() {
-            cx.write(channel, head, body);
-        }
+        consumer.send_resized(cx);
         let withheld = self.audience.withheld_from(&consumer.peer);
         while let Some(frame) = consumer.next(&self.log, usable, withheld) {
             if let Some((first, last)) = frame.gap {

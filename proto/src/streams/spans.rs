@@ -18,8 +18,6 @@ pub(super) fn send(
         return;
     }
     for spans in spans.range((0, first), count, first).chunks(limits::SPANS_PER_FRAME) {
-        let (head, body) = frames::message(frames::SPANS, &spans);
-        to.add_undrained(head.len() + body.len());
-        cx.write(to.channel, head, body);
+        to.notify(frames::SPANS, &spans, cx);
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A worker's unacknowledged jobs from one producer, and its pending messages about them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct UnackedJobs {
     /// The largest window that was ever announced to the producer.
     window: Credit,
@@ -61,16 +61,8 @@ enum Message {
 
 impl UnackedJobs {
     /// Creates an empty set of jobs with this window.
-    pub(super) const fn new(window: Credit) -> Self {
-        Self {
-            window,
-            prefetch: None,
-            jobs: SortedMap::new(),
-            bytes: 0,
-            outbox: VecDeque::new(),
-            confirmed_offline: SortedSet::new(),
-            deadlines: SortedSet::new(),
-        }
+    pub(super) fn new(window: Credit) -> Self {
+        Self { window, ..Self::default() }
     }
 
     /// Resets the prefetch window for a new channel. It is resized automatically if `grows` is set.

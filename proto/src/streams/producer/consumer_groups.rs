@@ -414,7 +414,5 @@ pub(super) fn vacancy(first: u64, cause: VacancyCause, retains: bool) -> Option<
 /// Sends an `ORDER` frame to a tracked worker. There are at most three per delivery, so unsent bytes
 /// stay bounded.
 pub(super) fn order(worker: &mut Outgoing, order: Order, cx: &mut Cx<'_>) {
-    let (head, body) = frames::message(frames::ORDER, &order);
-    worker.add_undrained(head.len() + body.len());
-    cx.write(worker.channel, head, body);
+    worker.notify(frames::ORDER, &order, cx);
 }

@@ -143,8 +143,8 @@ impl Producer {
         }
         let allowed = self.audience.withheld_from(&peer).next_allowed(wanted.max(self.log.first()));
         let cursor = self.log.seek(allowed.start);
-        let mut consumer = Outgoing::new(peer, entry, channel, reader, subscribe, (cursor, kind))
-            .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
+        let mut consumer = Outgoing::new(entry, channel, reader, subscribe.window, (cursor, kind));
+        consumer.grant(subscribe.grant).map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
         consumer.replaying = resume.is_none() && cursor.seq < live.min(self.log.next());
         if subscribe.replay == 0 {
             consumer.first_allowed = start.map_or(0, |it| it.first);

@@ -11,10 +11,9 @@ use crate::{
     ids::{ChannelId, SubscriptionId},
     limits,
     streams::{
-        Criteria,
         consumer_group::VacancyCause,
         context::Cx,
-        frames::{self, Credit, Notice, Order, Resize, Settle, Share, Subscribe, Undecodable},
+        frames::{self, Credit, Notice, Order, Resize, Settle, Share, Undecodable},
         outgoing_subscription::Outgoing,
         terms::End,
     },
@@ -32,7 +31,7 @@ impl Producer {
         share: &Share,
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
-        let Share { stream, window, ref group, tracked, .. } = *share;
+        let Share { window, ref group, tracked, .. } = *share;
         if !is_worker_window(window) || group.len() > limits::CONSUMER_GROUP_NAME {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
@@ -50,20 +49,8 @@ impl Producer {
         );
         let name = name.ok_or(CloseCode::STREAM_NO_CAPACITY)?;
         let cursor = self.groups.by_name()[&name].cursor;
-        let (criteria, grant) = (Criteria::default(), Credit::default());
-        let subscribe = Subscribe {
-            stream,
-            criteria,
-            window,
-            grant,
-            resume: None,
-            replay: 0,
-            rejoins: false,
-            wait: None,
-        };
-        let (peer, begin) = (entry.id(), (cursor, self.config.kind));
-        let mut worker = Outgoing::new(peer, entry, channel, reader, &subscribe, begin)
-            .map_err(|_| CloseCode::PROTOCOL_VIOLATION)?;
+        let peer = entry.id();
+        let mut worker = Outgoing::new(entry, channel, reader, window, (cursor, self.config.kind));
         worker.group = Some(Arc::clone(&name));
         cx.mark_jobs(channel);
         // Items of a worker have no order, so there is no first one.
