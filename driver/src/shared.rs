@@ -41,13 +41,13 @@ use mosaik_proto::{
     groups::{MemberOptions, NodeInput},
     ids::{RequestId, StreamId, TypeMark},
     internal::{
-        same_credentials,
+        Milestone, same_credentials,
         sorted::{SortedMap, SortedSet},
     },
     links::{LinkLimits, Policy},
     node::{self, NodeCore},
     raft::Founders,
-    streams::{Milestone, Request},
+    streams::Request,
     tickets::Zone,
     time::{Instant, Now},
 };

@@ -23,7 +23,7 @@
 pub(crate) mod behind;
 mod channel;
 pub(crate) mod collection;
-mod content;
+pub(crate) mod content;
 mod context;
 mod delta;
 mod effects;
@@ -53,7 +53,7 @@ use self::context::{Cx, Search, Shared};
 pub(crate) use self::frames::first_limit as first_frame_limit;
 pub use self::{
     collection::Collection,
-    content::{Content, Entry, IntoIter},
+    content::{Content, Entry},
     delta::{Delta, DeltaError},
     effects::Change,
     events::{

@@ -10,7 +10,9 @@ pub use crate::{
         },
     },
     discovery::{used_names::UsedName, validate::Verifier},
-    eventual::{behind::BEHIND_FOR_MEMORY, state::moving_snapshot::MovingSnapshot},
+    eventual::{
+        behind::BEHIND_FOR_MEMORY, content::IntoIter, state::moving_snapshot::MovingSnapshot,
+    },
     functions::events::Progress,
     groups::{
         bonds::key::GroupTerms,
@@ -35,7 +37,7 @@ pub use crate::{
         layout::{Layout, Misreading, history::LayoutHistory},
         layouts::Layouts,
     },
-    streams::records::same_credentials,
+    streams::{records::same_credentials, requests::Milestone, type_matching::StreamType},
     tickets::check_cache::Recent,
     wire::{
         codec::encoded_len,

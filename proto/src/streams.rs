@@ -100,11 +100,11 @@ pub(crate) mod records;
 mod remainder;
 mod reported_gaps;
 mod reports;
-mod requests;
+pub(crate) mod requests;
 mod spans;
 mod terms;
 mod timeouts;
-mod type_matching;
+pub(crate) mod type_matching;
 pub(crate) mod type_mismatch;
 mod unacked_jobs;
 mod visitors;
@@ -148,9 +148,8 @@ pub use self::{
     },
     jobs::{Claim, DeadJob, DeadLetterReason, JobStatus, JobUpdate},
     reports::{Jobs, Report, Work},
-    requests::{Milestone, Request},
+    requests::Request,
     terms::{EndReason, Replay, StreamKind, Terms},
-    type_matching::StreamType,
     type_mismatch::Difference,
 };
 

@@ -37,6 +37,7 @@ pub(crate) fn wants_spans(peer: Option<&PeerEntry>) -> bool {
 
 /// The latest [`limits::SPANS_KEPT`] spans, keyed by a sequence (a subscription or client) and a
 /// number within it.
+#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct SpanTable {
     spans: SortedMap<(u64, u64), SpanContext>,

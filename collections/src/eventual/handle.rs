@@ -12,8 +12,9 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::Blob,
-    eventual::{Content, Dot, IntoIter, Write},
+    eventual::{Content, Dot, Write},
     ids::StoreId,
+    internal::IntoIter,
 };
 
 use super::{keys::Follower, when::When};

@@ -7,8 +7,7 @@ use std::{
 
 use mosaik_proto::{
     ids::{StreamId, TypeMark},
-    internal::{Layout, Layouts},
-    streams::StreamType,
+    internal::{Layout, Layouts, StreamType},
 };
 
 use crate::{

@@ -85,12 +85,14 @@ impl Content {
     }
 
     /// Returns the number of keys that have concurrent values.
+    #[doc(hidden)]
     #[must_use]
     pub fn conflicted_keys(&self) -> usize {
         self.conflict_sizes.iter().map(|(_, keys)| keys).sum()
     }
 
     /// Returns the highest number of concurrent values of one key, or zero if no key has several.
+    #[doc(hidden)]
     #[must_use]
     pub fn largest_conflict(&self) -> usize {
         self.conflict_sizes.iter().next_back().map_or(0, |(values, _)| *values)
@@ -111,6 +113,7 @@ impl Content {
     }
 
     /// Like [`range`](Self::range), but the iterator owns the content.
+    #[doc(hidden)]
     #[must_use]
     pub fn into_range(self, from: Bound<&Blob>, to: Bound<&Blob>) -> IntoIter {
         let first = self.len() - self.keys.range(from, Bound::Unbounded).len();

@@ -110,13 +110,16 @@ pub enum Input {
     CloseWithin(Duration),
     /// From now on, keeps this many members with storage as neighbours if they can be found, and
     /// reports what neighbours have [synced to disk](Neighbour::persisted).
+    #[doc(hidden)]
     TrackPersisted(usize),
     /// Asks a loaded, durable replica for a [`Report::Snapshot`], as soon as one fits on the disk.
     Compact,
     /// The bytes of disk space that the storage can still use.
+    #[doc(hidden)]
     Room(u64),
     /// Whether the application only reads; false at first. The memory of a reader without storage
     /// limits no other member's writes.
+    #[doc(hidden)]
     ReadOnly(bool),
     /// The memory that this node has left, or `None` without a limit.
     #[doc(hidden)]
@@ -285,6 +288,7 @@ pub enum Event {
     /// A channel ended.
     ChannelDown(ChannelId, DownReason),
     /// The node's search for peers has changed. Without this event it counts as finished.
+    #[doc(hidden)]
     Search {
         /// True while address sources are read, or peers from them are dialled.
         looking: bool,

@@ -235,6 +235,7 @@ pub enum Request {
     /// Refuse new calls from now on and finish those in flight; answered by [`Report::Drained`].
     Drain,
     /// Set whether a draining node accepts the calls of its own callers (FUN-13).
+    #[doc(hidden)]
     ServeOwn(bool),
     /// Repeat a call with a response stream on another node (FUN-28); answered by one [`Report::Answered`].
     #[doc(hidden)]

@@ -48,6 +48,7 @@ impl Condition {
     }
 
     /// Evaluates the condition over the connected peers.
+    #[doc(hidden)]
     pub fn is_met<'a>(&self, peers: impl Iterator<Item = &'a PeerEntry>) -> bool {
         let count = peers.filter(|peer| self.tests.iter().all(|test| test(peer))).count();
         (count >= self.minimum) != self.inverted

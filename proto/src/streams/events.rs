@@ -6,7 +6,9 @@ use core::{fmt, time::Duration};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, EndReason, Replay, Report, Request, StreamKind, StreamType, Terms};
+use super::{
+    Condition, EndReason, Replay, Report, Request, StreamKind, Terms, type_matching::StreamType,
+};
 pub use crate::time::Backoff;
 use crate::{
     authorization::Predicate,
@@ -157,6 +159,7 @@ pub struct ConsumerConfig {
     pub preference: Option<Box<Preference>>,
     /// The item type, if the stream's id is derived from it. Peers' types with a different path
     /// can then match it (STR-22).
+    #[doc(hidden)]
     pub item_type: Option<Box<StreamType>>,
     /// The item type, which producers compare with theirs (STR-63).
     #[doc(hidden)]
@@ -258,6 +261,7 @@ pub enum Input {
     Request(Request),
     /// [`Resources::is_memory_short`](crate::Resources::is_memory_short) holds, so windows and replay
     /// buffers should shrink (WIN-05).
+    #[doc(hidden)]
     MemoryShort,
 }
 

@@ -11,10 +11,13 @@
 use bytes::{BufMut, Bytes};
 
 /// The size in bytes of a short length prefix.
+#[doc(hidden)]
 pub const SHORT: usize = 2;
 /// The size in bytes of a long length prefix.
+#[doc(hidden)]
 pub const LONG: usize = 4;
 /// The first length that needs the long form.
+#[doc(hidden)]
 pub const LONG_FROM: usize = 0x8000;
 
 /// The batch is not a sequence of items.
@@ -23,6 +26,7 @@ pub const LONG_FROM: usize = 0x8000;
 pub struct MalformedBatch;
 
 /// Encodes a short length prefix, if the length fits.
+#[doc(hidden)]
 #[must_use]
 #[inline]
 pub const fn short(length: usize) -> Option<[u8; SHORT]> {
@@ -30,6 +34,7 @@ pub const fn short(length: usize) -> Option<[u8; SHORT]> {
 }
 
 /// Encodes a long length prefix.
+#[doc(hidden)]
 #[must_use]
 pub const fn long(length: usize) -> [u8; LONG] {
     (length as u32 | 0x8000_0000).to_be_bytes()
@@ -48,6 +53,7 @@ pub fn append(batch: &mut impl BufMut, payload: &[u8]) {
 ///
 /// # Errors
 /// [`MalformedBatch`] if no whole item starts there.
+#[doc(hidden)]
 #[inline]
 pub fn locate(batch: &[u8], at: usize) -> Result<(usize, usize), MalformedBatch> {
     let (start, length) = match batch.get(at..) {
@@ -95,6 +101,7 @@ impl Iterator for Items {
 }
 
 /// How many items, and which payload bytes, fit into a prefix of a batch within a budget.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Prefix {
     /// The number of items.
@@ -110,6 +117,7 @@ pub struct Prefix {
 ///
 /// # Errors
 /// [`MalformedBatch`] if the batch ends within an item.
+#[doc(hidden)]
 pub fn prefix(
     batch: &[u8],
     at: usize,

@@ -137,6 +137,7 @@ pub enum Report {
         to: PeerId,
     },
     /// A consumer has given up a producer. The subscription's id is not used again.
+    #[doc(hidden)]
     Unsubscribed {
         /// The consumer that had the subscription.
         consumer: ConsumerId,

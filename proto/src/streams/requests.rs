@@ -49,6 +49,7 @@ pub enum Request {
     },
     /// End a consumer's subscriptions to other nodes, and start no new ones, because its node is
     /// shutting down (STR-60).
+    #[doc(hidden)]
     Unsubscribe(ConsumerId),
     /// Confirm or reject a range of jobs from [`Report::Jobs`](super::Report::Jobs) (STR-31).
     Settle {
@@ -101,8 +102,10 @@ pub enum Request {
     },
     /// End a producer at once, and report none of its items as missed, because another producer
     /// will send them again (STR-52).
+    #[doc(hidden)]
     Withdraw(ProducerId),
     /// Change where a consumer starts with the producers that it finds from now on.
+    #[doc(hidden)]
     SetReplay {
         /// The consumer whose setting changes.
         consumer: ConsumerId,
@@ -110,8 +113,10 @@ pub enum Request {
         replay: Replay,
     },
     /// The search for peers has begun or ended. New producers linger while it runs (STR-56).
+    #[doc(hidden)]
     Searching(bool),
     /// The node will shut down within this time. Producers linger for at most half of it.
+    #[doc(hidden)]
     LeaveWithin(Duration),
     /// The node's tags, tickets or location have changed (STR-55). A host with a send queue sends
     /// this after it opens the producer, and then for each change until it seals it.
@@ -127,6 +132,7 @@ pub enum Request {
     },
     /// The application reached a milestone at this time (STR-54). Only a host that queues the
     /// application's calls needs to send this.
+    #[doc(hidden)]
     Reached(Milestone, Instant),
 }
 

@@ -15,8 +15,9 @@ use event_listener::EventListener;
 use mosaik_proto::{
     discovery::PeerEntryVersion,
     ids::{ProducerId, SubscriptionId},
+    internal::Milestone,
     limits,
-    streams::{Change, DeadJob, Milestone, ProducerConfig, Request, Work},
+    streams::{Change, DeadJob, ProducerConfig, Request, Work},
 };
 
 use super::waiter_queue::WaiterQueue;

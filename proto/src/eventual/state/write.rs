@@ -148,6 +148,7 @@ impl State {
     /// in their order. A counter is unchanged.
     ///
     /// `replica` must be a new id, as for [`write`](Self::write).
+    #[doc(hidden)]
     #[must_use]
     pub fn reinserted(&self, replica: ReplicaId, wall: UnixMillis) -> Self {
         let mut new = Self::default();
