@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    Digest, PeerId, Ranking, Resources,
+    Digest, PeerId, Resources,
     discovery::Catalog,
     eventual::{self, Replicas},
-    functions::{self, FunctionsCore, Returned, Terms},
+    functions::{self, FunctionsCore, Ranking, Returned, Terms},
     groups::{self, GroupConfig, GroupKey, GroupsCore},
     ids::{CallId, CallerId, ConsumerId, FunctionId, GroupId, ProducerId, StreamId},
     links::{ChannelEvent, DownReason, Paths},
