@@ -18,7 +18,7 @@ use self::refusals::Refusals;
 use crate::{
     audience::Audience,
     audit::{Audit, AuditEntry, Caller},
-    error::{Error, ErrorKind, Result},
+    error::{ErrorKind, Result},
     memory::Spawn,
     operations::{Kind, Verb},
     rights::claims::{Grant, NameValidator},
@@ -242,12 +242,9 @@ impl Identity<'_> {
     pub(crate) fn check(&self, name: &str, verb: Verb, arguments: &str) -> Result<()> {
         let Some(Grant { rights, malformed, .. }) = &self.grant else { return Ok(()) };
         rights.check(name, verb, arguments).map_err(|error| match malformed {
-            Some(claim) if error.kind() == ErrorKind::NotPermitted => Error::new(
-                error.kind(),
-                format_args!(
-                    "{error}. The ticket's `{claim}` claim is malformed, and grants nothing"
-                ),
-            ),
+            Some(claim) if error.kind() == ErrorKind::NotPermitted => error.with_hint(&format!(
+                "The ticket's `{claim}` claim is malformed, and grants nothing"
+            )),
             _ => error,
         })
     }

@@ -6,6 +6,8 @@ use mosaik_proto::ids::PeerId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::wire::{CUT_OFF, KEY_FIELD, NO_STORE};
+
 /// The characters of a message or a field that are kept. Both can quote the input.
 const MESSAGE_CHARS: usize = 1_024;
 const FIELD_CHARS: usize = 256;
@@ -33,21 +35,43 @@ struct Details {
     key: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     value: Option<Box<RawValue>>,
-    /// True if a collection has refused the write for lack of memory.
     #[serde(skip)]
-    is_memory_full: bool,
-    /// True if a node has refused the call without seeing its request.
-    #[serde(skip)]
-    is_denial: bool,
-    #[serde(skip)]
-    refused: Option<Refused>,
+    reason: Option<Reason>,
 }
 
-/// Whose credentials are refused, whatever the request is.
+/// What the client and the CLI need to know about an [`Error`] beyond its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Refused {
-    ThisNode,
-    Member,
+pub enum Reason {
+    /// A collection has refused the write for lack of memory.
+    MemoryFull,
+    /// The node has no quorum, so a `tail` or a `pub` should use another (JSON-16).
+    CutOff,
+    /// The name is outside a store, so it refuses every idempotency key.
+    NoStore,
+    /// No node has confirmed the write, and nothing else is known about it.
+    Unconfirmed,
+    /// No repetition under the write's id can tell its outcome.
+    KeyUsedUp,
+    /// The message names the right that is missing, so no advice helps more.
+    MissingRight,
+    /// The kind has no such operation on the serving node.
+    UnknownOperation,
+    /// The operation has no argument with the name of the [field](Error::field) there.
+    UnknownArgument,
+    /// The cluster limits its members, and this client has not named them (JSON-35).
+    MembersUnnamed,
+    /// This node rejects the ticket of the member that it would ask.
+    MemberRejected,
+    /// The node refuses the connection, whatever its readers and writers are.
+    NotAdmitted,
+    /// The node refuses this node's ticket as such.
+    InvalidTicket,
+    /// The node refuses the call, because this node has no ticket that grants it.
+    TicketNeeded,
+    /// The node refuses the call, because this node is not in its audience.
+    NotInAudience,
+    /// The node refuses the call or the connection for any other reason.
+    Refused,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -89,16 +113,7 @@ impl Error {
     /// Creates an error. Control characters in the message are escaped.
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Self {
         let message = printable(&message.to_string(), MESSAGE_CHARS);
-        Self(Box::new(Details {
-            kind,
-            message,
-            field: None,
-            key: None,
-            value: None,
-            is_memory_full: false,
-            is_denial: false,
-            refused: None,
-        }))
+        Self(Box::new(Details { kind, message, field: None, key: None, value: None, reason: None }))
     }
 
     pub(crate) fn invalid(field: &str, why: impl fmt::Display) -> Self {
@@ -113,55 +128,49 @@ impl Error {
         Self::new(ErrorKind::Unavailable, why)
     }
 
-    pub(crate) fn memory_full(why: impl fmt::Display) -> Self {
-        let mut error = Self::unavailable(why);
-        error.0.is_memory_full = true;
-        error
-    }
-
-    pub(crate) fn denial(why: impl fmt::Display) -> Self {
-        let mut error = Self::new(ErrorKind::NotPermitted, why);
-        error.0.is_denial = true;
-        error
-    }
-
-    /// Returns true for the errors of [`denial`](Self::denial).
-    pub(crate) const fn is_denial(&self) -> bool {
-        self.0.is_denial
-    }
-
-    pub(crate) fn shut_out(mut self) -> Self {
-        self.0.refused = Some(Refused::ThisNode);
+    pub(crate) fn because(mut self, reason: Reason) -> Self {
+        self.0.reason = Some(reason);
         self
     }
 
-    pub(crate) fn rejecting_member(mut self) -> Self {
-        self.0.refused = Some(Refused::Member);
-        self
-    }
-
-    /// Returns true if this node rejects the ticket of the member that it would ask.
+    /// Returns the reason, if the error has one that the CLI or the client acts on.
     #[doc(hidden)]
     #[must_use]
-    pub const fn rejects_member(&self) -> bool {
-        matches!(self.0.refused, Some(Refused::Member))
+    pub const fn reason(&self) -> Option<Reason> {
+        self.0.reason
+    }
+
+    pub(crate) fn has(&self, reason: Reason) -> bool {
+        self.0.reason == Some(reason)
+    }
+
+    /// Returns true if a node has refused the call without seeing its request.
+    pub(crate) const fn is_denial(&self) -> bool {
+        matches!(
+            self.0.reason,
+            Some(Reason::InvalidTicket | Reason::TicketNeeded | Reason::NotInAudience)
+        )
     }
 
     /// Returns true if this node's own credentials or options are refused, whatever the request is.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_shut_out(&self) -> bool {
-        matches!(self.0.refused, Some(Refused::ThisNode))
+        matches!(
+            self.0.reason,
+            Some(Reason::MembersUnnamed | Reason::NotAdmitted | Reason::InvalidTicket)
+        )
     }
 
-    /// Returns true if the message says which right on a name is missing, so that no advice helps more.
-    pub(crate) fn names_a_right(&self) -> bool {
-        self.message().contains("` needs the right to ")
+    /// Adds a sentence to the message.
+    pub(crate) fn with_hint(mut self, hint: &str) -> Self {
+        self.0.message = format!("{}. {hint}", self.0.message);
+        self
     }
 
-    /// MEM-34: adds the member to an error of [`memory_full`](Self::memory_full).
+    /// MEM-34: adds the member to an error for lack of memory.
     pub(crate) fn with_full_member(mut self, member: impl FnOnce() -> Option<PeerId>) -> Self {
-        if let Some(member) = self.0.is_memory_full.then(member).flatten() {
+        if let Some(member) = self.has(Reason::MemoryFull).then(member).flatten() {
             self.0.message = format!("member {member} is full: {}", self.0.message);
         }
         self
@@ -176,20 +185,35 @@ impl Error {
         match serde_json::from_str(text) {
             Ok(Envelope::<Details> { mut error }) => {
                 error.message = escape(error.message, char::is_control);
-                Self(Box::new(error))
+                Self(Box::new(error)).with_stated_reason()
             }
             Err(why) => Self::new(ErrorKind::UnknownOutcome, format_args!("bad response: {why}")),
         }
     }
 
-    /// Returns true for the errors of [`unknown_outcome`].
-    pub(crate) fn has_advice(&self) -> bool {
-        self.message().ends_with(ADVICE)
-    }
-
-    /// Returns true for the errors of [`unknown_for_good`].
-    pub(crate) fn is_unknown_for_good(&self) -> bool {
-        self.kind() == ErrorKind::UnknownOutcome && self.message().ends_with(FINAL_ADVICE)
+    /// Decodes the reason of an error that a peer has sent.
+    ///
+    /// Clients see an error's JSON, so it has no field for that, and nodes of 0.1.7 send none. Only this
+    /// function reads messages. The words that it looks for are part of the protocol.
+    pub(crate) fn with_stated_reason(self) -> Self {
+        let text = self.message();
+        let reason = match (self.kind(), self.field()) {
+            (ErrorKind::Unavailable, _) if text == CUT_OFF => Reason::CutOff,
+            (ErrorKind::UnknownOutcome, _) if text.ends_with(ADVICE) => Reason::Unconfirmed,
+            (ErrorKind::UnknownOutcome, _) if text.ends_with(FINAL_ADVICE) => Reason::KeyUsedUp,
+            (ErrorKind::NotPermitted, _) if text.contains("` needs the right to ") => {
+                Reason::MissingRight
+            }
+            (ErrorKind::Invalid, None) if text.contains(", which has no `") => {
+                Reason::UnknownOperation
+            }
+            (_, Some(KEY_FIELD)) if text.contains(NO_STORE) => Reason::NoStore,
+            (_, Some(field)) if text.starts_with(&format!("{field}: unexpected here")) => {
+                Reason::UnknownArgument
+            }
+            _ => return self,
+        };
+        self.because(reason)
     }
 
     /// Replaces the advice of an unknown outcome, for a write that has this idempotency key.
@@ -254,14 +278,13 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 pub(crate) fn unknown_outcome(why: impl fmt::Display) -> Error {
-    Error::new(
-        ErrorKind::UnknownOutcome,
-        format_args!("the write may have been applied: {why}{ADVICE}"),
-    )
+    let message = format_args!("the write may have been applied: {why}{ADVICE}");
+    Error::new(ErrorKind::UnknownOutcome, message).because(Reason::Unconfirmed)
 }
 
 pub(crate) fn unknown_for_good(why: &str) -> Error {
     Error::new(ErrorKind::UnknownOutcome, format_args!("{why}{FINAL_ADVICE}"))
+        .because(Reason::KeyUsedUp)
 }
 
 /// Keeps a `null`, which `Option` would read as absent.
@@ -316,6 +339,28 @@ pub(crate) fn escape(text: String, matches: impl Fn(char) -> bool + Copy) -> Str
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{arguments::Arguments, operations::Verb, rights::Rights};
+
+    #[test]
+    fn the_reasons_of_a_node_reach_its_client() {
+        let no_operation = r#"{"error":{"kind":"invalid","message":"`a` is a map, which has no `lag` (it has: get)"}}"#;
+        for (error, reason) in [
+            (Error::unavailable(CUT_OFF), Some(Reason::CutOff)),
+            (Error::invalid(KEY_FIELD, NO_STORE), Some(Reason::NoStore)),
+            (unknown_outcome("lost"), Some(Reason::Unconfirmed)),
+            (unknown_for_good("lost"), Some(Reason::KeyUsedUp)),
+            (Rights::default().check("a", Verb::Get, "").unwrap_err(), Some(Reason::MissingRight)),
+            (Error::from_json(no_operation), Some(Reason::UnknownOperation)),
+            (
+                Arguments::parse(r#"{"b":1}"#).unwrap().only(&[]).unwrap_err(),
+                Some(Reason::UnknownArgument),
+            ),
+            (Error::new(ErrorKind::Application, CUT_OFF), None),
+            (Error::invalid("value", NO_STORE), None),
+        ] {
+            assert_eq!(Error::from_json(&error.to_json()).reason(), reason, "{error}");
+        }
+    }
 
     #[test]
     fn json_13_the_search_by_bytes_finds_every_unsafe_character() {

@@ -7,6 +7,7 @@ pub use crate::{
         import::{ClientImports, Import},
         scope::{ignores_rights, is_delegate_accepted, members_are_limited},
     },
+    error::Reason,
     memory::Reservation,
     operations::{Class, Verb},
     rights::{InvalidNames, NameSet, Rights},

@@ -53,7 +53,7 @@ use crate::{
     access::Access,
     arguments::{Arguments, Json},
     convert::{Object, encode},
-    error::{Error, ErrorKind, Result, unknown_outcome},
+    error::{Error, ErrorKind, Reason, Result, unknown_outcome},
     memory::{Buffers, Item, Marker, Spawn},
     operations::{Kind, Verb, subsets::Subset},
     wait::{SECOND, before, lock},
@@ -426,7 +426,9 @@ fn read_error<K: Datum + Json>(error: ReadError) -> Error {
 fn write_error<T>(error: collections::Error<T>) -> Error {
     use collections::Error as Write;
     let kind = match &error {
-        Write::Refused(_, Rejection::MemoryFull) => return Error::memory_full(error),
+        Write::Refused(_, Rejection::MemoryFull) => {
+            return Error::unavailable(error).because(Reason::MemoryFull);
+        }
         Write::Offline(_) | Write::Refused(..) | Write::Unavailable(..) => ErrorKind::Unavailable,
         Write::Encoding(..) | Write::OutOfRange(_) => ErrorKind::Invalid,
         Write::TooLarge(..) => ErrorKind::TooLarge,

@@ -50,7 +50,7 @@ pub(crate) const WORKER: &str = "mosaik.worker";
 pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
 /// The field of the errors that concern an idempotency key.
 pub(crate) const KEY_FIELD: &str = "Idempotency-Key";
-/// Why a name refuses every key. Clients compare it, so it must not change.
+/// Why a name refuses every key. Clients decode it, so it must not change.
 pub(crate) const NO_STORE: &str = "only a write to a collection of a store can have a key";
 const KEY_BYTES: usize = 255;
 const NAME_BYTES: usize = 128;
@@ -72,7 +72,7 @@ pub struct Description {
     pub nodes: Vec<PeerId>,
 }
 
-/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16). Clients compare it,
+/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16). Clients decode it,
 /// so it must not change.
 pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
 

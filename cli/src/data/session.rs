@@ -7,7 +7,7 @@ use mosaik::{
     Network, PeerId,
     json::{
         self, Client, Description, ErrorKind, Kind,
-        internal::{Verb, is_delegate_accepted},
+        internal::{Reason, Verb, is_delegate_accepted},
     },
 };
 use tokio::runtime::Runtime;
@@ -208,7 +208,7 @@ impl Session {
         let is_alone = self.is_alone();
         match error.kind() {
             // A refused connection names its own cause.
-            _ if is_alone && error.message().contains("refused") => {
+            _ if is_alone && is_refusal(error) => {
                 Failure::new(exit_code(error.kind()), error.message())
             }
             ErrorKind::Unavailable if is_alone => {
@@ -220,9 +220,11 @@ impl Session {
 
     /// Adds the exit code and advice to an error.
     pub(super) fn explain(&self, error: &json::Error) -> Failure {
+        let is_about_members =
+            matches!(error.reason(), Some(Reason::MembersUnnamed | Reason::MemberRejected));
         let advice = match error.kind() {
             ErrorKind::UnknownName => self.suggest_names(),
-            ErrorKind::NotPermitted if error.message().contains("--members") => None,
+            ErrorKind::NotPermitted if is_about_members => None,
             ErrorKind::NotPermitted => Some(format!(
                 "`mosaik ls` shows what is permitted. This client's id is {}; pass --key and \
                  --ticket to use another identity",
@@ -280,15 +282,30 @@ impl Target<'_> {
     pub(super) fn explain(&self, verb: Verb, error: &json::Error) -> Failure {
         let mut failure = self.session.explain(error);
         let Some(known) = verb.of(self.kind) else { return failure };
-        let is_refused = |name| error.message().starts_with(&format!("{name}: unexpected here"));
-        // A batch takes fewer arguments than its operation.
-        let lacks_argument =
-            verb != Verb::Put && known.arguments.iter().any(|argument| is_refused(argument.name));
-        if lacks_argument || error.message().contains(&format!("which has no `{verb}`")) {
+        let is_older = match error.reason() {
+            Some(Reason::UnknownOperation) => true,
+            // A batch takes fewer arguments than its operation.
+            Some(Reason::UnknownArgument) if verb != Verb::Put => {
+                known.arguments.iter().any(|argument| error.field() == Some(argument.name))
+            }
+            _ => false,
+        };
+        if is_older {
             failure.message += ". The serving node runs an older version of mosaik";
         }
         failure
     }
+}
+
+/// Returns true if a connection or a call was refused.
+const fn is_refusal(error: &json::Error) -> bool {
+    use Reason::{
+        InvalidTicket, MemberRejected, NotAdmitted, NotInAudience, Refused, TicketNeeded,
+    };
+    matches!(
+        error.reason(),
+        Some(MemberRejected | NotAdmitted | InvalidTicket | TicketNeeded | NotInAudience | Refused)
+    )
 }
 
 /// Returns the exit code for a kind of error.

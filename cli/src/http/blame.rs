@@ -9,9 +9,9 @@ use std::{
 use chrono::Utc;
 use mosaik::{
     Network,
-    json::{Client, Error, ErrorKind},
+    json::{Client, Error, ErrorKind, internal::Reason},
 };
-use mosaik_proto::{tickets::Refusal, time::UnixMillis};
+use mosaik_proto::time::UnixMillis;
 use mosaik_tickets::Jwt;
 use tokio::time::sleep;
 
@@ -33,10 +33,7 @@ impl Blame {
     /// Like [`assign`](Self::assign). The code of a refusal does not say whether a ticket is needed for
     /// one name or for the connection, so this looks whether `client` has one.
     pub(super) async fn investigate(&self, client: &Client, error: Error) -> Error {
-        let is_unclear = error.kind() == ErrorKind::NotPermitted
-            && !error.is_shut_out()
-            && !error.rejects_member();
-        if is_unclear && is_about_a_ticket(&error) && !client.is_connected().await {
+        if is_ticket_needed_to_connect(client, &error).await {
             return self.shut_out(&error);
         }
         self.assign(error)
@@ -47,7 +44,7 @@ impl Blame {
         if error.is_shut_out() {
             return self.shut_out(&error);
         }
-        if error.rejects_member() {
+        if error.reason() == Some(Reason::MemberRejected) {
             return self.unavailable(error.message().trim_start_matches("not permitted: "));
         }
         // A member whose ticket has expired finds no member, not even itself.
@@ -56,8 +53,7 @@ impl Blame {
                 format_args!("the HTTP server's own ticket has expired, so renew it: {error}");
             return Error::new(ErrorKind::Unavailable, text);
         }
-        let names_a_right = error.message().contains("` needs the right to ");
-        if error.kind() != ErrorKind::NotPermitted || !names_a_right {
+        if error.reason() != Some(Reason::MissingRight) {
             return error;
         }
         let text = "The token has this right, but the HTTP server's --ticket lacks it";
@@ -94,16 +90,18 @@ impl Blame {
     }
 }
 
-fn is_about_a_ticket(error: &Error) -> bool {
-    Refusal::ALL.iter().any(|refusal| error.message().contains(refusal.text()))
+async fn is_ticket_needed_to_connect(client: &Client, error: &Error) -> bool {
+    error.reason() == Some(Reason::TicketNeeded) && !client.is_connected().await
 }
 
 /// Resolves if the server is shut out. A listing cannot tell that from the absence of nodes.
 pub(super) async fn until_shut_out(client: &Client) -> Error {
     sleep(LISTING_PATIENCE).await;
     match client.kind("_names").await {
-        Err(error) if error.is_shut_out() || error.rejects_member() => error,
-        Err(error) if is_about_a_ticket(&error) && !client.is_connected().await => error,
+        Err(error) if error.is_shut_out() || error.reason() == Some(Reason::MemberRejected) => {
+            error
+        }
+        Err(error) if is_ticket_needed_to_connect(client, &error).await => error,
         _ => pending().await,
     }
 }

@@ -16,8 +16,9 @@ use mosaik::{
     driver::Network,
     functions::{Caller, caller::CallError},
     futures::{StreamExt, stream::FuturesUnordered},
-    inspect::{self, Report, Request},
+    inspect::{self, Cause, Report, Request},
     proto::time::{Instant, Now},
+    tickets::Refusal,
 };
 use mosaik_proto::internal::sorted::sort;
 
@@ -213,7 +214,7 @@ impl Poller {
         reports: &Reports,
         peer: PeerId,
         request: Request,
-    ) -> Result<(), String> {
+    ) -> Result<(), (Cause, String)> {
         tokio::select! {
             biased;
             _ = reports.when().online() => {}
@@ -243,12 +244,15 @@ impl Poller {
                     Ok(())
                 }
                 CloseCode::FUNCTION_NOT_ALLOWED => {
-                    Err("this client is not allowed to inspect the node".into())
+                    Err((Cause::Other, "this client is not allowed to inspect the node".into()))
                 }
-                _ => Err(why.to_string().replace("refused by the peer: ", "")),
+                code => {
+                    let cause = Refusal::of(code).map_or(Cause::Other, |_| Cause::Ticket);
+                    Err((cause, why.to_string().replace("refused by the peer: ", "")))
+                }
             },
             Err(CallError::Decode(_)) => {
-                Err("cannot decode the node's report; upgrade the CLI".into())
+                Err((Cause::Other, "cannot decode the node's report; upgrade the CLI".into()))
             }
             // The request stays outstanding, so the node will be shown as unresponsive.
             Err(_) => Ok(()),

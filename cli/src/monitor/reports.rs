@@ -55,7 +55,7 @@ pub(crate) struct NodeRecord {
     /// How far the node's wall clock is ahead of this client's.
     pub(crate) clock_ms: Option<i64>,
     /// Why the node refuses to report to this client, although it has inspection enabled.
-    pub(crate) refusal: Option<String>,
+    pub(crate) refusal: Option<(Cause, String)>,
     /// The times of the node's first and latest response.
     pub(crate) heard: Option<(Instant, Instant)>,
     /// The key that proves to the node that this client can read its runtime directory (INS-10).
@@ -235,7 +235,7 @@ impl NodeRecord {
     }
 
     /// Discards the node's report, because the node no longer provides reports to this client.
-    pub(super) fn close(&mut self, refusal: Option<String>) {
+    pub(super) fn close(&mut self, refusal: Option<(Cause, String)>) {
         (self.report, self.topics, self.refusal) = (None, Arc::default(), refusal);
         self.is_outdated = false;
     }

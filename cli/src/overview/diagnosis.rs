@@ -242,9 +242,8 @@ impl Diagnosis<'_> {
             }
         }
         for node in index.nodes.values().filter(|node| node.state == State::Refuses) {
-            let Some(text) = &node.seen.refusal else { continue };
-            let cause = if text.contains("ticket") { Cause::Ticket } else { Cause::Other };
-            reasons.entry((cause, text)).or_default().push(node.peer);
+            let Some((cause, text)) = &node.seen.refusal else { continue };
+            reasons.entry((*cause, text)).or_default().push(node.peer);
         }
         for ((cause, reason), peers) in reasons {
             let text = format!("this client is refused by {}: {reason}", self.names(&peers));

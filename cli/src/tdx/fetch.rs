@@ -68,6 +68,16 @@ impl Request<'_> {
     }
 }
 
+/// A handshake reports the error of TLS inside an I/O error.
+fn is_bad_certificate(error: &Error) -> bool {
+    let tls = match error {
+        Error::Rustls(error) => Some(error),
+        Error::Io(error) => error.get_ref().and_then(|inner| inner.downcast_ref()),
+        _ => None,
+    };
+    matches!(tls, Some(rustls::Error::InvalidCertificate(_)))
+}
+
 fn get(agent: &Agent, url: &str) -> Fallible<Vec<u8>> {
     let mut delays = RETRY_DELAYS.into_iter();
     loop {
@@ -75,10 +85,9 @@ fn get(agent: &Agent, url: &str) -> Fallible<Vec<u8>> {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        let text = error.to_string();
         let hint = match error {
             Error::StatusCode(404) => "; check the URL and the FMSPC",
-            _ if text.contains("certificate") => "; for a self-signed PCCS, pass --insecure",
+            _ if is_bad_certificate(&error) => "; for a self-signed PCCS, pass --insecure",
             Error::StatusCode(429 | 500..)
             | Error::Io(_)
             | Error::Timeout(_)
@@ -91,7 +100,7 @@ fn get(agent: &Agent, url: &str) -> Fallible<Vec<u8>> {
         };
         let proxy = agent.config().proxy();
         let via = proxy.map(|it| format!(" through the proxy {}:{}", it.host(), it.port()));
-        return Err(format!("cannot fetch {url}{}: {text}{hint}", via.unwrap_or_default()).into());
+        return Err(format!("cannot fetch {url}{}: {error}{hint}", via.unwrap_or_default()).into());
     }
 }
 

@@ -12,7 +12,7 @@ mod server;
 mod wire;
 
 pub use self::{
-    client::{Error, Remote},
+    client::{Error, Remote, SHUT_OUT},
     gate::Administrators,
     observer::{Ending, Observer},
     relay::IDLE,

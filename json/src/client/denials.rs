@@ -48,7 +48,7 @@ pub(super) fn report<'a>(
         before(router.clock.sleep(REPORT_TIME), answers).await;
         // An invalid ticket lacks every right, which would hide the cause.
         let missing = missing.filter(|_| !error.is_shut_out());
-        missing.map_or(error, |why| Error::new(ErrorKind::NotPermitted, why))
+        missing.map_or(error, |why| Error::new(ErrorKind::NotPermitted, why).with_stated_reason())
     }
     .boxed()
 }

@@ -11,9 +11,9 @@ use std::{
 use super::{Client, write::Write};
 use crate::{
     arguments::Arguments,
-    error::{Error, Result},
+    error::{Error, Reason, Result},
     operations::{Class, Verb},
-    wire::{KEY_FIELD, NO_STORE, Request, WriteId},
+    wire::{KEY_FIELD, Request, WriteId},
 };
 
 /// The hexadecimal digits of a random key.
@@ -90,7 +90,7 @@ impl Client {
     /// Returns true if the write can continue without the key that `error` refuses, and records that.
     fn drops_key(&self, error: &Error) -> bool {
         let forwarded = self.forwarded.as_ref().filter(|it| it.is_repeatable);
-        let forwarded = forwarded.filter(|_| error.message().contains(NO_STORE));
+        let forwarded = forwarded.filter(|_| error.has(Reason::NoStore));
         forwarded.inspect(|it| it.is_key_ignored.store(true, Ordering::Relaxed)).is_some()
     }
 

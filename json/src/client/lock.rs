@@ -19,7 +19,7 @@ use super::{Client, lines, new_request, parse, write::Write};
 use crate::{
     arguments::Arguments,
     convert::Object,
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorKind, Reason, Result},
     operations::{LOCK_TTL, PROVISIONAL_TTL, Verb},
     wait::{SECOND, TICK, before, lock},
     wire::{Request, Stage, WriteId},
@@ -479,12 +479,10 @@ fn unanswered(verb: Verb, failure: Option<&Error>) -> Error {
 
 /// A node with a reader handle serves no writes for a lock.
 fn explain_refusal(error: Error) -> Error {
-    let is_explained = error.names_a_right() || error.is_shut_out() || error.rejects_member();
+    let is_explained =
+        error.is_shut_out() || error.has(Reason::MissingRight) || error.has(Reason::MemberRejected);
     if error.kind() != ErrorKind::NotPermitted || is_explained {
         return error;
     }
-    let why = format_args!(
-        "{error}. Clients can take a lock only if the service exposes a writer handle"
-    );
-    Error::new(ErrorKind::NotPermitted, why)
+    error.with_hint("Clients can take a lock only if the service exposes a writer handle")
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::{Client, parse, scope::NAME_THE_MEMBERS};
+use super::{Client, parse};
 use crate::{
     convert::Object,
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorKind, Reason, Result},
     operations::{Kind, Verb},
     wire::NAMES,
 };
@@ -84,11 +84,10 @@ impl Client {
                 ErrorKind::UnknownName,
                 "no node can create or drop names, as `mosaik serve` does; nothing changed",
             ),
-            ErrorKind::NotPermitted if error.names_a_right() => error,
-            ErrorKind::NotPermitted if error.message() != NAME_THE_MEMBERS => Error::new(
-                ErrorKind::NotPermitted,
-                format_args!("{error}. Only its `creators` may create and drop names"),
-            ),
+            _ if error.has(Reason::MissingRight) || error.has(Reason::MembersUnnamed) => error,
+            ErrorKind::NotPermitted => {
+                error.with_hint("Only its `creators` may create and drop names")
+            }
             _ => error,
         })
     }

@@ -6,9 +6,8 @@ use mosaik_proto::PeerId;
 
 use super::router::Route;
 use crate::{
-    error::Error,
+    error::{Error, Reason},
     wait::{SECOND, lock},
-    wire::CUT_OFF,
 };
 
 /// The longest search for a node that is not cut off. Streams also work without any quorum.
@@ -52,7 +51,7 @@ impl Attempts {
 
     /// Returns true if each node has waited for a consumer, and one of them twice.
     pub(super) fn is_final(&mut self, error: &Error, node: PeerId, now: Duration) -> bool {
-        if error.message() != CUT_OFF {
+        if !error.has(Reason::CutOff) {
             return !self.refused.insert(node);
         }
         if let Search::Ready(time) = self.search {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mosaik_proto::PeerId;
 
-use crate::error::{Error, ErrorKind, unknown_outcome};
+use crate::error::{Error, ErrorKind, Reason, unknown_outcome};
 
 /// The time beyond the timeout for the response to a repeated write. Without it, a write that every
 /// node refuses would have an unknown outcome whenever its last attempt is in flight.
@@ -184,7 +184,7 @@ impl Retries {
     fn on_unknown_outcome(&mut self, error: Error) -> Action {
         match self.effect {
             // The node knows more, for example that a part was applied.
-            Effect::Once if !error.has_advice() => self.on_doubt(cause(&error)),
+            Effect::Once if !error.has(Reason::Unconfirmed) => self.on_doubt(cause(&error)),
             Effect::Once => self.on_doubt("the serving node could not confirm it".into()),
             Effect::None | Effect::EachTime => Action::Fail(error),
         }

@@ -17,15 +17,16 @@ use futures::{
 };
 use mosaik_driver::{
     Datum, LocalNode,
-    functions::{CallError, Caller, caller::Builder},
+    functions::{CallError, Caller, Rejection, caller::Builder},
 };
+use mosaik_operator::internal::remote::SHUT_OUT;
 use mosaik_proto::{
     Digest, PeerId, functions::Ranking, internal::sorted, tickets::Refusal, wire::CloseCode,
 };
 
 use super::{retries::Setback, scope::Scope};
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorKind, Reason, Result},
     wait::{SECOND, before, lock},
     wire::{self, Failure, Frame, Function, LISTINGS, Request},
 };
@@ -320,27 +321,7 @@ impl Route {
                 return self.on_answer(node, Error::from_json(&json));
             }
             CallError::Unavailable => return Setback::NoNode,
-            CallError::Rejected(why)
-                if why.is_by_caller() && Refusal::of(why.error_code).is_some() =>
-            {
-                let text = format_args!(
-                    "not permitted: the ticket of a member is {why}. If it has one, check the \
-                     --members, --require-ticket and --audience of this client"
-                );
-                Error::new(ErrorKind::NotPermitted, text).rejecting_member()
-            }
-            CallError::Rejected(why) if is_shut_out(why.error_code) => {
-                Error::new(ErrorKind::NotPermitted, format_args!("not permitted: {why}")).shut_out()
-            }
-            CallError::Rejected(why) if is_denial(why.error_code) => {
-                if is_invalid_ticket(why.error_code) {
-                    Error::denial(format_args!("not permitted: {why}")).shut_out()
-                } else {
-                    let advice = "check the `readers` and `writers` of the service";
-                    Error::denial(format_args!("not permitted: {why}; {advice}"))
-                }
-            }
-            CallError::Rejected(why) => Error::unavailable(why),
+            CallError::Rejected(why) => explain(why),
             _ => Error::unavailable("the serving node was lost; nothing changed"),
         };
         self.avoid(None);
@@ -386,23 +367,28 @@ pub(super) fn builder<'a, Req: Datum, Res: Datum, E: Datum>(
     scope.caller(function, *node).with_call_timeout(ATTEMPT)
 }
 
-fn is_denial(code: CloseCode) -> bool {
-    code == CloseCode::FUNCTION_NOT_ALLOWED || Refusal::of(code).is_some()
-}
-
-/// Returns true if the ticket is refused as such, and not for what it grants.
-fn is_invalid_ticket(code: CloseCode) -> bool {
-    let is_about_rights = |it| matches!(it, Refusal::Missing | Refusal::Claim | Refusal::Unnamed);
-    Refusal::of(code).is_some_and(|refusal| !is_about_rights(refusal))
-}
-
-/// Returns true if the node refuses the connection, whatever its readers and writers are.
-fn is_shut_out(code: CloseCode) -> bool {
-    let codes = [
-        CloseCode::NOT_ADMITTED,
-        CloseCode::SECRET_MISMATCH,
-        CloseCode::SECRET_REQUIRED,
-        CloseCode::SECRET_UNEXPECTED,
-    ];
-    codes.contains(&code)
+fn explain(why: Rejection) -> Error {
+    let denied = |reason, advice| {
+        Error::new(ErrorKind::NotPermitted, format_args!("not permitted: {why}{advice}"))
+            .because(reason)
+    };
+    let advice = "; check the `readers` and `writers` of the service";
+    match Refusal::of(why.error_code) {
+        Some(_) if why.is_by_caller() => {
+            let text = format_args!(
+                "not permitted: the ticket of a member is {why}. If it has one, check the \
+                 --members, --require-ticket and --audience of this client"
+            );
+            Error::new(ErrorKind::NotPermitted, text).because(Reason::MemberRejected)
+        }
+        Some(Refusal::Missing | Refusal::Claim | Refusal::Unnamed) => {
+            denied(Reason::TicketNeeded, advice)
+        }
+        Some(_) => denied(Reason::InvalidTicket, ""),
+        None if SHUT_OUT.contains(&why.error_code) => denied(Reason::NotAdmitted, ""),
+        None if why.error_code == CloseCode::FUNCTION_NOT_ALLOWED => {
+            denied(Reason::NotInAudience, advice)
+        }
+        None => Error::unavailable(why).because(Reason::Refused),
+    }
 }

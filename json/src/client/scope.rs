@@ -13,13 +13,13 @@ use mosaik_proto::{
 use super::Client;
 use crate::{
     audience::Audience,
-    error::{Error, ErrorKind},
+    error::{Error, ErrorKind, Reason},
     wire::{CHECKS_RIGHTS, EXISTS},
 };
 
 /// The tag of a node whose clients have to name the members (JSON-35).
 pub const LIMITED_MEMBERS: &str = "mosaik.json/limited-members";
-pub(super) const NAME_THE_MEMBERS: &str = "the cluster limits its members, so its clients must name them too: \
+const NAME_THE_MEMBERS: &str = "the cluster limits its members, so its clients must name them too: \
     pass the same --members, set MOSAIK_MEMBERS, or use `Client::with_members`; nothing changed";
 
 #[derive(Clone)]
@@ -86,7 +86,7 @@ pub async fn members_are_limited(network: &Network, function: FunctionId) -> Err
     let tag = Tag::from(LIMITED_MEMBERS);
     let is_limited = |peer: &PeerEntry| peer.tags().contains(&tag) && peer.serves(&function);
     until_peer(network, is_limited).await;
-    Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS).shut_out()
+    Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS).because(Reason::MembersUnnamed)
 }
 
 /// Returns false if this delegate is refused (LINK-45).

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     arguments::Arguments,
-    error::{Error, ErrorKind, Result, unknown_outcome},
+    error::{Error, ErrorKind, Reason, Result, unknown_outcome},
     operations::{Class, Verb},
     resource::once::is_recorded,
     wait::before,
@@ -169,7 +169,7 @@ impl<'a> Write<'a> {
 
     /// Returns true if a leader could still accept the write, and it could then replace a later one.
     fn may_land_after(&self, error: &Error) -> bool {
-        let is_open = error.kind() == ErrorKind::UnknownOutcome && !error.is_unknown_for_good();
+        let is_open = error.kind() == ErrorKind::UnknownOutcome && !error.has(Reason::KeyUsedUp);
         match &self.role {
             Role::Revocable | Role::NumberedBatch => is_open,
             Role::WithHeader(header) => is_open && header.id.is_some(),

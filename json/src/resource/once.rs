@@ -12,7 +12,7 @@ use super::{
     write_error,
 };
 use crate::{
-    error::{Error, ErrorKind, Result, unknown_for_good, unknown_outcome},
+    error::{Error, ErrorKind, Reason, Result, unknown_for_good, unknown_outcome},
     operations::Verb,
     wait::TICK,
     wire::{KEY_FIELD, NO_JOB, NO_STORE, WriteId},
@@ -188,7 +188,8 @@ impl Once<'_> {
 
 /// Returns true if an error is final for the id of its write. After any other, a repetition may succeed.
 pub(crate) fn is_recorded(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound) || error.is_unknown_for_good()
+    matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotFound)
+        || error.has(Reason::KeyUsedUp)
 }
 
 /// Returns the error of a node that lacks the response to another node's command (COL-44).

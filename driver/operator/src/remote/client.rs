@@ -26,7 +26,7 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 /// The time between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The refusals of a connection that last until an operator acts.
-const SHUT_OUT: [CloseCode; 4] = [
+pub const SHUT_OUT: [CloseCode; 4] = [
     CloseCode::NOT_ADMITTED,
     CloseCode::SECRET_MISMATCH,
     CloseCode::SECRET_REQUIRED,
