@@ -136,6 +136,24 @@ pub(super) struct Active {
 }
 
 impl Active {
+    /// Continues a file that ends at a durable `mark`.
+    pub(super) fn synced(header: Header, file: Box<dyn DiskFile>, mark: SyncMark) -> Self {
+        Self {
+            header,
+            file,
+            buffer: Vec::new(),
+            buffer_at: mark.at,
+            length: mark.at,
+            chain: Chain(mark.chain),
+            highest: LogIndex(0),
+            dirty: false,
+            boots: false,
+            mark,
+            slot: 0,
+            mark_synced: true,
+        }
+    }
+
     /// Returns the offset of the next record.
     pub(super) const fn end(&self) -> u64 {
         self.buffer_at + self.buffer.len() as u64
@@ -273,20 +291,7 @@ pub(super) fn create_temporary(
     let file = disk.create(&temporary_name(header.number)).map_err(making())?;
     write_full(&*file, &bytes, 0).map_err(making())?;
     file.sync().map_err(making())?;
-    Ok(Active {
-        header,
-        file,
-        buffer: Vec::new(),
-        buffer_at: length,
-        length,
-        chain,
-        highest: LogIndex(0),
-        dirty: false,
-        boots: false,
-        mark,
-        slot: 0,
-        mark_synced: true,
-    })
+    Ok(Active::synced(header, file, mark))
 }
 
 /// The largest buffer that is kept after a sync: this size, or this fraction of the room in memory.

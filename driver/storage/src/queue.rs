@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     mem::take,
     sync::{Arc, Mutex},
     time::{Duration, Instant as StdInstant},
@@ -73,6 +72,7 @@ pub type StoreFn = Box<dyn FnOnce(&mut dyn LogStore) + Send>;
 type Opened = Result<Option<Box<dyn SnapshotReader>>, StoreError>;
 
 /// A message from the store: the outcome of a [`Task`], or a failure.
+#[derive(derive_more::Debug)]
 pub enum Report {
     /// The result of opening the store, at startup or after [`Task::Wipe`]. On success, the boot
     /// number has been incremented. A corrupt store waits for a wipe; other failures are retried.
@@ -97,7 +97,8 @@ pub enum Report {
     /// The result of [`Task::Compact`]: the position after which the log now starts.
     Compacted(Result<Position, StoreError>),
     /// The snapshot that [`Task::OpenSnapshot`] asked for.
-    Opened(Result<Option<Box<dyn SnapshotReader>>, StoreError>),
+    #[debug("Opened({:?})", _0.as_ref().map(Option::is_some))]
+    Opened(Opened),
 }
 
 /// The store's queue is full or the store is closed. The error returns the task.
@@ -335,24 +336,6 @@ impl Queued for Task {
             | Self::Compact(_)
             | Self::OpenSnapshot
             | Self::Wipe => 0,
-        }
-    }
-}
-
-impl fmt::Debug for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Loaded(loaded) => f.debug_tuple("Loaded").field(loaded).finish(),
-            Self::Persisted(ticket) => f.debug_tuple("Persisted").field(ticket).finish(),
-            Self::PersistFailed { ticket, error } => {
-                f.debug_tuple("PersistFailed").field(ticket).field(error).finish()
-            }
-            Self::Failed(error) => f.debug_tuple("Failed").field(error).finish(),
-            Self::ChunkWritten => f.write_str("ChunkWritten"),
-            Self::Staged(staged) => f.debug_tuple("Staged").field(staged).finish(),
-            Self::Compacted(compacted) => f.debug_tuple("Compacted").field(compacted).finish(),
-            Self::Opened(Ok(_)) => f.write_str("Opened(Ok)"),
-            Self::Opened(Err(error)) => f.debug_tuple("Opened").field(error).finish(),
         }
     }
 }

@@ -20,7 +20,7 @@
 //! Records and snapshot chunks carry their own checksums, so damage to a header or a sync mark costs
 //! no entry. The entries are held in memory.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use mosaik_proto::raft::{Lineage, Log, LogIndex, Run, Snapshot, Term};
 
@@ -40,6 +40,8 @@ use super::{
 };
 
 /// What can be read of a store that is corrupt, or was set aside.
+#[derive(derive_more::Debug)]
+#[debug("Salvage {{ .. }}")]
 pub struct Salvage {
     /// `None` if the store was set aside although it is intact.
     pub damage: Option<StoreError>,
@@ -225,11 +227,5 @@ impl Stretch {
     fn continues(&self, base: &Snapshot) -> bool {
         self.state.base.lineage == base.lineage
             && self.log.term_at(base.last.index) == Some(base.last.term)
-    }
-}
-
-impl fmt::Debug for Salvage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Salvage").finish_non_exhaustive()
     }
 }

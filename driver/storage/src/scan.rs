@@ -3,8 +3,6 @@
 //! The files are opened first, so compaction cannot take them away. One pass over the segments finds
 //! the final state and the truncations; a second one yields the entries that survived.
 
-use std::fmt;
-
 use mosaik_proto::{
     groups::CommitPoint,
     limits,
@@ -43,6 +41,8 @@ pub struct Scan {
 }
 
 /// The contents of a store that cannot be written. Not a stable API.
+#[derive(derive_more::Debug)]
+#[debug("ReadOnly {{ loaded: {loaded:?}, .. }}")]
 pub struct ReadOnly {
     /// The log and its metadata.
     pub loaded: Loaded,
@@ -50,12 +50,6 @@ pub struct ReadOnly {
     pub snapshot: Option<Box<dyn SnapshotReader>>,
     pub(super) commit: Option<CommitPoint>,
     pub(super) copied: Option<Copied>,
-}
-
-impl fmt::Debug for ReadOnly {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReadOnly").field("loaded", &self.loaded).finish_non_exhaustive()
-    }
 }
 
 impl Scan {

@@ -4,12 +4,9 @@ mod memory;
 mod tail;
 mod writes;
 
-use std::{
-    fmt,
-    sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc, Mutex, OnceLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 use metrics::Gauge;
@@ -27,7 +24,8 @@ use super::{
 };
 
 /// Measures for an [`Account`], and passes on what it decides. Not a stable API.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Space {{ account: {account:?}, .. }}")]
 pub struct Space {
     /// Locked before the device. No state machine is locked under it.
     account: Mutex<Account>,
@@ -210,11 +208,5 @@ impl Space {
         if let Some((on_room, room)) = self.on_room.get().zip(room) {
             on_room(room);
         }
-    }
-}
-
-impl fmt::Debug for Space {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Space").field("account", &self.account).finish_non_exhaustive()
     }
 }

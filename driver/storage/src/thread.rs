@@ -49,8 +49,7 @@ impl StoreThread {
     /// # Errors
     /// [`Busy`], with the task, if the queue is full or the store is closed.
     pub fn submit(&self, task: Task) -> Result<(), Busy> {
-        let worker = self.dispatcher.queue.submit(task).map_err(Busy)?;
-        worker.into_iter().for_each(|worker| self.dispatcher.call(worker));
+        self.dispatcher.call(self.dispatcher.queue.submit(task).map_err(Busy)?);
         Ok(())
     }
 
@@ -90,26 +89,21 @@ impl StoreThread {
             slow_syncs,
         );
         let dispatcher = Dispatcher { queue, background };
-        dispatcher.call(Box::new(worker));
+        dispatcher.call(Some(Box::new(worker)));
         Self { dispatcher }
     }
 
     /// Like [`StoreThread::submit`], for any request.
     #[doc(hidden)]
     pub fn request(&self, request: Request) -> Result<(), Box<Request>> {
-        let worker = self.dispatcher.queue.submit(request)?;
-        worker.into_iter().for_each(|worker| self.dispatcher.call(worker));
+        self.dispatcher.call(self.dispatcher.queue.submit(request)?);
         Ok(())
     }
 
     /// Queues a call of [`LogStore::save_commit`]. Never blocks.
     #[doc(hidden)]
     pub fn save_commit(&self, point: CommitPoint) {
-        self.dispatcher
-            .queue
-            .submit_commit(point)
-            .into_iter()
-            .for_each(|worker| self.dispatcher.call(worker));
+        self.dispatcher.call(self.dispatcher.queue.submit_commit(point));
     }
 
     /// Returns the saved commit point and copy detection result of the last [`Report::Loaded`].
@@ -162,21 +156,23 @@ impl Dispatcher {
         let queue = Arc::downgrade(queue);
         Arc::new(move || {
             if let Some(queue) = queue.upgrade()
-                && let Ok(Some(worker)) = queue.submit(Request::Settle)
+                && let Ok(worker) = queue.submit(Request::Settle)
             {
                 Self { queue, background: background.clone() }.call(worker);
             }
         })
     }
 
-    /// Runs the worker on a blocking thread.
-    fn call(&self, worker: Box<Worker>) {
-        let run = WorkerRun { worker: Some(worker), end: CloseGuard(Some(self.clone())) };
-        self.background.run(move || run.work());
+    /// Runs the worker on a blocking thread, if it was idle.
+    fn call(&self, worker: Option<Box<Worker>>) {
+        if worker.is_some() {
+            let run = WorkerRun { worker, end: CloseGuard(Some(self.clone())) };
+            self.background.run(move || run.work());
+        }
     }
 
     fn close(&self, ended: Ended) {
-        self.queue.close(ended).into_iter().for_each(|worker| self.call(worker));
+        self.call(self.queue.close(ended));
     }
 
     /// Sets a timer that wakes the worker at `at`, unless the store is closed first.
@@ -184,7 +180,7 @@ impl Dispatcher {
         let dispatcher = self.clone();
         self.background.call_at(at, Arc::clone(&self.queue).ended(), move || {
             let (worker, next) = dispatcher.queue.on_alarm(at, dispatcher.background.now());
-            worker.into_iter().for_each(|worker| dispatcher.call(worker));
+            dispatcher.call(worker);
             next.into_iter().for_each(|at| dispatcher.set_alarm(at));
         });
     }

@@ -264,6 +264,15 @@ impl Worker {
         catch_unwind(AssertUnwindSafe(|| act(store))).unwrap_or(Err(StoreError::Panicked))
     }
 
+    /// Calls a method of the store that fails only by a panic.
+    fn tell(&mut self, act: impl FnOnce(&mut dyn LogStore)) {
+        let told = self.call(|store| {
+            act(store);
+            Ok(())
+        });
+        self.record_result(told);
+    }
+
     /// This bypasses [`call`](Self::call): a violation must end the simulation, not reopen the store.
     fn check_invariants(&mut self) {
         if self.background.checks_invariants() {
@@ -457,11 +466,7 @@ impl Worker {
                 self.staging = Staging::None;
                 // A failed store has begun no new snapshot, and may still need the staged one.
                 if self.failure.is_none() {
-                    let discarded = self.call(|store| {
-                        store.discard_snapshot();
-                        Ok(())
-                    });
-                    self.record_result(discarded);
+                    self.tell(LogStore::discard_snapshot);
                 }
                 done();
             }
@@ -479,11 +484,7 @@ impl Worker {
 
     fn run_function(&mut self, function: StoreFn) {
         self.commit();
-        let called = self.call(|store| {
-            function(store);
-            Ok(())
-        });
-        self.record_result(called);
+        self.tell(function);
     }
 
     fn perform(&mut self, task: Task) {
@@ -572,12 +573,8 @@ impl Worker {
 
     fn save_commit(&mut self) {
         if let Some(point) = self.queue.take_commit().filter(|_| self.failure.is_none()) {
-            let saved = self.call(|store| {
-                store.save_commit(point);
-                Ok(())
-            });
             self.before = PendingWork::Settling(None);
-            self.record_result(saved);
+            self.tell(|store| store.save_commit(point));
         }
     }
 

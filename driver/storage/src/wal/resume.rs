@@ -12,7 +12,6 @@ use crate::{
     StoreError,
     active_segment::{Active, Open},
     disk::{Disk, remove},
-    hash_chain::Chain,
     recovery::{next_snapshot, unused_files},
     removed_files::RemovedFiles,
     segment::{self, Header, SyncMark},
@@ -114,20 +113,7 @@ impl Synced {
         // STORE-08: the length may exist only in the page cache, and setting the same one is a no-op.
         file.set_length(mark.at + 1).and_then(|()| file.set_length(mark.at)).map_err(failed())?;
         file.sync().map_err(failed())?;
-        Ok(Active {
-            header: self.header.clone(),
-            file,
-            buffer: Vec::new(),
-            buffer_at: mark.at,
-            length: mark.at,
-            chain: Chain(mark.chain),
-            highest: self.highest,
-            dirty: false,
-            boots: false,
-            mark,
-            slot: 0,
-            mark_synced: true,
-        })
+        Ok(Active { highest: self.highest, ..Active::synced(self.header.clone(), file, mark) })
     }
 }
 
