@@ -99,7 +99,7 @@ impl WatchedFile {
 
     /// Verifies the TDX collateral in a file, and [inserts](crate::tdx::Collaterals::insert) it into
     /// `collaterals`. While the file is watched, the store's expiry is
-    /// [reported](crate::tdx::Collaterals::report_expiry) even if no peer is connected.
+    /// reported even if no peer is connected.
     ///
     /// # Errors
     /// Returns [`FileError`] if the file cannot be read or fails verification.

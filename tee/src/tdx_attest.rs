@@ -81,6 +81,7 @@ type Extend = unsafe extern "C" fn(*const u8) -> tdx_attest_error_t;
 type KeyIds = unsafe extern "C" fn(*mut tdx_uuid_t, *mut u32) -> tdx_attest_error_t;
 
 /// A handle to `libtdx_attest`, which stays loaded until the process exits.
+#[doc(hidden)]
 #[derive(Clone, Copy, derive_more::Debug)]
 #[debug("libtdx_attest")]
 pub struct Library {

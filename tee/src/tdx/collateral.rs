@@ -142,6 +142,7 @@ impl Collateral {
     }
 
     /// Returns true if both are for the same platform type and CA.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_same_platform(&self, other: &Self) -> bool {
         self.platform == other.platform
@@ -149,6 +150,7 @@ impl Collateral {
 
     /// Returns true if this collateral has a lower evaluation number than `other`, or the same
     /// number and an earlier issue date.
+    #[doc(hidden)]
     #[must_use]
     pub fn is_older_than(&self, other: &Self) -> bool {
         self.rank() < other.rank()

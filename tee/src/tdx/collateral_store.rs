@@ -170,6 +170,7 @@ impl Collaterals {
     /// collateral expires within a week of `now`.
     ///
     /// A node does this by itself for the store of each [`Tdx`](super::Tdx) validator that it is given.
+    #[doc(hidden)]
     pub fn report_expiry(&self, now: UnixMillis) {
         self.0.report_expiry(now);
     }

@@ -4,7 +4,7 @@ use mosaik_proto::{UniqueId, ids::Digest};
 
 use super::{
     IntoMeasurement, Measurement, Measurements,
-    identity::{Field, padded},
+    identity::{FIELDS, Field, padded},
 };
 
 /// Generates `require_rtmr0` to `require_rtmr3` for a type that has `require_rtmr`.
@@ -54,7 +54,7 @@ pub(super) use rtmr_methods;
 pub struct MeasurementsCriteria {
     mrtd: Option<Measurement>,
     rtmr: [Option<Measurement>; 4],
-    identity: [Option<Measurement>; Field::COUNT],
+    identity: [Option<Measurement>; FIELDS.len()],
     /// True if a field was required to have two different values.
     pub(super) is_contradictory: bool,
 }
@@ -65,7 +65,7 @@ impl MeasurementsCriteria {
         Self {
             mrtd: None,
             rtmr: [None; 4],
-            identity: [None; Field::COUNT],
+            identity: [None; FIELDS.len()],
             is_contradictory: false,
         }
     }
@@ -156,11 +156,9 @@ impl MeasurementsCriteria {
             return Some("MRTD");
         }
         let wrong = |at: &usize| self.rtmr[*at].is_some_and(|wanted| wanted != found.rtmr(*at));
-        let differs = |field: &Field| {
-            self.identity[*field as usize].is_some_and(|wanted| wanted != found.field(*field))
-        };
+        let differs = |at: &usize| self.identity[*at].is_some_and(|it| it != found.identity[*at]);
         let register = (0..4).find(wrong).map(|at| NAMES[at]);
-        register.or_else(|| Field::ALL.into_iter().find(differs).map(Field::name))
+        register.or_else(|| (0..FIELDS.len()).find(differs).map(|at| FIELDS[at].0))
     }
 
     /// Returns a hash of the criteria. Equal criteria have equal hashes.

@@ -2,7 +2,11 @@
 
 use std::hash::{Hash, Hasher};
 
-use super::{Measurement, ProviderError, QuoteProvider, identity::Field, provider};
+use super::{
+    Measurement, ProviderError, QuoteProvider,
+    identity::{FIELDS, Field, padded},
+    provider,
+};
 
 /// What identifies the software in a trust domain: five measurement registers, and fields that its
 /// host or the TDX module has set.
@@ -13,7 +17,7 @@ use super::{Measurement, ProviderError, QuoteProvider, identity::Field, provider
 pub struct Measurements {
     mrtd: Measurement,
     rtmr: [Measurement; 4],
-    identity: [Measurement; Field::COUNT],
+    pub(super) identity: [Measurement; FIELDS.len()],
 }
 
 impl Measurements {
@@ -21,12 +25,14 @@ impl Measurements {
     /// are zero.
     #[must_use]
     pub const fn new(mrtd: Measurement, rtmr: [Measurement; 4]) -> Self {
-        Self { mrtd, rtmr, identity: [Measurement::new([0; 48]); Field::COUNT] }
+        Self { mrtd, rtmr, identity: [Measurement::new([0; 48]); FIELDS.len()] }
     }
 
-    /// Takes the other fields from a TD report.
+    /// Takes the other fields from a TD report. A report of TDX 1.0 ends before MRSERVICETD, which then
+    /// is zero as for any trust domain without a service TD.
     pub(super) fn with_identity(self, report: &[u8]) -> Self {
-        Self { identity: Field::ALL.map(|field| field.read(report).into()), ..self }
+        let fields = FIELDS.map(|(_, place)| padded(report.get(place).unwrap_or_default()).into());
+        Self { identity: fields, ..self }
     }
 
     /// Reads this machine's registers by generating a quote. Blocks; see [`QuoteProvider`].
@@ -124,7 +130,7 @@ impl Measurements {
         self.bits(Field::Xfam)
     }
 
-    pub(super) const fn field(&self, field: Field) -> Measurement {
+    const fn field(&self, field: Field) -> Measurement {
         self.identity[field as usize]
     }
 

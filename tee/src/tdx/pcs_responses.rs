@@ -42,6 +42,7 @@ impl Collateral {
     /// # Errors
     /// Returns [`CollateralError`] if a response is missing or malformed.
     #[doc(alias = "from_responses")]
+    #[doc(hidden)]
     pub fn from_answers<T: AsRef<[u8]>>(
         answers: impl IntoIterator<Item = T>,
     ) -> Result<Self, CollateralError> {

@@ -117,6 +117,7 @@ impl Quote {
     ///
     /// # Errors
     /// Returns [`QuoteError::NoCertificate`] if the quote has no PCK certificate.
+    #[doc(hidden)]
     pub fn pck_ca(&self) -> Result<&'static str, QuoteError> {
         Ok(if self.platform()?.processor { "processor" } else { "platform" })
     }

@@ -31,6 +31,7 @@ pub struct TdxTicket {
 
 impl TdxTicket {
     /// Returns the report data that the quote of a ticket with these parameters must contain.
+    #[doc(hidden)]
     #[must_use]
     pub fn report_data(
         peer: &PeerId,
@@ -43,6 +44,7 @@ impl TdxTicket {
 
     /// Creates a ticket from a quote that contains the [report data](Self::report_data) for these
     /// times.
+    #[doc(hidden)]
     #[must_use]
     pub fn new(quote: Quote, from: UnixMillis, expiration: Expiration) -> Self {
         Self { quote, from, until: expiration.unix_millis() }

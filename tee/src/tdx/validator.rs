@@ -119,9 +119,9 @@ impl Tdx {
     }
 
     /// Sets the platform policy. The default is [`Policy::standard`].
-    pub fn with_policy(self, policy: Policy) -> Self {
-        let verifier = self.verifier.clone().by(policy);
-        self.with_verifier(verifier)
+    pub fn with_policy(mut self, policy: Policy) -> Self {
+        self.verifier.policy = policy;
+        Self { cache: cache(), ..self }
     }
 
     /// Sets the verifier, which replaces the policy and the collateral.

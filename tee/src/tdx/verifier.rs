@@ -59,10 +59,6 @@ impl Verifier {
         Self { collaterals, ..self }
     }
 
-    pub(super) fn by(self, policy: Policy) -> Self {
-        Self { policy, ..self }
-    }
-
     /// Returns the collateral store that this verifier reads.
     #[must_use]
     pub const fn collaterals(&self) -> &Collaterals {
