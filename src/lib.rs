@@ -303,7 +303,6 @@ pub mod tickets {
         ids::TicketClass,
         tickets::{
             Expiration, InvalidTicket, Refusal, Ticket, TicketValidator, Verdict, Weakness, Zone,
-            judge_all, validate_all,
         },
     };
     #[cfg(feature = "tdx")]

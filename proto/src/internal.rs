@@ -38,6 +38,7 @@ pub use crate::{
         layouts::Layouts,
     },
     streams::{records::same_credentials, requests::Milestone, type_matching::StreamType},
+    support::unique_keys::{FieldName, UniqueKeys},
     tickets::check_cache::Recent,
     wire::{
         codec::encoded_len,

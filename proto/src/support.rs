@@ -19,3 +19,4 @@ pub(crate) mod retention;
 pub(crate) mod sorted;
 pub(crate) mod title;
 pub(crate) mod token_bucket;
+pub(crate) mod unique_keys;

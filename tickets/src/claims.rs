@@ -1,12 +1,7 @@
 //! Strict parsing of JWT claims, so that every node reads a ticket in the same way.
 
-use std::{collections::BTreeSet, fmt};
-
-use mosaik_proto::{tickets::Expiration, time::UnixMillis};
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{DeserializeOwned, Error, MapAccess, SeqAccess, Visitor},
-};
+use mosaik_proto::{internal::UniqueKeys, tickets::Expiration, time::UnixMillis};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
 use crate::rejection::quoted;
@@ -28,31 +23,27 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Parses the claims from a JSON object.
+    /// Parses the claims from a JSON object, and checks the types of the standard ones.
     pub(crate) fn read(json: &[u8]) -> Result<Self, String> {
-        Self::check(object(json)?).map_err(|(name, expected, found)| {
+        let all = object(json)?;
+        let wrong = |name: &str, expected: &str, found: &Value| {
             format!("`{name}`: expected {expected}, found {}", quoted(&found.to_string()))
-        })
-    }
-
-    /// Checks the types of the standard claims. An error has the claim, its expected type and its
-    /// value.
-    fn check(all: Map<String, Value>) -> Result<Self, (&'static str, &'static str, Value)> {
+        };
         for name in ["iss", "sub", "jti"] {
             if let Some(value) = all.get(name).filter(|value| !value.is_string()) {
-                return Err((name, "a string", value.clone()));
+                return Err(wrong(name, "a string", value));
             }
         }
         let time = |name| {
             let Some(value) = all.get(name) else { return Ok(None) };
             let seconds = value.as_f64().filter(|it| it.is_sign_positive() && *it <= LAST_SECOND);
             let time = seconds.map(|seconds| Some(UnixMillis((seconds * 1e3).round() as u64)));
-            time.ok_or_else(|| (name, "Unix seconds up to the year 9999", value.clone()))
+            time.ok_or_else(|| wrong(name, "Unix seconds up to the year 9999", value))
         };
         let audience = all.get("aud").map_or(Ok(Vec::new()), |value| {
             let names = elements(value).iter().map(|name| name.as_str().map(str::to_owned));
             let names: Option<_> = names.collect();
-            names.ok_or_else(|| ("aud", "a string or an array of strings", value.clone()))
+            names.ok_or_else(|| wrong("aud", "a string or an array of strings", value))
         })?;
         Ok(Self {
             audience,
@@ -126,20 +117,6 @@ impl Claims {
     }
 }
 
-impl TryFrom<Map<String, Value>> for Claims {
-    type Error = &'static str;
-
-    fn try_from(all: Map<String, Value>) -> Result<Self, &'static str> {
-        Self::check(all).map_err(|(name, ..)| match name {
-            "aud" => "`aud` must be a string or an array of strings",
-            "exp" | "nbf" | "iat" => {
-                "`exp`, `nbf` and `iat` must be Unix seconds, up to the year 9999"
-            }
-            _ => "`iss`, `sub` and `jti` must be strings",
-        })
-    }
-}
-
 /// Serializes all claims as they appear in the ticket.
 impl Serialize for Claims {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -165,60 +142,6 @@ pub(crate) fn elements(value: &Value) -> &[Value] {
 /// Parses a JSON object, rejecting duplicate keys at any depth.
 pub(crate) fn object(json: &[u8]) -> Result<Map<String, Value>, String> {
     // Read twice, because only serde_json itself reads numbers right with all of its features.
-    let UniqueKeys = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    let UniqueKeys = serde_json::from_slice(json).map_err(|error| quoted(&error.to_string()))?;
     serde_json::from_slice(json).map_err(|error| error.to_string())
-}
-
-/// A visitor that rejects duplicate object keys, because JSON parsers disagree on which one wins.
-struct UniqueKeys;
-
-impl<'de> Deserialize<'de> for UniqueKeys {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self)
-    }
-}
-
-impl<'de> Visitor<'de> for UniqueKeys {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
-        Ok(self)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<Self, A::Error> {
-        while values.next_element::<Self>()?.is_some() {}
-        Ok(self)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
-        let mut names = BTreeSet::new();
-        while let Some((name, Self)) = members.next_entry::<String, Self>()? {
-            names.insert(name).ok_or_else(|| A::Error::custom("duplicate key in a JSON object"))?;
-        }
-        Ok(self)
-    }
 }

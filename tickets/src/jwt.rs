@@ -23,7 +23,7 @@ use crate::{
     rejection::Rejection,
     revocations::Revocations,
     rules::Rules,
-    token::{self, TOKEN_BYTES, Token, Unreadable},
+    token::{self, TOKEN_BYTES, Token},
 };
 
 /// A ticket validator that accepts the JWTs of an issuer.
@@ -249,6 +249,7 @@ impl Jwt {
     /// Like [`require_claim`](Self::require_claim), for a value from a command line or a
     /// configuration file. The claim can be the string `text`, or the value that `text` has as JSON.
     /// Providers send ids such as `12345` as strings.
+    #[doc(hidden)]
     #[must_use]
     pub fn require_claim_text(self, name: &str, text: &str) -> Self {
         match serde_json::from_str(text) {
@@ -292,7 +293,7 @@ impl Jwt {
     }
 
     /// Allows for clock skew: a ticket is accepted this long before its `nbf` and after its `exp`.
-    /// The value is capped at [`MAX_LEEWAY`](Self::MAX_LEEWAY).
+    /// The value is capped at five minutes.
     ///
     /// By default, a ticket is accepted one minute before its `nbf`, and not after its `exp`.
     #[must_use]
@@ -302,6 +303,7 @@ impl Jwt {
     }
 
     /// The maximum [`leeway`](Self::leeway): five minutes.
+    #[doc(hidden)]
     pub const MAX_LEEWAY: std::time::Duration = std::time::Duration::from_secs(300);
 
     /// Rejects the tickets in `revocations`, including those that are revoked later. If called
@@ -316,8 +318,8 @@ impl Jwt {
     /// display and diagnostics.
     ///
     /// # Errors
-    /// Returns [`Unreadable`] if the token cannot be parsed.
-    pub fn inspect(token: impl AsRef<[u8]>) -> Result<(&'static str, Claims), Unreadable> {
+    /// Returns a [`Rejection`] if the token cannot be parsed.
+    pub fn inspect(token: impl AsRef<[u8]>) -> Result<(&'static str, Claims), Rejection> {
         Token::read(token.as_ref()).map(|token| (keys::name(token.algorithm), token.claims))
     }
 
@@ -332,12 +334,11 @@ impl Jwt {
     /// detects a truncated token, and a key file that must not be published.
     ///
     /// # Errors
-    /// Returns [`Unreadable`] if the file does not hold one complete token.
-    pub fn read_ticket(file: &[u8]) -> Result<(Ticket, Claims), Unreadable> {
-        let ticket = Self::ticket(
-            &text::decode(file)
-                .map_err(|error| Unreadable::malformed(format!("the file is {error}")))?,
-        );
+    /// Returns a [`Rejection`] if the file does not hold one complete token.
+    #[doc(hidden)]
+    pub fn read_ticket(file: &[u8]) -> Result<(Ticket, Claims), Rejection> {
+        let unreadable = |error| Rejection::malformed(format!("the file is {error}"));
+        let ticket = Self::ticket(&text::decode(file).map_err(unreadable)?);
         let token = Token::read(ticket.data())?;
         token.check_complete()?;
         let claims = token.claims;
@@ -526,11 +527,8 @@ impl TicketValidator for Jwt {
     }
 
     fn weakness(&self) -> Option<Weakness> {
-        self.rules
-            .contradiction
-            .clone()
-            .map(Weakness::Open)
-            .or_else(|| holder::weakness(&self.rules))
+        let contradiction = self.rules.contradiction.clone().map(Weakness::Open);
+        contradiction.or_else(|| holder::weakness(&self.rules))
     }
 
     fn local_rules(&self) -> Vec<UniqueId> {

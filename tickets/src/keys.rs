@@ -296,6 +296,7 @@ impl SigningKey {
     /// # Errors
     /// Returns [`KeyError`] if the text is too short or is a key in another format, or if
     /// `algorithm` is not HS256, HS384 or HS512.
+    #[doc(hidden)]
     pub fn read_text_secret(file: &[u8], algorithm: &str) -> Result<Self, KeyError> {
         let mut key = Key::read(file)?;
         let Material::Text { text, .. } = key.material else {

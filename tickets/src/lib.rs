@@ -42,4 +42,3 @@ pub use keys::{
 pub use mosaik_proto::tickets::Refusal;
 pub use rejection::Rejection;
 pub use revocations::{Revocation, Revocations, RevocationsFull};
-pub use token::Unreadable;

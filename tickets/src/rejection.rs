@@ -23,6 +23,10 @@ impl Rejection {
         Self { refusal, detail: detail.into() }
     }
 
+    pub(crate) fn malformed(detail: impl Into<String>) -> Self {
+        Self::new(Refusal::Malformed, detail)
+    }
+
     /// Creates a rejection for a claim or header parameter that has the wrong value.
     pub(crate) fn mismatch(
         refusal: Refusal,

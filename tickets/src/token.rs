@@ -1,6 +1,6 @@
 //! Parses a JWT: `header.claims.signature`, each part in URL-safe base64 without padding.
 
-use std::{borrow::Cow, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::Algorithm;
@@ -31,75 +31,43 @@ pub(crate) struct Token<'a> {
     pub(crate) signature: Vec<u8>,
 }
 
-/// The error returned when a token cannot be parsed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{refusal}: {detail}")]
-pub struct Unreadable {
-    refusal: Refusal,
-    detail: Cow<'static, str>,
-}
-
-impl Unreadable {
-    /// Returns the reason that a validator reports when it rejects this token.
-    #[must_use]
-    pub const fn refusal(&self) -> Refusal {
-        self.refusal
-    }
-
-    pub(crate) fn malformed(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { refusal: Refusal::Malformed, detail: detail.into() }
-    }
-
-    fn unsupported(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { refusal: Refusal::Unsupported, detail: detail.into() }
-    }
-}
-
-impl From<Unreadable> for Rejection {
-    fn from(error: Unreadable) -> Self {
-        Self::new(error.refusal, error.detail)
-    }
-}
-
 impl<'a> Token<'a> {
-    pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, Unreadable> {
+    pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, Rejection> {
         if bytes.len() > TOKEN_BYTES {
             let detail = format!("{} bytes exceed the limit of {TOKEN_BYTES}", bytes.len());
-            return Err(Unreadable { refusal: Refusal::TooLarge, detail: detail.into() });
+            return Err(Rejection::new(Refusal::TooLarge, detail));
         }
         if bytes.is_empty() {
-            return Err(Unreadable::malformed("expected a JWT, found no text"));
+            return Err(Rejection::malformed("expected a JWT, found no text"));
         }
         let mut parts = bytes.split(|byte| *byte == b'.');
         let (Some(head), Some(claims), Some(signature), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(Unreadable::malformed("expected three dot-separated parts"));
+            return Err(Rejection::malformed("expected three dot-separated parts"));
         };
-        let header = object(&decode_part(head)?).map_err(Unreadable::malformed)?;
+        let header = object(&decode_part(head)?).map_err(Rejection::malformed)?;
         let Some(algorithm) = header.get("alg").and_then(Value::as_str) else {
-            return Err(Unreadable::malformed("the header has no `alg`"));
+            return Err(Rejection::malformed("the header has no `alg`"));
         };
         if let Some(name) = REJECTED_HEADERS.iter().find(|name| header.contains_key(**name)) {
-            return Err(Unreadable::unsupported(format!("`{name}` in the header")));
+            return Err(Rejection::new(Refusal::Unsupported, format!("`{name}` in the header")));
         }
         let Ok(algorithm) = keys::algorithm(algorithm) else {
-            return Err(Unreadable::unsupported(format!(
-                "the algorithm \"{}\"",
-                quoted(algorithm)
-            )));
+            let detail = format!("the algorithm \"{}\"", quoted(algorithm));
+            return Err(Rejection::new(Refusal::Unsupported, detail));
         };
         Ok(Self {
             algorithm,
             key_id: header.get("kid").and_then(Value::as_str).map(str::to_owned),
-            claims: Claims::read(&decode_part(claims)?).map_err(Unreadable::malformed)?,
+            claims: Claims::read(&decode_part(claims)?).map_err(Rejection::malformed)?,
             signed: &bytes[..=head.len() + claims.len()],
             signature: decode_part(signature)?,
         })
     }
 
     /// Fails if the signature is shorter than any of its algorithm, as in a half-written file.
-    pub(crate) fn check_complete(&self) -> Result<(), Unreadable> {
+    pub(crate) fn check_complete(&self) -> Result<(), Rejection> {
         let found = self.signature.len();
         let complete = match self.algorithm {
             Algorithm::HS256 => found == 32,
@@ -109,7 +77,7 @@ impl<'a> Token<'a> {
             _ => found >= 256 && found.is_multiple_of(64),
         };
         let detail = || format!("a signature of {found} bytes is truncated or damaged");
-        if complete { Ok(()) } else { Err(Unreadable::malformed(detail())) }
+        if complete { Ok(()) } else { Err(Rejection::malformed(detail())) }
     }
 
     /// Returns the keys that may have signed this token, or explains why there are none.
@@ -147,10 +115,7 @@ impl<'a> Token<'a> {
             class.derive([self.signed, b".", signature.as_bytes()].concat())
         };
         let malleated = keys::malleated_signature(self.algorithm, &self.signature);
-        [Some(id(&self.signature)), malleated.map(|signature| id(&signature))]
-            .into_iter()
-            .flatten()
-            .collect()
+        [&self.signature].into_iter().chain(&malleated).map(|signature| id(signature)).collect()
     }
 }
 
@@ -176,10 +141,10 @@ pub(crate) fn extract(text: &str) -> String {
 
 /// Decodes one part of a token. Only canonical base64 is accepted: no padding, spaces or spare
 /// bits.
-fn decode_part(part: &[u8]) -> Result<Vec<u8>, Unreadable> {
+fn decode_part(part: &[u8]) -> Result<Vec<u8>, Rejection> {
     URL_SAFE_NO_PAD.decode(part).map_err(|_| {
         let is_base64 = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-        Unreadable::malformed(match String::from_utf8_lossy(part).chars().find(|c| !is_base64(c)) {
+        Rejection::malformed(match String::from_utf8_lossy(part).chars().find(|c| !is_base64(c)) {
             Some(c) => format!("expected only letters, digits, `-`, `_` and `.`, found {c:?}"),
             None => "a part is truncated or damaged".into(),
         })

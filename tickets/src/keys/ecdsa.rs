@@ -248,9 +248,7 @@ pub(crate) fn malleated_signature(algorithm: Algorithm, signature: &[u8]) -> Opt
     let mut malleated = [r, order].concat();
     let mut borrow = false;
     for (digit, s) in malleated[r.len()..].iter_mut().zip(s).rev() {
-        let (value, first) = digit.overflowing_sub(*s);
-        let (value, second) = value.overflowing_sub(borrow.into());
-        (*digit, borrow) = (value, first || second);
+        (*digit, borrow) = digit.borrowing_sub(*s, borrow);
     }
     Some(malleated)
 }
