@@ -14,7 +14,7 @@ use mosaik::{
     __private::driver::values::trimmed,
     Network, NetworkBuilder,
     collections::Store,
-    json::{Api, Client, LIMITED_MEMBERS},
+    json::{Api, Client, internal::LIMITED_MEMBERS},
 };
 
 use self::audiences::{Audiences, Resolved};

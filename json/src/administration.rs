@@ -1,6 +1,6 @@
 //! [`Administration`], which lets the `mosaik` CLI operate a node over the network.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use mosaik_driver::{Network, functions::handler::BuilderError, internal::control::responder};
 use mosaik_operator::internal::remote::{self, Ending, Observer, Service};
@@ -17,7 +17,8 @@ use crate::{
 ///
 /// Administrators are an audience of their own: the readers and writers of an [`Api`](crate::Api) are
 /// not among them. **A backup has all data of the node**, including that of zones. Each command and
-/// each refusal is logged with its peer, and also under the target `mosaik::audit`.
+/// each refusal is logged with its peer, and also under the target `mosaik::audit`. A node sends four
+/// backups at a time, and cancels one whose client has stopped reading.
 ///
 /// ```no_run
 /// use mosaik::json::{Administration, Audience};
@@ -61,11 +62,6 @@ pub enum AdministrationError {
 }
 
 impl Administration {
-    /// The remote backups that a node sends at a time. It refuses further ones.
-    pub const MAX_BACKUPS: usize = remote::BACKUPS;
-    /// The time after which a node cancels a backup whose client does not read.
-    pub const MAX_IDLE: Duration = remote::IDLE;
-
     /// Starts serving. With [`Audience::nobody`] it serves nothing. The handle does not keep the node running.
     ///
     /// A ticket's validator must accept only administrators, for example by requiring a claim.
@@ -82,7 +78,7 @@ impl Administration {
         let auditor: Arc<dyn Observer> =
             Arc::new(Auditor { audit, administrators: administrators.clone(), clock });
         let named = administrators.administrators();
-        let service = named.map(|named| remote::serve_observed(network, named, Some(auditor)));
+        let service = named.map(|named| remote::serve(network, named, Some(auditor)));
         let service = service.transpose().map_err(|error| match error {
             BuilderError::AlreadyExists => AdministrationError::AlreadyServed,
             error => AdministrationError::NotAdvertised(error.to_string()),

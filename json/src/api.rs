@@ -73,7 +73,7 @@ pub struct Api {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// A name is not [valid](crate::is_valid_name).
+    /// A name is not 1 to 128 ASCII letters, digits, `_`, `-`, `.` or `:`, or begins with one of the last three.
     #[error("{0:?} is not a valid name: {rule}", rule = wire::NAME_RULE)]
     InvalidName(String),
     /// This node serves the name already, in this `Api` or in another.
@@ -270,7 +270,6 @@ impl Api {
         let names = store.map(|store| Arc::new(Names::new(&network, store, zone.clone(), fixed)));
         let directory = publisher::directory(&table, names.clone());
         let publisher = Publisher {
-            node: network.local().id(),
             functions: network.functions().clone(),
             zone,
             context: Context {

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, fmt, time::Duration};
 
 use mosaik_collections::internal::encode_value;
-use mosaik_proto::{collections::Blob, limits::COMMAND_BYTES};
+use mosaik_proto::{collections::Blob, internal::FieldName, limits::COMMAND_BYTES};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{DeserializeOwned, MapAccess, Visitor},
@@ -11,7 +11,7 @@ use serde::{
 use serde_json::value::RawValue;
 
 use crate::{
-    convert::{FieldName, decode, elements, elements_as},
+    convert::{decode, elements, elements_as},
     error::{Error, ErrorKind, Result},
 };
 

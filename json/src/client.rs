@@ -29,6 +29,7 @@ use serde::Deserialize;
 pub use self::lines::Lines;
 use self::{
     ids::{Forwarded, Ids},
+    retries::Effect,
     router::Router,
     scope::Scope,
     write::Write,
@@ -155,7 +156,7 @@ impl Client {
         }
         let request = new_request(name, KIND, "")?;
         let read = pin!(lines::read_one(self, name, &request));
-        let write = pin!(Write::of_kind(&request).send(self, name));
+        let write = pin!(Write::plain(Effect::None, &request).send(self, name));
         let result = match select(read, write).await {
             Either::Left((Ok(line), _)) | Either::Right((Ok(line), _)) => Ok(line),
             Either::Left((Err(read), write)) => write.await.map_err(|write| [read, write]),
@@ -172,8 +173,8 @@ impl Client {
 
     /// Sends a request of `docs/spec/json.md`. `arguments` is a JSON object.
     ///
-    /// Resolves with the one line of the result, or for an operation that
-    /// [streams](crate::Operation::streams), once a node has accepted it. A watch then has every later write.
+    /// Resolves with the one line of the result, or for an operation with any number of lines, once a
+    /// node has accepted it. A watch then has every later write.
     ///
     /// # Cancel safety
     /// If the future is dropped, a write may still be applied, at most once.
@@ -183,7 +184,7 @@ impl Client {
     pub async fn request(&self, name: &str, operation: &str, arguments: &str) -> Result<Lines> {
         let verb: Verb = operation.parse()?;
         if verb.streams() {
-            return Lines::open(self, name, verb, arguments).await;
+            return Lines::open(self, name, verb, arguments, None).await;
         }
         self.send(name, verb, arguments).await.map(Lines::one)
     }
@@ -216,7 +217,7 @@ impl Client {
         match verb.class() {
             Class::Read => lines::read_one(self, name, &request).await,
             Class::Stream | Class::Follow => {
-                let first = Lines::open(self, name, verb, arguments).await?.next().await;
+                let first = Lines::open(self, name, verb, arguments, None).await?.next().await;
                 first.unwrap_or_else(|| Err(Error::not_found("the response has no lines")))
             }
             Class::Write | Class::IdempotentWrite | Class::Publish => {

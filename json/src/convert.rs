@@ -2,12 +2,10 @@
 
 mod losses;
 
-use std::{borrow::Cow, collections::BTreeSet, fmt, ops::Range};
+use std::ops::Range;
 
-use serde::{
-    Deserialize, Deserializer, Serialize,
-    de::{self, DeserializeOwned, MapAccess, SeqAccess, Visitor},
-};
+use mosaik_proto::internal::UniqueKeys;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_ignored::Path;
 use serde_json::{de::StrRead, value::RawValue};
 
@@ -270,53 +268,5 @@ fn suffix(path: &Path<'_>) -> String {
         Path::Some { parent }
         | Path::NewtypeStruct { parent }
         | Path::NewtypeVariant { parent } => suffix(parent),
-    }
-}
-
-/// The name of a field, which is copied only if it has escapes.
-#[derive(Deserialize)]
-#[serde(transparent)]
-pub(crate) struct FieldName<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
-
-/// Any JSON value whose objects repeat no key. A Rust map would silently keep the last value.
-struct UniqueKeys;
-
-impl<'de> Deserialize<'de> for UniqueKeys {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(Self)
-    }
-}
-
-macro_rules! scalars {
-    ($($method:ident($($ty:ty)?))*) => {$(
-        fn $method<E>(self $(, _: $ty)?) -> Result<Self, E> {
-            Ok(self)
-        }
-    )*};
-}
-
-impl<'de> Visitor<'de> for UniqueKeys {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    scalars! { visit_unit() visit_bool(bool) visit_i64(i64) visit_u64(u64) visit_f64(f64) visit_str(&str) }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
-        while items.next_element::<Self>()?.is_some() {}
-        Ok(self)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Self, A::Error> {
-        let mut keys = BTreeSet::new();
-        while let Some(FieldName(key)) = fields.next_key()? {
-            if let Some(key) = keys.replace(key) {
-                return Err(de::Error::custom(format_args!("duplicate key `{key}`")));
-            }
-            fields.next_value::<Self>()?;
-        }
-        Ok(self)
     }
 }

@@ -2,11 +2,19 @@
 
 use std::fmt::{self, Write as _};
 
+// JSON-13: the characters that a terminal interprets, or that reorder or break a line.
+pub(crate) use mosaik_operator::internal::format::is_terminal_control as is_unsafe;
 use mosaik_proto::ids::PeerId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::wire::{CUT_OFF, KEY_FIELD, NO_STORE};
+/// The field of the errors that concern an idempotency key.
+pub(crate) const KEY_FIELD: &str = "Idempotency-Key";
+/// Why a name refuses every key. Clients decode it, so it must not change.
+pub(crate) const NO_STORE: &str = "only a write to a collection of a store can have a key";
+/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16). Clients decode it,
+/// so it must not change.
+pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
 
 /// The characters of a message or a field that are kept. Both can quote the input.
 const MESSAGE_CHARS: usize = 1_024;
@@ -298,12 +306,6 @@ fn printable(text: &str, chars: usize) -> String {
         kept.push('…');
     }
     escape(kept, is_unsafe)
-}
-
-/// JSON-13: true for characters that a terminal interprets, or that reorder or break a line.
-pub(crate) fn is_unsafe(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns true if a character is unsafe. Most text has no byte that begins one, which is faster to find.

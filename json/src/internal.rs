@@ -4,13 +4,13 @@ pub use crate::{
     audit::{AUDIT_TARGET, Audit, AuditEntry, Caller},
     client::{
         forwarder::{Forwarder, Pieces, Reply},
-        import::{ClientImports, Import},
-        scope::{ignores_rights, is_delegate_accepted, members_are_limited},
+        import::Import,
+        scope::{LIMITED_MEMBERS, ignores_rights, is_delegate_accepted, members_are_limited},
     },
     error::Reason,
     memory::Reservation,
-    operations::{Class, Verb},
+    operations::{Argument, ArgumentType, Class, Operation, Verb},
     rights::{InvalidNames, NameSet, Rights},
     surrogates::LoneSurrogate,
-    wire::MAX_BATCH_BYTES,
+    wire::{MAX_BATCH_BYTES, MAX_NAMES, MAX_REQUEST_BYTES},
 };

@@ -50,8 +50,6 @@ mod surrogates;
 mod wait;
 mod wire;
 
-#[doc(hidden)]
-pub use self::client::scope::LIMITED_MEMBERS;
 pub use self::{
     administration::{Administration, AdministrationError},
     api::{Api, ServeError},
@@ -59,7 +57,7 @@ pub use self::{
     client::{Client, Lines},
     document::Document,
     error::{Error, ErrorKind},
-    operations::{Argument, ArgumentType, Kind, Operation},
+    operations::Kind,
     resource::Resource,
-    wire::{Description, MAX_NAMES, MAX_REQUEST_BYTES, is_valid_name},
+    wire::Description,
 };

@@ -67,24 +67,17 @@ pub enum Kind {
 
 /// An operation of one [`Kind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Operation {
-    pub(crate) verb: Verb,
-    /// The name, such as `get`. It alone determines `writes` and `streams`.
-    pub name: &'static str,
+    /// Its name, which alone determines how it is exchanged.
+    pub verb: Verb,
     /// What the operation does, in one sentence.
     pub summary: &'static str,
-    /// True if it needs the writers' audience, and false if the readers'.
-    pub writes: bool,
-    /// True if it responds with any number of lines, and false if with exactly one.
-    pub streams: bool,
     /// All arguments that it accepts.
     pub arguments: &'static [Argument],
 }
 
 /// An argument of an [`Operation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Argument {
     /// The name of the field.
     pub name: &'static str,
@@ -120,6 +113,7 @@ pub enum ArgumentType {
 
 impl Kind {
     /// All kinds but [`Other`](Self::Other).
+    #[doc(hidden)]
     pub const ALL: &[Self] = &[
         Self::Map,
         Self::Set,
@@ -142,13 +136,9 @@ impl Kind {
     ];
 
     /// Returns the operations of a writer handle of this kind.
+    #[doc(hidden)]
     pub const fn operations(self) -> &'static [Operation] {
         table::of(self)
-    }
-
-    /// Returns the operation with this name, if this kind has it.
-    pub fn operation(self, name: &str) -> Option<&'static Operation> {
-        self.operations().iter().find(|operation| operation.name == name)
     }
 }
 
@@ -156,12 +146,5 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let json = serde_json::to_string(self).map_err(|_| fmt::Error)?;
         f.pad(json.trim_matches('"'))
-    }
-}
-
-impl Operation {
-    /// Returns an operation with this name, of the first kind that has one.
-    pub fn find(name: &str) -> Option<&'static Self> {
-        Kind::ALL.iter().find_map(|kind| kind.operation(name))
     }
 }

@@ -14,7 +14,7 @@ mod worker;
 
 use std::{borrow::Borrow, fmt, marker::PhantomData, time::Duration};
 
-use futures::{Stream, StreamExt, future::ready};
+use futures::{Stream, StreamExt};
 use mosaik_collections::NewJob;
 use serde::{
     Deserialize, Serialize,
@@ -321,7 +321,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     pub async fn list(
         &self,
     ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        self.list_selected(Object::default()).await
+        self.select().list().await
     }
 
     /// Like [`list`](Self::list), for the keys that start with `prefix`. The keys must be strings; for
@@ -330,7 +330,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         &self,
         prefix: &str,
     ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        self.list_selected(Object::of("prefix", prefix)).await
+        self.select().prefix(prefix).list().await
     }
 
     /// Streams the changes after a version, or the whole content and then its changes for `None`.
@@ -342,7 +342,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Send,
         V: Send,
     {
-        self.watch_selected(Object::default(), since).await
+        self.select().watch(since).await
     }
 
     /// Like [`watch`](Self::watch), for one key.
@@ -355,7 +355,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Borrow<Q> + Send,
         V: Send,
     {
-        self.watch_selected(Object::of("key", key), since).await
+        Selection(self.clone(), Object::of("key", key)).watch(since).await
     }
 
     /// Like [`watch`](Self::watch), for the keys that start with `prefix`. The keys must be strings.
@@ -368,31 +368,7 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Send,
         V: Send,
     {
-        self.watch_selected(Object::of("prefix", prefix), since).await
-    }
-
-    async fn list_selected(
-        &self,
-        selection: Object,
-    ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        let lines =
-            Lines::open(&self.0.client, &self.0.name, Verb::List, &text(selection)?).await?;
-        Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
-    }
-
-    async fn watch_selected(
-        &self,
-        selection: Object,
-        since: Option<u64>,
-    ) -> Result<impl Stream<Item = Result<Event<K, V>>> + Send + Unpin + use<K, V>>
-    where
-        K: Send,
-        V: Send,
-    {
-        let arguments = selection.with("reset", &since.is_none()).with_some("since", since);
-        let lines =
-            Lines::open(&self.0.client, &self.0.name, Verb::Watch, &text(arguments)?).await?;
-        Ok(lines.filter_map(|line| ready(line.and_then(|line| event(&line)).transpose())))
+        self.select().prefix(prefix).watch(since).await
     }
 }
 
@@ -471,6 +447,10 @@ impl Target {
 
     async fn write(&self, verb: Verb, arguments: Object) -> Result<()> {
         self.send::<IgnoredAny>(verb, arguments).await.map(drop)
+    }
+
+    async fn open(&self, verb: Verb, arguments: Object) -> Result<Lines> {
+        Lines::open(&self.client, &self.name, verb, &text(arguments)?, None).await
     }
 
     /// Returns the line of a map's entry. Both objects have its key.

@@ -57,7 +57,7 @@ use crate::{
     memory::{Buffers, Item, Marker, Spawn},
     operations::{Kind, Verb, subsets::Subset},
     wait::{SECOND, before, lock},
-    wire::{BatchHeader, Stage, WriteId},
+    wire::{BatchHeader, WriteHeader},
 };
 
 /// A handle that an [`Api`](crate::Api) can serve.
@@ -108,12 +108,8 @@ pub(crate) struct Request<'a> {
     pub(crate) cursor: Option<u64>,
     pub(crate) caller: &'a PeerEntry,
     pub(crate) batch: Option<BatchHeader>,
-    pub(crate) id: Option<WriteId>,
-    pub(crate) stage: Option<Stage>,
-    /// The tokens of further claims that a `renew` renews.
-    pub(crate) waiters: Vec<u64>,
-    /// The name of the HTTP token to which its idempotency key belongs.
-    pub(crate) token: Option<String>,
+    /// Empty if the request has none.
+    pub(crate) header: WriteHeader,
     pub(crate) context: &'a Context,
     /// That of the resource, for a read.
     pub(crate) marker: Option<&'a Marker>,

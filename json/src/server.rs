@@ -14,7 +14,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use mosaik_driver::{LocalNode, functions::Requests, groups::Blocked, internal::for_client};
-use mosaik_proto::{PeerId, discovery::PeerEntry, limits};
+use mosaik_proto::{discovery::PeerEntry, limits};
 
 use crate::{
     access::Identity,
@@ -43,9 +43,8 @@ const UNCHARGED_TEXT_BYTES: usize = 256;
 const ELECTION: Duration = Duration::from_millis(500);
 
 pub(crate) struct Server {
-    pub(crate) node: PeerId,
     pub(crate) name: String,
-    pub(crate) resource: Resource,
+    pub(crate) resource: Arc<Resource>,
     pub(crate) context: Context,
     /// The number of open streams of all names.
     pub(crate) streams: Arc<AtomicUsize>,
@@ -76,8 +75,8 @@ impl Server {
         request: wire::Request,
         caller: PeerEntry,
     ) -> impl Stream<Item = Result<Frame, Failure>> + Send + use<> {
-        let node = self.node;
         let clock = self.context.clock.clone();
+        let node = clock.id();
         let buffers = Arc::clone(&self.context.buffers);
         let streams = Arc::clone(&self.streams);
         let open = async move {
@@ -110,13 +109,10 @@ impl Server {
         caller: PeerEntry,
     ) -> Result<Frame, Failure> {
         let result = self.receive(upload, &caller).await;
-        let result = result.map_err(|error| error.with_full_member(|| self.last_full_member()));
-        result.map(|line| Frame::Line(line, None)).map_err(|error| (self.node, error.to_json()))
-    }
-
-    fn last_full_member(&self) -> Option<PeerId> {
-        let successor = self.resource.successor().ok()?;
-        successor.as_deref().unwrap_or(&self.resource).replica.last_full_member()
+        let member = || self.resource.current().ok()?.replica.last_full_member();
+        let failure =
+            |error: Error| (self.context.clock.id(), error.with_full_member(member).to_json());
+        result.map(|line| Frame::Line(line, None)).map_err(failure)
     }
 
     /// MEM-31: receives a write and executes it, each once it has the memory.
@@ -183,8 +179,7 @@ impl Server {
         if error.kind() != ErrorKind::Unavailable {
             return false;
         }
-        let Ok(successor) = self.resource.successor() else { return false };
-        let resource = successor.as_deref().unwrap_or(&self.resource);
+        let Ok(resource) = self.resource.current() else { return false };
         let Replica::Raft(admin, when) = &resource.replica else { return false };
         let is_electing = admin.when().first_online().is_some()
             && matches!(admin.status().blocked, None | Some(Blocked::NoLeader));
@@ -210,8 +205,7 @@ impl Server {
             return revocation::revoke(&self.resource.replica, peer, validity).boxed().await;
         }
         let request = self.parse(sent, caller, true)?;
-        let successor = self.resource.successor()?;
-        let resource = successor.as_deref().unwrap_or(&self.resource);
+        let resource = &*self.resource.current()?;
         if request.batch.is_some() && resource.participant.is_none() {
             return Err(wire::no_batches());
         }
@@ -228,7 +222,7 @@ impl Server {
             entry.mark_destructive();
         }
         let time = validity.map(|validity| validity.time);
-        let write = match &request.id {
+        let write = match &request.header.id {
             Some(id) => {
                 let parts =
                     [&self.name, " ", request.verb.name(), " ", sent.request.arguments.trim()];
@@ -265,18 +259,12 @@ impl Server {
             let response = Response::one(Object::of(KIND, &self.resource.kind))?;
             return Ok(self.frames(&Replica::None, response, true, None));
         }
-        let successor = self.resource.successor()?;
-        let Resource { replica, read, wait, marker, .. } =
-            successor.as_deref().unwrap_or(&self.resource);
+        let Resource { replica, read, wait, marker, .. } = &*self.resource.current()?;
         if function == Function::Wait {
             replica.check()?;
             let wait = wait.as_ref().expect("only such resources serve waits");
-            return Ok(self.frames(
-                replica,
-                wait(self.context.clock.clone(), sent.request.cursor),
-                false,
-                None,
-            ));
+            let response = wait(self.context.clock.clone(), sent.request.cursor);
+            return Ok(self.frames(replica, response, false, None));
         }
         let marker = marker.as_ref().filter(|_| self.context.buffers.memory().is_limited());
         let request = Request { marker, ..self.parse(sent, caller, false)? };
@@ -311,7 +299,7 @@ impl Server {
         let verb = asked.parse::<Verb>().ok().filter(|verb| verb.writes() == writes);
         let operation = verb.and_then(|verb| verb.of(kind));
         let operation = operation.ok_or_else(|| {
-            let names: Vec<_> = kind.operations().iter().map(|it| it.name).collect();
+            let names: Vec<_> = kind.operations().iter().map(|it| it.verb.name()).collect();
             let name = &self.name;
             let names = names.join(", ");
             let why = format!("`{name}` is a {kind}, which has no `{asked}` (it has: {names})");
@@ -334,10 +322,7 @@ impl Server {
             cursor: request.cursor,
             caller: caller.peer,
             batch,
-            stage: header.as_ref().and_then(|header| header.stage),
-            token: header.as_ref().and_then(|header| header.token.clone()),
-            waiters: header.as_ref().map(|header| header.waiters.clone()).unwrap_or_default(),
-            id: header.and_then(|header| header.id),
+            header: header.unwrap_or_default(),
             context: &self.context,
             marker: None,
         })
@@ -359,7 +344,7 @@ impl Server {
             lines =
                 lines.take_until(select(offline, self.context.stopping.clone())).chain(end).boxed();
         }
-        let node = self.node;
+        let node = self.context.clock.id();
         // JSON-09: an error ends the response, unless it concerns one entry.
         let lines = lines.map(|item| match item {
             Item::Line(Err(error), cursor) if error.kind() == ErrorKind::Unconvertible => {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
 use crate::{
-    error::{Error, ErrorKind, Result},
+    error::{Error, ErrorKind, KEY_FIELD, Result},
     operations::{Kind, Verb},
 };
 
@@ -48,10 +48,6 @@ pub(crate) const REVOKE: &str = "revoke";
 pub(crate) const WORKER: &str = "mosaik.worker";
 /// The longest time that a write can have.
 pub(crate) const WRITE_TIME_MAX: Duration = Duration::from_secs(86_400);
-/// The field of the errors that concern an idempotency key.
-pub(crate) const KEY_FIELD: &str = "Idempotency-Key";
-/// Why a name refuses every key. Clients decode it, so it must not change.
-pub(crate) const NO_STORE: &str = "only a write to a collection of a store can have a key";
 const KEY_BYTES: usize = 255;
 const NAME_BYTES: usize = 128;
 
@@ -71,10 +67,6 @@ pub struct Description {
     /// The nodes that serve it.
     pub nodes: Vec<PeerId>,
 }
-
-/// The message of a node that sends a `tail` or a `pub` to the others (JSON-16). Clients decode it,
-/// so it must not change.
-pub(crate) const CUT_OFF: &str = "the serving node is cut off from its groups";
 
 /// The functions that serve a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -209,7 +201,7 @@ pub(crate) type Failure = (PeerId, String);
 
 /// Returns true if an [`Api`](crate::Api) accepts this name: 1 to 128 ASCII letters, digits, `_`, `-`,
 /// `.` or `:`, the first of which is none of the last three. Such a name needs no quoting in a shell or a URL.
-pub fn is_valid_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.len() <= NAME_BYTES
         && name.starts_with(is_word)

@@ -283,7 +283,7 @@ impl Part {
             Rule::Ticket(validator) => Administrators::Ticket(Arc::new(validator)),
             _ => Administrators::Peers(Arc::new([key(1).public()].into())),
         };
-        let _service = remote::serve(&self.network, administrators).expect("served");
+        let _service = remote::serve(&self.network, administrators, None).expect("served");
         pending().await
     }
 

@@ -10,10 +10,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use mosaik::json::{
-    self, Client,
-    internal::{ClientImports, Verb},
-};
+use mosaik::json::{self, Client, internal::Verb};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 

@@ -264,7 +264,7 @@ impl Target<'_> {
     /// Returns the error for an operation that this kind does not have.
     pub(super) fn lacks(&self, wanted: &str) -> Box<dyn Error> {
         let Self { name, kind, .. } = self;
-        let known = format::long_list(kind.operations().iter().map(|it| it.name));
+        let known = format::long_list(kind.operations().iter().map(|it| it.verb.name()));
         format!(
             "`{name}` is of the kind {kind}, which has no `{wanted}`; its operations are {known}"
         )

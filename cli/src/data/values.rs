@@ -10,10 +10,7 @@ use std::{
     time::Instant,
 };
 
-use mosaik::json::{
-    MAX_REQUEST_BYTES,
-    internal::{LoneSurrogate, MAX_BATCH_BYTES},
-};
+use mosaik::json::internal::{LoneSurrogate, MAX_BATCH_BYTES, MAX_REQUEST_BYTES};
 use serde::de::IgnoredAny;
 
 use crate::input::text::{NotText, TextDecoder};

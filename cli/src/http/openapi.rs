@@ -5,8 +5,8 @@ mod results;
 mod tests;
 
 use mosaik::json::{
-    Argument, ArgumentType, Description, Kind, Operation,
-    internal::{Class, Verb},
+    Description, Kind,
+    internal::{Argument, ArgumentType, Class, Operation, Verb},
 };
 use serde_json::{Map, Value, json};
 
@@ -153,7 +153,7 @@ fn request_body(name: &Description, verb: Verb, operation: &Operation) -> Value 
     });
     let mut needs_body = !required.is_empty();
     // The arguments of a stream only narrow it.
-    for names in ALTERNATIVES.iter().filter(|_| !operation.streams) {
+    for names in ALTERNATIVES.iter().filter(|_| !verb.streams()) {
         let known = names.iter().filter(|name| properties.contains_key(**name));
         let choices = Vec::from_iter(known.map(|name| json!({ "required": [name] })));
         if choices.len() > 1 {
@@ -173,7 +173,7 @@ fn request_body(name: &Description, verb: Verb, operation: &Operation) -> Value 
 
 fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
     let result = results::name(name.kind, verb);
-    let mut result = match operation.streams {
+    let mut result = match verb.streams() {
         true => {
             let mut lines = content(JSON_LINES, LINES, result);
             // The other schemas of lines have an optional `error`.
@@ -195,7 +195,7 @@ fn post(name: &Description, verb: Verb, operation: &Operation) -> Value {
         result["headers"][idempotency::EFFECT] = key_effect();
     }
     let mut post = json!({
-        "operationId": format!("{}/{}", name.name, operation.name),
+        "operationId": format!("{}/{}", name.name, verb.name()),
         "tags": [name.name],
         "summary": operation.summary,
         "requestBody": request_body(name, verb, operation),

@@ -13,9 +13,10 @@ use hyper::{
 use mosaik::{
     Network,
     json::{
-        Argument, Client, Error, ErrorKind, MAX_REQUEST_BYTES, Operation,
+        Client, Error, ErrorKind, Kind,
         internal::{
-            Audit, AuditEntry, Caller, Class, Forwarder, MAX_BATCH_BYTES, Reservation, Verb,
+            Argument, Audit, AuditEntry, Caller, Class, Forwarder, MAX_BATCH_BYTES,
+            MAX_REQUEST_BYTES, Reservation, Verb,
         },
     },
 };
@@ -414,8 +415,9 @@ fn waits(verb: Verb, arguments: &str) -> bool {
         wait_ms: u64,
     }
     let may_wait = |argument: &Argument| matches!(argument.name, "follow" | "wait_ms");
+    let first = Kind::ALL.iter().find_map(|kind| verb.of(*kind));
     verb.class() == Class::Follow
-        || Operation::find(verb.name()).is_some_and(|it| it.arguments.iter().any(may_wait))
+        || first.is_some_and(|it| it.arguments.iter().any(may_wait))
             && serde_json::from_str(arguments.trim_start_matches('\u{feff}'))
                 .is_ok_and(|Waiting { follow, wait_ms }| follow || wait_ms > 0)
 }

@@ -49,6 +49,6 @@ impl Yield {
         let target = self.target.resolve(&command)?;
         let terminal = self.consent.terminal();
         let (to, file) = (self.to.as_deref(), self.save_to.as_deref());
-        exit_code(block_on(operator::yield_saving_to(&terminal, &target, to, file)))
+        exit_code(block_on(operator::yield_to(&terminal, &target, to, file)))
     }
 }

@@ -220,7 +220,7 @@ fn the_export_of_the_largest_value_can_be_imported() {
     let host = Host::new();
     let _service = Service::start(&host, "a");
     let line = |text: &str| format!(r#"{{"key":"k","value":"{text}"}}"#);
-    let largest = line(&"x".repeat(mosaik::json::MAX_REQUEST_BYTES - line("").len()));
+    let largest = line(&"x".repeat(mosaik::json::internal::MAX_REQUEST_BYTES - line("").len()));
     let imported = host.piped("put notes", largest);
     assert!(imported.out.contains(r#"{"count":1}"#), "{}", imported.err);
 }

@@ -10,7 +10,7 @@ pub use crate::{
     forgetting::forget,
     listing::{Goal, groups, members, online_and_corrupt_groups},
     membership::{remove_member, retire, transfer},
-    recovery::{recover, yield_saving_to, yield_to},
+    recovery::{recover, yield_to},
     session::Listing,
     target::Target,
 };
@@ -38,7 +38,7 @@ fn _commands_are_send(console: &dyn Console, target: &Target) -> impl Send {
         compact(console, target).await?;
         forget(console, target).await?;
         recover(console, target).await?;
-        yield_to(console, target, None).await?;
+        yield_to(console, target, None, None).await?;
         delete(console, target, None).await
     }
 }

@@ -223,16 +223,8 @@ fn forced(group: &GroupState, dropped: &str) -> String {
 ///
 /// `to` is the lineage of the cluster to join, or a prefix of it, and needs a target that names a
 /// group. Without it, only read-only and diverged groups yield.
+/// The discarded state is saved in `file`, or else in the data directory.
 pub async fn yield_to(
-    console: &dyn Console,
-    target: &Target,
-    to: Option<&str>,
-) -> Result<(), Failure> {
-    yield_saving_to(console, target, to, None).await
-}
-
-/// Like [`yield_to`], and saves the discarded state in `file`, if any, instead of the data directory.
-pub async fn yield_saving_to(
     console: &dyn Console,
     target: &Target,
     to: Option<&str>,

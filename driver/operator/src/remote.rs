@@ -16,6 +16,6 @@ pub use self::{
     gate::Administrators,
     observer::{Ending, Observer},
     relay::IDLE,
-    server::{BACKUPS, Service, serve, serve_observed},
+    server::{BACKUPS, Service, serve},
     wire::FUNCTION,
 };

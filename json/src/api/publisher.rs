@@ -18,7 +18,7 @@ use mosaik_driver::{
     },
     internal::WriteContext,
 };
-use mosaik_proto::{PeerId, tickets::Zone};
+use mosaik_proto::tickets::Zone;
 
 use crate::{
     resource::{Context, Directory, Resource, names::Names, not_open},
@@ -34,7 +34,6 @@ pub(super) type Served = Box<dyn Any + Send + Sync>;
 pub(super) type Table = Mutex<Vec<Arc<Server>>>;
 
 pub(super) struct Publisher {
-    pub(super) node: PeerId,
     pub(super) functions: Functions,
     pub(super) zone: Option<Zone>,
     pub(super) context: Context,
@@ -59,9 +58,8 @@ impl Publisher {
         resource: Resource,
     ) -> Result<Published, BuilderError> {
         let server = Arc::new(Server {
-            node: self.node,
             name: name.into(),
-            resource,
+            resource: Arc::new(resource),
             context: self.context.clone(),
             streams: Arc::clone(&self.streams),
         });
@@ -175,8 +173,7 @@ pub(super) fn directory(table: &Arc<Table>, names: Option<Arc<Names>>) -> Direct
             }
             return Ok(None);
         };
-        let successor = server.resource.successor()?;
-        Ok(successor.as_deref().unwrap_or(&server.resource).participant.clone())
+        Ok(server.resource.current()?.participant.clone())
     })
 }
 
@@ -185,12 +182,12 @@ fn describe(server: &Server) -> Description {
     let resource = &server.resource;
     let is_served =
         |writes| if writes { resource.write.is_some() } else { resource.read.is_some() };
-    let operations = resource.kind.operations().iter().filter(|it| is_served(it.writes));
+    let operations = resource.kind.operations().iter().filter(|it| is_served(it.verb.writes()));
     Description {
         name: server.name.clone(),
         kind: resource.kind,
         rust_type: resource.rust_type.name.clone(),
-        operations: operations.map(|operation| operation.name.into()).collect(),
-        nodes: vec![server.node],
+        operations: operations.map(|operation| operation.verb.name().into()).collect(),
+        nodes: vec![server.context.clock.id()],
     }
 }

@@ -75,7 +75,7 @@ impl Forwarder {
         verb: Verb,
         arguments: &str,
     ) -> Result<Pieces> {
-        let lines = Lines::open_in(client, name, verb, arguments, Some(&self.buffers)).await?;
+        let lines = Lines::open(client, name, verb, arguments, Some(&self.buffers)).await?;
         let items = lines.texts.map(|line| match line {
             Ok(text) => Item::Text(text, None),
             Err(error) => Item::Line(Err(error), None),

@@ -11,9 +11,9 @@ use std::{
 use super::{Client, write::Write};
 use crate::{
     arguments::Arguments,
-    error::{Error, Reason, Result},
+    error::{Error, KEY_FIELD, Reason, Result},
     operations::{Class, Verb},
-    wire::{KEY_FIELD, Request, WriteId},
+    wire::{Request, WriteId},
 };
 
 /// The hexadecimal digits of a random key.

@@ -2,7 +2,7 @@
 
 use super::{Client, new_request, write::Write};
 use crate::{
-    error::{Error, Result},
+    error::{Error, KEY_FIELD, Result},
     wire::{self, BatchHeader, Request},
 };
 
@@ -16,14 +16,11 @@ pub struct Import {
     header: Option<BatchHeader>,
 }
 
-/// The imports of a [`Client`].
-pub trait ClientImports {
+impl Client {
     /// Begins an import with an operation that takes `entries` or `values`. It sends nothing yet.
-    fn import(&self, name: &str, operation: &str) -> Import;
-}
-
-impl ClientImports for Client {
-    fn import(&self, name: &str, operation: &str) -> Import {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn import(&self, name: &str, operation: &str) -> Import {
         let header = BatchHeader {
             operation: operation.into(),
             import: self.router.scope.network.groups().draw().to_string(),
@@ -44,7 +41,7 @@ impl Import {
         let Self { client, name, .. } = self;
         if client.has_key() {
             return Err(Error::invalid(
-                wire::KEY_FIELD,
+                KEY_FIELD,
                 "an import takes several writes, so it cannot have a key",
             ));
         }

@@ -84,16 +84,8 @@ impl Lines {
         Self { texts: stream::iter([Ok(Text::whole(line))]).boxed().fuse(), version: None }
     }
 
+    /// Long lines are kept in `buffers`, if they are only passed on.
     pub(crate) async fn open(
-        client: &Client,
-        name: &str,
-        verb: Verb,
-        arguments: &str,
-    ) -> Result<Self> {
-        Self::open_in(client, name, verb, arguments, None).await
-    }
-
-    pub(super) async fn open_in(
         client: &Client,
         name: &str,
         verb: Verb,

@@ -91,7 +91,7 @@ fn merge(all: impl Iterator<Item = Description>) -> Vec<Description> {
         merged.nodes.extend(description.nodes);
     }
     for Description { kind, operations, nodes, .. } in names.values_mut() {
-        let place = |name: &String| kind.operations().iter().position(|it| it.name == name);
+        let place = |name: &String| kind.operations().iter().position(|it| it.verb.name() == name);
         operations.sort_by_cached_key(|name| (place(name), name.clone()));
         operations.dedup();
         nodes.sort();

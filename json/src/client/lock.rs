@@ -95,6 +95,7 @@ impl Client {
     ///
     /// # Errors
     /// As for `request_one`, and [`ErrorKind::Conflict`] after a cancellation.
+    #[doc(hidden)]
     pub async fn request_lock(
         &self,
         name: &str,

@@ -24,7 +24,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ErrorKind::Conflict`] if the name has another kind, [`ErrorKind::Full`] beyond
-    /// [`MAX_NAMES`](crate::MAX_NAMES), and those of [`request`](Self::request). It is always safe to repeat.
+    /// 256 names, and those of [`request`](Self::request). It is always safe to repeat.
     pub async fn create(&self, kind: Kind, name: &str) -> Result<bool> {
         self.create_with(Object::of("name", name).with("kind", &kind)).await
     }

@@ -85,7 +85,12 @@ impl Scope {
 pub async fn members_are_limited(network: &Network, function: FunctionId) -> Error {
     let tag = Tag::from(LIMITED_MEMBERS);
     let is_limited = |peer: &PeerEntry| peer.tags().contains(&tag) && peer.serves(&function);
-    until_peer(network, is_limited).await;
+    let mut changes = network.discovery().catalog_watch();
+    while !network.discovery().catalog().iter().any(is_limited) {
+        if changes.changed().await.is_err() {
+            return pending().await;
+        }
+    }
     Error::new(ErrorKind::NotPermitted, NAME_THE_MEMBERS).because(Reason::MembersUnnamed)
 }
 
@@ -104,13 +109,4 @@ pub async fn is_delegate_accepted(client: &Client, name: &str) -> Result<bool, E
 #[must_use]
 pub fn ignores_rights(peer: &PeerEntry) -> bool {
     peer.serves(&FunctionId::from(EXISTS)) && !peer.serves(&FunctionId::from(CHECKS_RIGHTS))
-}
-
-async fn until_peer(network: &Network, matches: impl Fn(&PeerEntry) -> bool) {
-    let mut changes = network.discovery().catalog_watch();
-    while !network.discovery().catalog().iter().any(&matches) {
-        if changes.changed().await.is_err() {
-            return pending().await;
-        }
-    }
 }

@@ -13,13 +13,13 @@ use super::{
 };
 use crate::{
     arguments::Arguments,
-    error::{Error, ErrorKind, Reason, Result, unknown_outcome},
+    error::{Error, ErrorKind, KEY_FIELD, Reason, Result, unknown_outcome},
     operations::{Class, Verb},
     resource::once::is_recorded,
     wait::before,
     wire::{
-        self, Failure, Frame, Function, KEY_FIELD, KIND, REVOKE, Request, Stage, Validity,
-        WRITE_TIME_MAX, WriteHeader, WriteId,
+        self, Failure, Frame, Function, KIND, REVOKE, Request, Stage, Validity, WRITE_TIME_MAX,
+        WriteHeader, WriteId,
     },
 };
 
@@ -70,26 +70,20 @@ impl<'a> Write<'a> {
         Self { request, effect, is_patient, role: role_of(verb), once }
     }
 
-    /// A request for the kind of a name, from a client that may only be a writer.
-    pub(super) const fn of_kind(request: &'a Request) -> Self {
-        Self { request, effect: Effect::None, is_patient: false, role: Role::Plain, once: None }
+    /// A request of the protocol itself, such as for the kind of a name from a client that may only write.
+    pub(super) const fn plain(effect: Effect, request: &'a Request) -> Self {
+        Self { request, effect, is_patient: false, role: Role::Plain, once: None }
     }
 
     /// A batch of an import that has a number (JSON-37).
     pub(super) fn of_numbered_batch(request: &'a Request) -> Self {
         let is_patient = request.arguments.len() > QUICK_WRITE_BYTES;
-        Self { request, effect: Effect::Once, is_patient, role: Role::NumberedBatch, once: None }
+        Self { is_patient, role: Role::NumberedBatch, ..Self::plain(Effect::Once, request) }
     }
 
     /// A batch of an import that cannot be repeated.
     pub(super) fn of_plain_batch(verb: Verb, request: &'a Request) -> Self {
-        Self {
-            request,
-            effect: Effect::EachTime,
-            is_patient: true,
-            role: role_of(verb),
-            once: None,
-        }
+        Self { is_patient: true, role: role_of(verb), ..Self::plain(Effect::EachTime, request) }
     }
 
     /// Gives the write an id, so that it can be repeated (JSON-39).
@@ -234,13 +228,7 @@ async fn invalidate(client: &Client, name: &str, validity: Validity) {
     let revoked = async {
         let cursor = Some(validity.to_cursor());
         let request = &Request { operation: REVOKE.into(), arguments: Arc::default(), cursor };
-        let write = Write {
-            request,
-            effect: Effect::Once,
-            is_patient: false,
-            role: Role::Plain,
-            once: None,
-        };
+        let write = Write::plain(Effect::Once, request);
         if validity.tag.is_none() || write.send(client, name).await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -27,10 +27,7 @@ macro_rules! operations {
     ($($constant:ident = $verb:ident($($argument:tt: $ty:ident $(= $required:ident)?),*) $summary:literal;)*) => {$(
         const $constant: Operation = Operation {
             verb: Verb::$verb,
-            name: Verb::$verb.name(),
             summary: $summary,
-            writes: Verb::$verb.writes(),
-            streams: Verb::$verb.streams(),
             arguments: &[$(Argument {
                 name: stringify!($argument),
                 ty: ArgumentType::$ty,

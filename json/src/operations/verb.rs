@@ -120,15 +120,7 @@ impl Verb {
 
     /// Returns true if the operation needs the writers' audience, and false if the readers'.
     pub const fn writes(self) -> bool {
-        match self.class() {
-            Class::Read | Class::Stream | Class::Follow => false,
-            Class::Write
-            | Class::IdempotentWrite
-            | Class::Take
-            | Class::Lock
-            | Class::Call
-            | Class::Publish => true,
-        }
+        !matches!(self.class(), Class::Read | Class::Stream | Class::Follow)
     }
 
     /// Returns true for a write whose cursor is its remaining time (JSON-38).
@@ -149,16 +141,7 @@ impl Verb {
 
     /// Returns true if the response has any number of lines, and false if exactly one.
     pub const fn streams(self) -> bool {
-        match self.class() {
-            Class::Stream | Class::Follow => true,
-            Class::Read
-            | Class::Write
-            | Class::IdempotentWrite
-            | Class::Take
-            | Class::Lock
-            | Class::Call
-            | Class::Publish => false,
-        }
+        matches!(self.class(), Class::Stream | Class::Follow)
     }
 
     /// Returns the operation that a kind has for this verb.

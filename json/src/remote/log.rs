@@ -3,9 +3,9 @@
 use futures::{Stream, StreamExt};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Log, Object, Valued, text};
+use super::{Log, Object, Valued};
 use crate::{
-    client::{Lines, parse},
+    client::parse,
     error::{Error, ErrorKind, Result},
     operations::Verb,
 };
@@ -46,8 +46,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Log<T> {
         &self,
         offset: Option<u64>,
     ) -> Result<impl Stream<Item = Result<(u64, T)>> + Send + Unpin + use<T>> {
-        let arguments = text(Object::of("follow", &true).with_some("after", offset))?;
-        let lines = Lines::open(&self.0.client, &self.0.name, Verb::Read, &arguments).await?;
+        let arguments = Object::of("follow", &true).with_some("after", offset);
+        let lines = self.0.open(Verb::Read, arguments).await?;
         Ok(lines.map(|line| entry(&line?)))
     }
 }

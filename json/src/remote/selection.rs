@@ -1,12 +1,12 @@
 //! A part of the keys of a remote map.
 
-use std::fmt;
+use std::{fmt, future::ready};
 
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Event, Map, Object};
-use crate::error::Result;
+use super::{Entry, Event, Map, Object, event};
+use crate::{client::parse, error::Result, operations::Verb};
 
 /// Some entries of a [`Map`], to list or to watch. Created by [`Map::select`].
 ///
@@ -23,7 +23,7 @@ use crate::error::Result;
 /// # }
 /// ```
 #[must_use = "a selection sends nothing until it is listed or watched"]
-pub struct Selection<K, V>(Map<K, V>, Object);
+pub struct Selection<K, V>(pub(super) Map<K, V>, pub(super) Object);
 
 impl<K, V> Map<K, V> {
     /// Selects all entries, for the methods of [`Selection`] to narrow.
@@ -64,7 +64,8 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
     pub async fn list(
         self,
     ) -> Result<impl Stream<Item = Result<(K, V)>> + Send + Unpin + use<K, V>> {
-        self.0.list_selected(self.1).await
+        let lines = self.0.0.open(Verb::List, self.1).await?;
+        Ok(lines.map(|line| parse(&line?).map(|Entry { key, value }| (key, value))))
     }
 
     /// Like [`Map::watch`]. It is refused if more than a [`prefix`](Self::prefix) was selected.
@@ -76,7 +77,9 @@ impl<K: Serialize + DeserializeOwned + 'static, V: Serialize + DeserializeOwned 
         K: Send,
         V: Send,
     {
-        self.0.watch_selected(self.1, since).await
+        let arguments = self.1.with("reset", &since.is_none()).with_some("since", since);
+        let lines = self.0.0.open(Verb::Watch, arguments).await?;
+        Ok(lines.filter_map(|line| ready(line.and_then(|line| event(&line)).transpose())))
     }
 }
 

@@ -65,19 +65,21 @@ fn any_write(claims: ClientClaims, verb: LockWrite, request: &Request<'_>) -> Re
             let ttl = checked(arguments.millis("ttl_ms")?.unwrap_or(LOCK_TTL))?;
             let waits = !arguments.wait()?.is_zero();
             let client = request.caller.id();
-            match &request.id {
+            match &request.header.id {
                 Some(id) => submit_provisional(claims, id.hash(), client, ttl).boxed(),
                 None => submit(claims, client, ttl, waits).boxed(),
             }
         }
         LockWrite::Renew => {
-            let ttl = match request.stage {
+            let ttl = match request.header.stage {
                 Some(Stage::Grant { ttl_ms }) => Some(checked(Duration::from_millis(ttl_ms))?),
                 _ => None,
             };
-            renew(claims, arguments.required("token")?, ttl, request.waiters.clone()).boxed()
+            renew(claims, arguments.required("token")?, ttl, request.header.waiters.clone()).boxed()
         }
-        LockWrite::Unlock => unlock(claims, arguments.required("token")?, request.stage).boxed(),
+        LockWrite::Unlock => {
+            unlock(claims, arguments.required("token")?, request.header.stage).boxed()
+        }
     })
 }
 

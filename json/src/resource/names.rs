@@ -134,14 +134,13 @@ impl Names {
         zone: Option<Zone>,
         fixed: BTreeSet<String>,
     ) -> Self {
-        let clock = network.local().clone();
         Self {
             cell: store.cell(NAMES),
             streams: network.streams().clone(),
-            members: Members::new(network, store.admin(), zone.clone(), clock.clone()),
+            members: Members::new(network, store.admin(), zone.clone()),
             store,
             zone,
-            clock,
+            clock: network.local().clone(),
             fixed,
             turn: Mutex::new(()),
         }

@@ -12,10 +12,12 @@ use super::{
     write_error,
 };
 use crate::{
-    error::{Error, ErrorKind, Reason, Result, unknown_for_good, unknown_outcome},
+    error::{
+        Error, ErrorKind, KEY_FIELD, NO_STORE, Reason, Result, unknown_for_good, unknown_outcome,
+    },
     operations::Verb,
     wait::TICK,
-    wire::{KEY_FIELD, NO_JOB, NO_STORE, WriteId},
+    wire::{NO_JOB, WriteId},
 };
 
 /// How often a request begins again because another node executes it too.
@@ -49,7 +51,7 @@ impl Once<'_> {
             }
             Replica::Eventual(_) | Replica::None => None,
         };
-        let scoped = request.token.as_ref().and_then(|token| attempt(id.scoped_hash(token)));
+        let scoped = request.header.token.as_ref().and_then(|token| attempt(id.scoped_hash(token)));
         let Some(shared) = attempt(id.hash()) else {
             return if is_brief { write.await } else { Err(no_store(request.verb)) };
         };

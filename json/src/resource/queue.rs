@@ -147,8 +147,8 @@ fn any_write<T: Value + Json>(
         QueueWrite::Push => return push(queue, arguments),
         QueueWrite::Postpone => return steering::postpone(queue, arguments),
         QueueWrite::Replace => return steering::replace(queue, arguments),
-        QueueWrite::Pause => return steering::pause(queue),
-        QueueWrite::Resume => return steering::resume(queue),
+        QueueWrite::Pause => return write(move || queue.pause(), versioned),
+        QueueWrite::Resume => return write(move || queue.resume(), versioned),
         QueueWrite::Purge => return steering::purge(queue, arguments),
         QueueWrite::Take => {
             let timeout = arguments.lifetime("timeout_ms")?.unwrap_or(TIMEOUT);

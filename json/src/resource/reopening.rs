@@ -55,20 +55,19 @@ impl Resource {
         self
     }
 
-    /// Returns the resource that has replaced this one, if any.
+    /// Returns this resource, or the one that has replaced it.
     ///
     /// # Errors
     /// `Unavailable` between a deletion and the next resource.
-    pub(crate) fn successor(&self) -> Result<Option<Arc<Self>>> {
-        let Some(successor) = &self.successor else { return Ok(None) };
-        let latest = lock(&successor.latest).clone();
-        let replica = &latest.as_deref().unwrap_or(self).replica;
-        if replica.is_deleted() {
+    pub(crate) fn current(self: &Arc<Self>) -> Result<Arc<Self>> {
+        let Some(successor) = &self.successor else { return Ok(Arc::clone(self)) };
+        let current = Arc::clone(lock(&successor.latest).as_ref().unwrap_or(self));
+        if current.replica.is_deleted() {
             // A full channel wakes the task too.
             _ = lock(&successor.wake).try_send(());
-            return Err(replica.why_offline());
+            return Err(current.replica.why_offline());
         }
-        Ok(latest)
+        Ok(current)
     }
 }
 

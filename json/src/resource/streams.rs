@@ -30,14 +30,13 @@ use super::{Context, Line, Replica, Resource, Response, rust_type};
 use crate::{
     arguments::Json,
     convert::{Object, decode, encode},
-    error::{Error, ErrorKind, Result},
+    error::{CUT_OFF, Error, ErrorKind, Result},
     memory::{PART_BYTES, SLOW_AFTER},
     operations::{
         Kind,
         subsets::{FunctionWrite, StreamRead, StreamWrite},
     },
     wait::{SECOND, before, lock, yield_now},
-    wire::CUT_OFF,
 };
 
 /// The bytes of lines that a `tail` keeps for a slow client.
@@ -69,9 +68,9 @@ impl<Req: Datum + Json, Res: Datum + Json, E: Datum + Json> From<Caller<Req, Res
                     .map_err(|_| arguments.invalid("value", "missing"))?,
             };
             let client = request.caller;
-            let token = request.token.clone().filter(|_| request.context.is_gateway(client));
+            let token = request.header.token.clone().filter(|_| request.context.is_gateway(client));
             // JSON-83: any other client can invent a token's name, and must not get that token's responses.
-            let once = arguments.once()?.map(|key| match &request.token {
+            let once = arguments.once()?.map(|key| match &request.header.token {
                 Some(name) if token.is_some() => {
                     Digest::from_parts(&["mosaik.json+", name, "\n", &key])
                 }

@@ -18,7 +18,7 @@ use mosaik::{
     collections::Map,
     driver::operator::{
         Console, Goal,
-        remote::{Error, Remote},
+        remote::{BACKUPS, Error, IDLE, Remote},
     },
     json::{Administration, Audience},
     proto::streams::Predicate,
@@ -135,7 +135,7 @@ fn adm_06_backups_have_a_limit_and_a_lost_client_frees_its_place() {
     let administrators = Audience::only([stalled.host.peer_id(), other.host.peer_id()]);
     let _served = Administration::serve(&server.network, administrators).unwrap();
     let _map = fill(&mut cluster, &server);
-    for _ in 0..Administration::MAX_BACKUPS {
+    for _ in 0..BACKUPS {
         let (terminal, server) = (Terminal::on(&stalled), server.clone());
         stalled.host.spawn(async move {
             let (mut remote, mut sink) = (terminal.remote(&server), io::sink());
@@ -173,11 +173,11 @@ fn adm_09_a_backup_that_is_not_read_frees_its_place() {
     let terminal = Terminal::on(&client);
     let back_up = async || terminal.remote(&server).backup_to_pipe(&mut io::sink(), false).await;
     run(&mut cluster, async {
-        let mut stalled = [(); Administration::MAX_BACKUPS].map(|()| Box::pin(back_up()));
+        let mut stalled = [(); BACKUPS].map(|()| Box::pin(back_up()));
         for backup in &mut stalled {
             assert!(futures::poll!(backup).is_pending());
         }
-        client.host.sleep(Administration::MAX_IDLE - 5 * SECOND).await;
+        client.host.sleep(IDLE - 5 * SECOND).await;
         assert!(back_up().await.unwrap_err().to_string().contains("its limit"));
         let [resumed, cancelled @ ..] = &mut stalled;
         resumed.await.unwrap();
@@ -198,7 +198,7 @@ fn adm_09_a_command_that_waits_silently_is_not_cancelled() {
         Administration::serve(&server.network, Audience::only(client.host.peer_id())).unwrap();
     let _map = fill(&mut cluster, &server);
     let terminal = Terminal::on(&client);
-    let timeout = 2 * Administration::MAX_IDLE;
+    let timeout = 2 * IDLE;
     let mut remote = Remote { timeout, ..terminal.remote(&server) };
     let begun = client.now();
     // A single member is never redundant.

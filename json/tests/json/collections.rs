@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt};
 use mosaik::{
     collections::{self, Cell, Counter, Lock, Log, Map, Once, PriorityQueue, Set, Store, eventual},
-    json::{Client, Kind, Operation},
+    json::{Client, internal::Verb},
 };
 
 use crate::support::{SECOND, next, parse, script, simulate};
@@ -270,10 +270,8 @@ fn json_07_an_export_is_one_snapshot_and_a_cut_is_an_error() {
 }
 
 #[test]
-fn the_name_of_an_operation_determines_its_access_and_its_form() {
-    for operation in Kind::ALL.iter().flat_map(|kind| kind.operations()) {
-        let first = Operation::find(operation.name).unwrap();
-        assert_eq!((first.writes, first.streams), (operation.writes, operation.streams));
-        assert!(include_str!("../../../docs/spec/json.md").contains(&format!("`{}`", first.name)));
+fn the_specification_names_every_operation() {
+    for verb in Verb::ALL {
+        assert!(include_str!("../../../docs/spec/json.md").contains(&format!("`{verb}`")));
     }
 }

@@ -7,7 +7,7 @@ use mosaik::{
     CollectionConfig,
     collections::{Log, Store},
     driver::Error,
-    json::{Client, ErrorKind, internal::ClientImports},
+    json::{Client, ErrorKind},
 };
 use mosaik_sim::{
     Cluster, Fault, HostId,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Debug, net::IpAddr, num::NonZeroU8};
 use mosaik::{
     Cbor, PeerId,
     collections::{Cell, Map, Value},
-    json::{ErrorKind, MAX_REQUEST_BYTES},
+    json::{ErrorKind, internal::MAX_REQUEST_BYTES},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

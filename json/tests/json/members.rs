@@ -4,7 +4,7 @@ use futures::FutureExt;
 use mosaik::{
     CollectionConfig,
     collections::{Map, Store},
-    json::{Api, Audience, Client, Document, ErrorKind, Kind, LIMITED_MEMBERS},
+    json::{Api, Audience, Client, Document, ErrorKind, Kind, internal::LIMITED_MEMBERS},
 };
 
 use crate::support::{Node, SECOND, next, script, simulate};

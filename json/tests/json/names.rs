@@ -9,7 +9,7 @@ use futures::{
 use mosaik::{
     Cbor, CollectionConfig,
     collections::{Counter, Store},
-    json::{Api, Audience, Client, Document, ErrorKind, Kind, MAX_NAMES},
+    json::{Api, Audience, Client, Document, ErrorKind, Kind, internal::MAX_NAMES},
 };
 use mosaik_sim::{Cluster, Fault, level2::World};
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use std::{
 use mosaik::{
     Cbor,
     collections::{Cell, Map},
-    json::{ErrorKind, MAX_REQUEST_BYTES},
+    json::{ErrorKind, internal::MAX_REQUEST_BYTES},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

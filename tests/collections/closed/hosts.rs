@@ -217,7 +217,7 @@ impl Command {
             }
             Self::Yield(group, file) => {
                 target.group = group.map(Into::into);
-                operator::yield_saving_to(console, &target, None, file.map(Path::new)).await
+                operator::yield_to(console, &target, None, file.map(Path::new)).await
             }
             Self::RestoreInPlace => {
                 let options = RestoreOptions::default().with_replace(true);

@@ -169,8 +169,8 @@ mod tests {
         let schemas = schemas();
         for kind in Kind::ALL {
             for operation in kind.operations() {
-                let name = name(*kind, operation.name.parse().unwrap());
-                assert!(schemas.contains_key(name), "{kind} {}", operation.name);
+                let name = name(*kind, operation.verb);
+                assert!(schemas.contains_key(name), "{kind} {}", operation.verb);
                 let has_dry_run = operation.arguments.iter().any(|known| known.name == "dry_run");
                 assert!(!has_dry_run || schemas[name]["required"] == json!([]), "{name}");
             }

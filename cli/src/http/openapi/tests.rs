@@ -18,7 +18,7 @@ fn the_manual_lists_every_operation() {
     let mut sections = String::new();
     for kind in Kind::ALL {
         let rows = kind.operations().iter().map(|operation| {
-            let verb = operation.name.parse().unwrap();
+            let verb = operation.verb;
             let arguments = operation.arguments.iter().map(|it| match it.required {
                 true => format!("**`{}`**", it.name),
                 false => format!("`{}`", it.name),
@@ -28,7 +28,7 @@ fn the_manual_lists_every_operation() {
                 format!("`{verb}`"),
                 operation.summary.trim_end_matches('.').into(),
                 Vec::from_iter(arguments).join(", "),
-                format!("{}`{result}`", if operation.streams { "lines of " } else { "" }),
+                format!("{}`{result}`", if verb.streams() { "lines of " } else { "" }),
                 retry(*kind, verb).into(),
             ]
         });

@@ -4,7 +4,7 @@ mod cluster;
 
 use std::thread;
 
-use mosaik::json::{Kind, internal::Verb};
+use mosaik::json::internal::Verb;
 use mosaik_testkit::blocking::eventually;
 use serde_json::{Value, json};
 
@@ -130,8 +130,7 @@ impl Caller {
 
 #[test]
 fn every_operation_has_a_row() {
-    let operations = Kind::ALL.iter().flat_map(|kind| kind.operations()).map(|it| it.name);
-    for name in operations.chain(Verb::ALL.iter().map(|verb| verb.name())) {
+    for name in Verb::ALL.iter().map(|verb| verb.name()) {
         assert!(ROWS.iter().any(|(_, op, ..)| *op == name), "decide who may use `{name}`");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use mosaik::json::MAX_REQUEST_BYTES;
+use mosaik::json::internal::MAX_REQUEST_BYTES;
 use mosaik_testkit::{blocking::eventually, scaled};
 use serde_json::json;
 

@@ -65,18 +65,11 @@ struct Run {
 }
 
 /// Serves remote administration until the handler is dropped. It does not keep the node running.
+/// The observer is told of each command and refusal.
 ///
 /// # Errors
 /// Fails if the node serves it already, or cannot advertise another function.
-pub fn serve(network: &Network, administrators: Administrators) -> Result<Service, BuilderError> {
-    serve_observed(network, administrators, None)
-}
-
-/// Like [`serve`], and tells an observer of each command and refusal.
-///
-/// # Errors
-/// As for `serve`.
-pub fn serve_observed(
+pub fn serve(
     network: &Network,
     administrators: Administrators,
     observer: Option<Arc<dyn Observer>>,

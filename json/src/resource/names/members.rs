@@ -15,7 +15,6 @@ use crate::{
 const OPEN_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct Members {
-    node: PeerId,
     discovery: Discovery,
     store: Admin,
     zone: Option<Zone>,
@@ -23,14 +22,8 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub(super) fn new(
-        network: &Network,
-        store: Admin,
-        zone: Option<Zone>,
-        clock: LocalNode,
-    ) -> Self {
-        let node = network.local().id();
-        Self { node, discovery: network.discovery().clone(), store, zone, clock }
+    pub(super) fn new(network: &Network, store: Admin, zone: Option<Zone>) -> Self {
+        Self { discovery: network.discovery().clone(), store, zone, clock: network.local().clone() }
     }
 
     /// Returns true if a node that has no created names serves this one.
@@ -42,7 +35,7 @@ impl Members {
     /// Waits until this node serves a name or has withdrawn it, and briefly for the members that it
     /// is connected to. Returns false if this node has not.
     pub(super) async fn wait_until_served(&self, name: &str, is_served: bool) -> bool {
-        let own = self.wait_for(name, is_served, |peer| peer == self.node);
+        let own = self.wait_for(name, is_served, |peer| peer == self.clock.id());
         if before(self.clock.sleep(OPEN_TIME), own).await.is_none() {
             return false;
         }

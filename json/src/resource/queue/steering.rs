@@ -88,14 +88,6 @@ pub(super) fn replace<T: Value + Json>(
     write(move || queue.replace(job), |id| Ok(Object::of("id", &id)))
 }
 
-pub(super) fn pause<T: Value>(queue: Queue<T>) -> Result<Write> {
-    write(move || queue.pause(), versioned)
-}
-
-pub(super) fn resume<T: Value>(queue: Queue<T>) -> Result<Write> {
-    write(move || queue.resume(), versioned)
-}
-
 pub(super) fn purge<T: Value>(queue: Queue<T>, arguments: &Arguments<'_>) -> Result<Write> {
     let state = state(arguments)?;
     write(move || queue.purge(state), |count| Ok(Object::of("count", &count)))

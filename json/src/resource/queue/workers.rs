@@ -77,7 +77,7 @@ async fn cut_off<T: Value>(queue: &Queue<T>, clock: &LocalNode) {
 
 fn argument<T: DeserializeOwned>(request: &Request<'_>) -> Result<T> {
     // The record of an id follows one write at a time.
-    if request.id.is_some() {
+    if request.header.id.is_some() {
         return Err(Error::invalid("arguments", "the request of a worker cannot have an id"));
     }
     let text = request.arguments.text(WORKER).unwrap_or_default();
