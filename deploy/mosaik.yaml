@@ -105,8 +105,6 @@ spec:
               value: /etc/mosaik/network.secret
             - name: MOSAIK_STRICT
               value: "on"
-            - name: MOSAIK_MDNS
-              value: "off"
             - name: MOSAIK_PORT_MAPPING
               value: "off"
             - name: MOSAIK_METRICS

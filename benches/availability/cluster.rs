@@ -152,9 +152,9 @@ impl Cluster {
     }
 
     fn command(&self, node: usize, program: impl AsRef<OsStr>) -> Command {
-        // Multicast DNS is on by default, but must not reach a real network.
+        // Multicast DNS keeps its default, but must not reach a real network.
         let (mut command, mdns) = match &self.hosts {
-            Some(hosts) => (hosts.command(node as u8, program), "on"),
+            Some(hosts) => (hosts.command(node as u8, program), ""),
             None => (Command::new(program), "off"),
         };
         command.current_dir(&self.dir).env("MOSAIK_MDNS", mdns).env("MOSAIK_PORT_MAPPING", "off");

@@ -88,8 +88,8 @@ pub(crate) struct ConnectivityOptions {
     #[arg(short, long, env = "MOSAIK_BOOTSTRAP", value_name = "NODE", value_delimiter = ',')]
     #[arg(value_parser = input::seed)]
     pub(crate) bootstrap: Vec<String>,
-    /// Whether to discover nodes on the local network with mDNS [default: on, except for a node without
-    /// credentials]
+    /// Whether to discover nodes on the local network with mDNS [default: on, except for a node with
+    /// seeds or without credentials]
     #[arg(long, env = "MOSAIK_MDNS", value_name = "on|off")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     mdns: Option<bool>,

@@ -76,7 +76,6 @@ impl Cluster {
                 .env("RUN", self.serial.to_string())
                 // As on separate machines, the members find each other only through the seeds.
                 .env("MOSAIK_RUNTIME_DIR", dir.join("run"))
-                .env("MOSAIK_MDNS", "off")
                 .env("MOSAIK_PORT_MAPPING", "off");
             self.reserved.remove(&host);
             self.running.insert(host, Member::start(&mut command, self.on_write.clone())?);

@@ -292,6 +292,28 @@ fn mdns_names_derive_from_the_secret() {
     assert!(!outsider.log().contains("secret mismatch"));
 }
 
+/// REACH-20: a node with a seed neither finds its neighbours nor is found, unless mDNS is requested.
+#[test]
+fn a_node_with_seeds_uses_mdns_only_on_request() {
+    let Some(hosts) = crate::support::hosts(3) else { return };
+    let start = |host: u8, has_seed: bool, mdns: &str| {
+        let program = env::current_exe().expect("the test binary has a path");
+        // Nothing listens at the seed's port.
+        let seed = if has_seed { format!(" seed={}:9", hosts.addr(host)) } else { String::new() };
+        let role = format!("{host} search=now {}{seed}", SECRETS[0]);
+        let mut command =
+            child_role::configure(hosts.command(host, program), module_path!(), &role);
+        let dir = RuntimeDir::new();
+        (dir.start(&format!("host {host}"), command.env("MOSAIK_MDNS", mdns)), dir)
+    };
+    let (apart, _dir) = start(0, true, "");
+    until(&apart, "a state", |_| true);
+    let others = [start(1, true, "on"), start(2, false, "")];
+    until(&others[0].0, "only the seedless node", |state| state.links == [key(2).public()]);
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(until(&apart, "a state", |_| true).links.is_empty());
+}
+
 #[cfg(feature = "dht")]
 pub(super) mod dht {
     use super::*;

@@ -231,7 +231,8 @@ impl Options {
             ),
             (_, []) => format!(
                 "No node of the network {networks} was found. Without a secret (--secret-file), a ticket or \
-                 --open-access, only this user's nodes on this host are searched, and otherwise the LAN too. \
+                 --open-access, only this user's nodes on this host are searched, and otherwise the LAN too, \
+                 where nodes that have seeds are not announced by default. \
                  Check the name and the secret, or pass --bootstrap HOST:PORT. Omit --network to see all networks on this host."
             ),
             (_, seeds) => format!(

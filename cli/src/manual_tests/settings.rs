@@ -110,7 +110,7 @@ fn the_manual_has_the_defaults_of_the_builder() {
         assert!(row.expect(method).contains(&format!("| {default}")), "{method}");
         let builder = Network::builder("defaults");
         let unset = format!("{builder:?}");
-        // A request for mDNS differs from the default only on a node without credentials.
+        // A request for mDNS differs from the default only with seeds or without credentials.
         let set = format!("{:?}", set(builder)).replace("requested: true", "requested: false");
         assert_eq!(unset, set, "{method}");
     }

@@ -70,6 +70,7 @@ fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     access::load(config)?;
     access::check_validators(config)?;
     config.apply_default_tcp();
+    config.apply_default_mdns();
     if config.memory_budget < limits::MEMORY_BUDGET_MIN {
         return Err(Error::MemoryBudget(config.memory_budget));
     }

@@ -80,10 +80,9 @@ fn setting_for_other_hosts(config: &Config) -> Option<String> {
     if let Some(addr) = udp.chain(&config.reach.tcp).copied().chain(external).find(is_remote) {
         return Some(format!("its address {addr} is not on loopback"));
     }
-    let is_mdns_requested = sources.is_mdns_requested || is_switched_on("MOSAIK_MDNS");
     let maps_port = sources.port_mapping.unwrap_or_else(|| is_switched_on("MOSAIK_PORT_MAPPING"));
     let enabled = [
-        (sources.mdns && is_mdns_requested).then_some("mDNS"),
+        (sources.mdns && sources.requests_mdns()).then_some("mDNS"),
         #[cfg(feature = "dht")]
         sources.dht.as_ref().map(|_| "the DHT"),
         maps_port.then_some("port mapping"),

@@ -92,6 +92,12 @@ pub(crate) struct BootstrapConfig {
     pub(crate) port_mapping: Option<bool>,
 }
 
+impl BootstrapConfig {
+    pub(super) fn requests_mdns(&self) -> bool {
+        self.is_mdns_requested || crate::shared::env_flags::is_switched_on("MOSAIK_MDNS")
+    }
+}
+
 /// A node's secret key, its data directory and its inspection policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
@@ -196,6 +202,16 @@ impl Config {
             tap: None,
             #[cfg(feature = "conformance")]
             stores: None,
+        }
+    }
+
+    /// Turns off the default mDNS of a node with seeds, which would join it to deployments that have
+    /// other seeds (REACH-20). A seed that is only an id does not count, since mDNS may have to find it.
+    pub(crate) fn apply_default_mdns(&mut self) {
+        let sources = &mut self.peer_sources;
+        let has_address = self.discovery.core.bootstrap.iter().any(|seed| !seed.addrs.is_empty());
+        if has_address || !sources.names.is_empty() {
+            sources.mdns &= sources.requests_mdns();
         }
     }
 

@@ -24,7 +24,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// that is written `tcp://host:port` is reached at its [TCP address](Self::with_tcp_address).
     ///
     /// Seeds are dialled from the start and are never forgotten. A host name is resolved again
-    /// while one of its nodes is not connected.
+    /// while one of its nodes is not connected. A seed with an address turns off
+    /// [mDNS](Self::with_mdns), unless that is requested.
     ///
     /// The first group or collection of a network waits for all of these seeds, and later ones for a
     /// majority. Give every node the same names or addresses, which should outlive their hosts.
@@ -63,10 +64,14 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Enables or disables discovery on the local network by multicast DNS. Default: enabled, once
-    /// the node searches for peers, unless it has [no credentials](Self::with_open_access).
+    /// the node searches for peers, unless it has seeds or [no credentials](Self::with_open_access).
+    ///
+    /// With mDNS, nodes on one LAN that have the same network name and secret join each other,
+    /// whatever their seeds. A seed that is given only by its id leaves the default enabled.
     ///
     /// This does not affect address books set with [`with_books`](Self::with_books). The
-    /// environment variable `MOSAIK_MDNS=off` disables it for all nodes.
+    /// environment variable `MOSAIK_MDNS=off` disables it for all nodes, and `on` enables it for
+    /// those with seeds too.
     pub fn with_mdns(mut self, wanted: bool) -> Self {
         self.config.peer_sources.mdns = wanted;
         self.config.peer_sources.is_mdns_requested = wanted;
