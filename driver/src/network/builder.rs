@@ -93,7 +93,8 @@ impl<L: Launch> NetworkBuilder<L> {
     /// [`build`](Self::build) fails with [`Error::Environment`] if a value is invalid, or if a
     /// variable restricts access in `mosaik serve` and would not do so here. Those are
     /// `MOSAIK_REQUIRE_TICKET` and its rules, `MOSAIK_DENY`, `MOSAIK_MEMBERS`, `MOSAIK_RIGHTS`, the
-    /// readers, writers and creators, and a secret beside the program's own.
+    /// readers, writers and creators, and a secret beside the program's own. It also fails if
+    /// `MOSAIK_DATA_DIR` is empty and the program sets no directory, since the node would be diskless.
     ///
     /// # Examples
     /// ```no_run

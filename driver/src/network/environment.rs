@@ -16,6 +16,7 @@ use super::{config::Config, error::Error, failure_domain, inspect::Inspection};
 use crate::bootstrap::seed::{DEFAULT_PORT, Seeds as _};
 
 const PREFIX: &str = "MOSAIK_";
+const DATA_DIR: &str = "MOSAIK_DATA_DIR";
 const FOUNDERS: &str = "MOSAIK_FOUNDERS";
 /// The starts of the names that every node reads, or that concern only clients, the log, the HTTP
 /// gateway or Kubernetes. They are not reported as ignored.
@@ -47,6 +48,8 @@ pub(super) struct Environment {
     /// The node's name and the texts of its tags, which outlast a later `with_inspection`.
     name: Option<String>,
     labels: Vec<String>,
+    /// True if `MOSAIK_DATA_DIR` is set, even to a blank value.
+    names_data_dir: bool,
     /// One sentence for each variable that fails the start.
     problems: Vec<String>,
 }
@@ -81,6 +84,11 @@ impl Environment {
     pub(super) fn finish(mut self, config: &mut Config) -> Result<(), Error> {
         self.apply_secrets(config);
         self.refuse_restrictions();
+        // An unfilled template would give a server that loses its data when it stops.
+        if self.names_data_dir && config.identity.data_dir.is_none() {
+            let advice = "set a directory, or unset it to keep all data in memory";
+            self.problems.push(format!("{DATA_DIR} names no directory; {advice}"));
+        }
         self.problems.is_empty().ok_or_else(|| Error::Environment(self.problems.join("; ")))?;
         tracing::info!(variables = self.applied.join(","), "read settings from the environment");
         for name in self.ignored(config) {
@@ -148,7 +156,7 @@ impl Environment {
     }
 
     fn apply_identity(&mut self, config: &mut Config) {
-        const DATA_DIR: &str = "MOSAIK_DATA_DIR";
+        self.names_data_dir = self.variables.contains_key(DATA_DIR);
         if let Some(dir) = self.path(DATA_DIR) {
             match values::reject_dash(&dir) {
                 Ok(()) => config.identity.data_dir = Some(dir),

@@ -86,6 +86,16 @@ fn unset_and_empty_variables_keep_the_settings_of_the_program() {
 }
 
 #[test]
+fn node_07_an_empty_data_directory_makes_no_node_diskless() {
+    for value in ["", " \r"] {
+        let empty = [("MOSAIK_DATA_DIR", value)];
+        let error = configured(&empty).unwrap_err();
+        assert!(error.contains("MOSAIK_DATA_DIR") && error.contains("unset it"), "{error}");
+        assert!(between(|_| (), &empty, |it| it.identity.data_dir = Some("data".into())).is_ok());
+    }
+}
+
+#[test]
 fn seeds_change_only_the_defaults_of_the_port_and_the_founders() {
     let seeds = ("MOSAIK_BOOTSTRAP", "all.example");
     let config = configured(&[seeds]).unwrap();
