@@ -17,15 +17,15 @@
 //! ```
 //!
 //! Calls are load balanced: each goes to the handler that is expected to respond first, based on
-//! recent response times and calls in flight. If that handler rejects the call or disconnects, the
-//! call is retried on the next one. An error that the function returns is a response and is not
-//! retried.
+//! recent response times and calls in flight. If that handler rejects the call, it goes to the next
+//! one. An error that the function returns is a response and is not retried.
 //!
 //! # Retries and idempotency
 //!
-//! A handler that disconnects during a call may already have run it, and the retry runs it again.
-//! If that is not acceptable, use [`Caller::call_once`]: a retry with the same idempotency key does
-//! not run again. [`CallError::may_have_run`] tells whether a failed call may have had effects.
+//! A call runs at most once: it fails if its handler disconnects, which may already have run it.
+//! Only an idempotent or hedged call then moves to another handler, and may run twice. To retry any
+//! other, use [`Caller::call_once`]: a retry with the same idempotency key does not run again.
+//! [`CallError::may_have_run`] tells whether a failed call may have had effects.
 //!
 //! # Compared with mosaik 0.4.2
 //!

@@ -4,9 +4,10 @@
 //!
 //! A node advertises the functions that it serves in its entry. A *caller* tracks the handlers of
 //! its function that it accepts, and connects to them. A call goes to the handler that is expected
-//! to respond first. If that handler refuses it or disconnects, the call is retried on the next
-//! one, until one responds or the call times out. An error that the function returns counts as a
-//! response. One *RPC channel* carries all calls from one node to another.
+//! to respond first. If that handler refuses it, the call goes to the next one, until one responds
+//! or the call times out. If the handler disconnects, the call fails, unless it is idempotent or
+//! hedged (FUN-06). An error that the function returns counts as a response.
+//! One *RPC channel* carries all calls from one node to another.
 //!
 //! ```text
 //!  caller                       one RPC channel per pair of nodes and direction                  handler
@@ -19,8 +20,8 @@
 //! |---|---|
 //! | waiting for a handler | a peer that serves the function; the timeout |
 //! | queued in the caller's backlog, because all handlers are full | a response or a probe that frees a slot; the timeout |
-//! | sent to one handler, or to two (hedged) | a response; a refusal or a closed channel, which retries it; the timeout |
-//! | sent to a node that answers no probes | its response, or that of a second handler, to which a plain call is also sent |
+//! | sent to one handler, or to two (hedged) | a response; a refusal, which retries it; a closed channel, which retries only an idempotent call; the timeout |
+//! | sent to a node that answers no probes | its response, or that of a second handler, to which an idempotent call is also sent |
 //! | keyed, and its handler disconnected | that handler, if it is still the same process; otherwise `Lost` |
 //!
 //! **Authorization.** Each side keeps checking the other while a call is open, and ends the call

@@ -200,8 +200,7 @@ impl Jwt {
     ///
     /// **Whoever requests a token chooses claims such as `aud` and `nonce`.** With such a peer
     /// claim, also require the subject or a [claim](Self::require_claim) that identifies the holder.
-    /// Otherwise a node logs a warning, a strict node refuses the validator, and the tokens of
-    /// issuers that serve the public, such as Google and GitHub Actions, are rejected.
+    /// Otherwise a node refuses the validator.
     ///
     /// The claims that a requester chooses are `aud`, `nonce`, `eat_nonce`, `state`, `login_hint`,
     /// `scope` and `scp`. Claims that anyone can have do not identify the holder, such as

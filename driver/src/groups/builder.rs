@@ -178,8 +178,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         self
     }
 
-    /// Opens the stored log although a variant or field of [`Command`](StateMachine::Command) has
-    /// moved, or a number has another encoding. The log then counts as written by this program.
+    /// Opens the stored log although [`Command`](StateMachine::Command) has changed in a way that
+    /// is otherwise refused. The log then counts as written by this program.
     ///
     /// Nothing is converted. Use it only if this program reads every stored command as it was meant,
     /// as when two variants have only exchanged their names. Remove it afterwards, because it would

@@ -67,7 +67,7 @@ impl GroupBuilder<'_, NoOp> {
     /// seen. If all copies of the log are lost, it continues from the time in microseconds.
     ///
     /// Members that are partitioned for a long time may elect their own leader, unless
-    /// [`with_founders`](Self::with_founders) gives the size of the group.
+    /// [`with_founders`](Self::with_founders) gives a majority of the members.
     ///
     /// # Cancel safety
     /// Dropping the future drops the task and leaves the group. The member gives up its vote then,
