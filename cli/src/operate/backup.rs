@@ -36,10 +36,12 @@ pub(crate) struct Backup {
     /// The node's data directory; omit it with --remote
     #[arg(value_name = "DATA_DIR")]
     first: PathBuf,
-    /// The backup file, or - for standard output; an earlier backup at this path is replaced
+    /// The backup file, or - for standard output; an earlier backup at this path is replaced,
+    /// but one that may be stale is saved beside it as FILE.stale
     #[arg(value_name = "FILE", required_unless_present_any = REMOTE)]
     second: Option<PathBuf>,
-    /// Exit with 0 even if the backup may lack acknowledged writes, such as that of a stopped member
+    /// Replace FILE and exit with 0 even if the backup may lack acknowledged writes, such as that of a
+    /// stopped member
     #[arg(long)]
     allow_stale: bool,
     #[command(flatten)]

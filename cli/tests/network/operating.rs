@@ -104,7 +104,14 @@ async fn a_survivor_is_backed_up_and_recovered_while_stopped() {
     cluster.host.assert_refused("retire a --yes", "no node is running").await;
     cluster.host.assert_refused("recover a", &b).await;
     cluster.host.expect_output("members a", 0, &[&b]).await;
-    cluster.host.expect_output("backup a file", 1, &["orders", "Saved"]).await;
+    // STORE-24: a backup that may be stale replaces an earlier one only on request.
+    let file = cluster.host.0.join("file");
+    let earlier = fs::read(&file).unwrap();
+    cluster.host.expect_output("backup a file", 1, &["orders", "Saved", "file.stale"]).await;
+    assert_eq!(fs::read(&file).unwrap(), earlier);
+    cluster.host.expect_output("restore --check file.stale", 0, &["intact"]).await;
+    cluster.host.expect_output("backup a file --allow-stale", 0, &["Saved"]).await;
+    assert_ne!(fs::read(&file).unwrap(), earlier);
     cluster.host.expect_output("recover a -g orders --yes", 0, &["The old files are in"]).await;
     cluster.start("a");
     cluster.check(|_| false);

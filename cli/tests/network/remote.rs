@@ -65,6 +65,11 @@ async fn adm_04_a_cluster_is_repaired_and_restored_without_a_shell_on_a_member()
     let stale = remotely(&cluster, &format!("backup --remote stale --node {a} --timeout 2s")).await;
     stale.fails(1, &["--allow-stale"]);
     cluster.host.run("restore --check stale").await.success();
+    let earlier = fs::read(cluster.host.0.join("latest")).unwrap();
+    let again = format!("backup --remote latest --node {a} --timeout 2s");
+    remotely(&cluster, &again).await.fails(1, &["--allow-stale"]);
+    assert_eq!(fs::read(cluster.host.0.join("latest")).unwrap(), earlier);
+    cluster.host.run("restore --check latest.stale").await.success();
     cluster.lose(&["a"]);
     cluster.host.run("restore latest d --yes").await.success();
     cluster.start("d");

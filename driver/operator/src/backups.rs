@@ -6,7 +6,7 @@ use std::{
     collections::BTreeSet,
     future::ready,
     io::{ErrorKind, Write},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -34,7 +34,7 @@ use super::{
 
 /// Saves a running or stopped member to `file`. A running member first has `timeout` to confirm with
 /// a quorum that it is up to date. A backup that may lack acknowledged writes is saved too, and ends
-/// with [`Failure::Problems`] unless `allow_stale` is set.
+/// with [`Failure::Problems`] unless `allow_stale` is set. It then goes to `FILE.stale` if `file` exists.
 pub async fn backup(
     console: &dyn Console,
     dir: &Path,
@@ -43,9 +43,12 @@ pub async fn backup(
     timeout: Duration,
 ) -> Result<Manifest, Failure> {
     let target = &Target { dir: dir.to_owned(), group: None, timeout };
-    let save = || ready(save_to_file(console, dir, file));
-    let (manifest, problems) = take(&Session { console, target }, allow_stale, save).await?;
-    output::announce(console, &manifest, Some(file));
+    let session = &Session { console, target };
+    let coverage = &Coverage::confirm(session).await;
+    let save = || ready(save_to_file(console, dir, file, coverage, allow_stale));
+    let (manifest, name) = save_repairing(session, save).await?;
+    let problems = report(console, coverage, &manifest, allow_stale);
+    output::announce(console, &manifest, Some(&name));
     problems.into_result().map(|()| manifest)
 }
 
@@ -66,7 +69,13 @@ pub async fn backup_to_pipe(
 }
 
 /// The file exists only while the callback for progress does, and is not created after a stop.
-fn save_to_file(console: &dyn Console, dir: &Path, file: &Path) -> Result<Manifest, backup::Error> {
+fn save_to_file(
+    console: &dyn Console,
+    dir: &Path,
+    file: &Path,
+    coverage: &Coverage,
+    allow_stale: bool,
+) -> Result<(Manifest, PathBuf), backup::Error> {
     let stopped = || backup::Error::Io { path: file.into(), error: ErrorKind::Interrupted.into() };
     let proceed = || if console.is_stopped() { Err(stopped()) } else { Ok(()) };
     let mut progress = console.progress();
@@ -78,8 +87,9 @@ fn save_to_file(console: &dyn Console, dir: &Path, file: &Path) -> Result<Manife
         writer.write(&part)?;
         proceed()?;
     }
-    writer.finish()?;
-    Ok(saving.into_manifest())
+    let manifest = saving.into_manifest();
+    let name = writer.finish(fails_as_stale(coverage, &manifest, allow_stale))?;
+    Ok((manifest, name))
 }
 
 fn save_to_pipe(
@@ -104,28 +114,43 @@ pub(super) async fn take<F: Future<Output = Result<Manifest, backup::Error>>>(
     allow_stale: bool,
     save: impl FnMut() -> F,
 ) -> Fallible<(Manifest, Problems)> {
-    const STALE: &str = "error: the backup is saved, but may lack acknowledged writes. Repeat it on a \
-        running member that has its groups open and a quorum, or pass --allow-stale to accept it";
     let coverage = Coverage::confirm(session).await;
     let manifest = save_repairing(session, save).await?;
-    coverage.report(session.console, &manifest);
-    let mut problems = Problems::default();
-    if coverage.may_lack_writes(&manifest) && !allow_stale {
-        problems.report(session.console, STALE.into());
-    }
+    let problems = report(session.console, &coverage, &manifest, allow_stale);
     Ok((manifest, problems))
 }
 
+fn report(
+    console: &dyn Console,
+    coverage: &Coverage,
+    manifest: &Manifest,
+    allow_stale: bool,
+) -> Problems {
+    const STALE: &str = "error: the backup is saved, but may lack acknowledged writes. Repeat it on a \
+        running member that has its groups open and a quorum, or pass --allow-stale to accept it. \
+        Without that option, it is saved as FILE.stale if FILE exists";
+    coverage.report(console, manifest);
+    let mut problems = Problems::default();
+    if fails_as_stale(coverage, manifest, allow_stale) {
+        problems.report(console, STALE.into());
+    }
+    problems
+}
+
+fn fails_as_stale(coverage: &Coverage, manifest: &Manifest, allow_stale: bool) -> bool {
+    coverage.may_lack_writes(manifest) && !allow_stale
+}
+
 /// STORE-84: saves the directory, and starts over after a running node has repaired a corrupt store.
-pub(super) async fn save_repairing<F: Future<Output = Result<Manifest, backup::Error>>>(
+pub(super) async fn save_repairing<T, F: Future<Output = Result<T, backup::Error>>>(
     session: &Session<'_>,
     mut save: impl FnMut() -> F,
-) -> Result<Manifest, backup::Error> {
+) -> Result<T, backup::Error> {
     let console = session.console;
     let mut repaired = BTreeSet::new();
     loop {
         let error = match save().await {
-            Ok(manifest) => return Ok(manifest),
+            Ok(saved) => return Ok(saved),
             Err(error) => error,
         };
         let Some(group) = error.damaged_group().filter(|group| repaired.insert(*group)) else {

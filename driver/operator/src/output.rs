@@ -65,13 +65,13 @@ impl<'a> Download<'a> {
     }
 
     /// Gives a file its name, if the backup is complete.
-    pub(super) fn finish(self, console: &dyn Console) -> Result<Manifest, Error> {
+    pub(super) fn finish(self, console: &dyn Console, is_stale: bool) -> Result<Manifest, Error> {
         let manifest = self.parser.finish()?;
         let file = match self.sink {
-            Sink::File(file, writer) => writer.finish().map(|()| Some(file))?,
+            Sink::File(_, writer) => Some(writer.finish(is_stale)?),
             Sink::Pipe(mut pipe) => pipe.finish().map(|()| None)?,
         };
-        announce(console, &manifest, file);
+        announce(console, &manifest, file.as_deref());
         Ok(manifest)
     }
 }

@@ -78,9 +78,7 @@ pub struct Writer<'a> {
 impl<'a> Writer<'a> {
     /// Creates the temporary file for a backup at `path`.
     pub fn create(path: &'a Path) -> Result<Self, Error> {
-        if !is_replaceable(path).map_err(Error::io(path))? {
-            return Err(Error::NotABackup { file: path.to_owned() });
-        }
+        check_replaceable(path)?;
         let temporary = path.with_added_extension(format!("{}.tmp", Short(Digest::random())));
         let mut options = File::options();
         let file = options
@@ -104,9 +102,15 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Makes the backup durable under its name.
-    pub fn finish(mut self) -> Result<(), Error> {
+    /// Makes the backup durable, and returns its name. One that may be stale can have less than an
+    /// earlier backup at its path, so it is saved beside that (STORE-24).
+    pub fn finish(mut self, is_stale: bool) -> Result<PathBuf, Error> {
         let failed = Error::io(self.path);
+        let mut name = self.path.to_owned();
+        if is_stale && fs::is_present(&name) {
+            name.add_extension("stale");
+            check_replaceable(&name)?;
+        }
         self.file.flush().map_err(failed)?;
         if !self.file.get_ref().take_access_of(self.path).map_err(failed)? {
             tracing::warn!(
@@ -116,8 +120,8 @@ impl<'a> Writer<'a> {
             );
         }
         self.file.get_ref().sync_all().map_err(failed)?;
-        fs::rename(&self.temporary, self.path).map_err(failed)?;
-        sync_name(self.path, Fsync::directory)
+        fs::rename(&self.temporary, &name).map_err(failed)?;
+        sync_name(&name, Fsync::directory).map(|()| name)
     }
 }
 
@@ -134,6 +138,11 @@ fn sync_name(file: &Path, sync: impl FnOnce(&Path) -> io::Result<()>) -> Result<
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         synced => synced.map_err(|error| Error::NotDurable { file: file.to_owned(), error }),
     }
+}
+
+fn check_replaceable(path: &Path) -> Result<(), Error> {
+    let is_replaceable = is_replaceable(path).map_err(Error::io(path))?;
+    is_replaceable.ok_or_else(|| Error::NotABackup { file: path.to_owned() })
 }
 
 /// True if the path is free, an empty file or a backup. A mistyped path must not destroy anything else.

@@ -59,7 +59,7 @@ pub fn save_groups(
         progress(saving.progress());
         writer.write(&part)?;
     }
-    writer.finish()?;
+    writer.finish(false)?;
     Ok(saving.into_manifest())
 }
 

@@ -17,6 +17,9 @@ impl Network {
     /// is on this node, and listed in [`Saved::unconfirmed`], or in [`Saved::forming`] if it seems
     /// to be new. An eventual collection is saved with every write that this node has seen.
     ///
+    /// **An earlier backup at `file` is replaced even by an unconfirmed one.** To keep the last good
+    /// backup, save to another name, and rename the file if [`Saved::unconfirmed`] is empty.
+    ///
     /// If the backup meets a corrupt file of an open group, the node repairs it and starts over.
     ///
     /// ```no_run

@@ -17,7 +17,7 @@ use mosaik_operator::internal::{
     self as operator, Console, Failure, Goal, Target,
     remote::{self, Remote},
 };
-use mosaik_proto::{PeerId, rng::Rng, streams::Predicate, time::Instant};
+use mosaik_proto::{PeerId, host::fs, rng::Rng, streams::Predicate, time::Instant};
 
 use super::{settings::DATA_DIR, shared::lock, workload::Collection};
 use crate::executor::Host;
@@ -188,6 +188,11 @@ impl Terminal {
         result: Result<Manifest, Failure>,
     ) -> Result<(), Failure> {
         if let Ok(_) | Err(Failure::Problems(_)) = result {
+            // The checks concern this backup, and not the earlier one that it has left in place.
+            let stale = file.with_added_extension("stale");
+            if result.is_err() && fs::is_present(&stale) {
+                fs::rename(&stale, file)?;
+            }
             let manifest = operator::check_backup(self, file, None, &RestoreOptions::default())?;
             let warnings = lock(&self.errors).clone();
             *lock(slot) = Some(Receipt { manifest, warnings, has_failed: result.is_err() });

@@ -156,12 +156,12 @@ impl<'a> Remote<'a> {
                 Frame::Restart => download = download.restart()?,
                 // The backup is complete, but may be stale (STORE-24).
                 Frame::Done(Err(stale @ Failure::Problems(_))) => {
-                    download.finish(console)?;
+                    download.finish(console, true)?;
                     return Err(stale.into());
                 }
                 frame => {
                     result_of(frame)?;
-                    return Ok(download.finish(console)?);
+                    return Ok(download.finish(console, false)?);
                 }
             }
         }
