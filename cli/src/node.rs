@@ -5,6 +5,7 @@ use std::{error::Error, io, net::SocketAddr, path::PathBuf, pin::pin, process::E
 
 use clap::{ArgAction, Args, builder::BoolishValueParser};
 use mosaik::{
+    __private::driver::TcpProblem,
     Dht, Network, NetworkBuilder, PeerId,
     discovery::{EndpointAddr, Event, RecvError},
     inspect::Inspection,
@@ -252,7 +253,7 @@ fn failed_start(error: StartError, arguments: &Arguments) -> Failure {
     };
     let text = match &error {
         // The error of a TCP listener begins with its address.
-        StartError::Bind(error) if error.to_string().starts_with("TCP ") => {
+        StartError::Bind(error) if error.get_ref().is_some_and(|it| it.is::<TcpProblem>()) => {
             format!("cannot listen on {error}; choose a different address with --listen-tcp")
         }
         StartError::Bind(error) => {

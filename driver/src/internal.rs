@@ -24,6 +24,7 @@ pub use crate::{
     network::{readiness::NetworkDraining, remote_workers::WorkerTasks},
     panic_scope::PanicScope,
     quic::start::start_simulated,
+    runtime::tcp::TcpProblem,
     shared::guards::Check,
     sync::{
         budget::Budget,

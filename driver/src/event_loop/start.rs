@@ -49,7 +49,7 @@ use crate::{
         host_secrets::HostSecrets,
         inspect::Inspection,
     },
-    runtime::{DynRuntime, Runtime, clock::Clock},
+    runtime::{DynRuntime, Runtime, clock::Clock, tcp::TcpProblem},
     shared::{Shared, catalog::CatalogMirror, catch_panics::Guarded},
     streams,
     telemetry::trace,
@@ -82,7 +82,7 @@ fn check(config: &mut Config, runtime: &DynRuntime) -> Result<(), Error> {
     }
     let external_tcp = config.reach.external.iter().find_map(|addr| addr.tcp());
     if let Some(addr) = external_tcp.filter(|_| config.reach.tcp.is_empty()) {
-        let problem = format!("TCP {addr}: an external address needs a TCP listener");
+        let problem = TcpProblem(format!("{addr}: an external address needs a TCP listener"));
         return Err(Error::Bind(io::Error::new(io::ErrorKind::InvalidInput, problem)));
     }
     let undialable = |peer: &&EndpointAddr| peer.undialable().is_some();
@@ -239,7 +239,7 @@ fn prepare_sockets(
             sockets.ignore_udp();
         }
     } else if !config.reach.tcp.is_empty() || config.reach.has_tcp_seed || config.reach.tcp_only {
-        let problem = "TCP needs the default transport on tokio or smol";
+        let problem = TcpProblem("needs the default transport on tokio or smol".into());
         return Err(Error::Bind(io::Error::new(io::ErrorKind::Unsupported, problem)));
     }
     Ok(())

@@ -14,6 +14,12 @@ use socket2::{Domain, Protocol, Socket, Type};
 /// The connections that the OS queues until they are accepted.
 const BACKLOG: i32 = 1_024;
 
+/// Marks a failure to bind as one of TCP, for which the CLI has another option. Not a stable API.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("TCP {0}")]
+pub struct TcpProblem(pub(crate) String);
+
 /// An outgoing connection that is being established.
 pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
 

@@ -10,7 +10,7 @@ use mosaik_proto::{
 
 use super::{PolledDriver, engine::Engine, local_endpoint::LocalEndpoint};
 use crate::{
-    runtime::tcp::{Listener, Tcp},
+    runtime::tcp::{Listener, Tcp, TcpProblem},
     transport::quic::tcp_socket::TcpSocket,
 };
 
@@ -33,7 +33,8 @@ impl TcpSetup {
         bulk: bool,
     ) -> io::Result<(Self, BTreeSet<SocketAddr>)> {
         let listen = |addr: &SocketAddr| {
-            tcp.listen(*addr).map_err(|it| io::Error::new(it.kind(), format!("TCP {addr}: {it}")))
+            tcp.listen(*addr)
+                .map_err(|it| io::Error::new(it.kind(), TcpProblem(format!("{addr}: {it}"))))
         };
         let listeners = addrs.iter().map(listen).collect::<io::Result<Vec<_>>>()?;
         let bound = listeners.iter().map(|it| it.local_addr()).collect::<io::Result<_>>()?;
