@@ -208,7 +208,8 @@ fn requires_founders(config: &Config) -> bool {
     !(config.reach.is_confined || has_seeds || sources.solo || config.has_fixed_port())
 }
 
-/// Confines the default transport or not, and binds the TCP listeners, which no other has.
+/// Keeps a confined node's transport on its host, and binds the TCP listeners. Only the default
+/// transport has any.
 fn prepare_sockets(
     runtime: &DynRuntime,
     transport: &Endpoint,

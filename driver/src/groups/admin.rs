@@ -184,6 +184,8 @@ impl Admin {
         let (deleted, member) = (self.request_deletion(), Arc::clone(&self.member));
         Box::pin(async move {
             let (result, when) = (deleted.await, When::new(&member));
+            // The member's own state decides: a group that is deleted is so even if this request
+            // failed, for example because another member's deletion came first.
             if !when.is_deleted() {
                 return result;
             }

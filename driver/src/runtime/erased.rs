@@ -25,8 +25,6 @@ impl DynRuntime {
     }
 }
 
-// A method that kept its default would ignore the runtime's own implementation.
-
 /// A [`Timer`] of any runtime.
 pub(crate) type DynTimer = Box<dyn Timer>;
 

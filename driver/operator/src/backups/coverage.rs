@@ -72,7 +72,7 @@ impl Coverage {
             // The pause before the next round counts already.
             let elapsed = console.now().saturating_sub(begun) + POLL;
             let remaining = session.target.timeout.saturating_sub(elapsed);
-            // Only the groups that have failed are asked again: the last round may be too short for any.
+            // A confirmed group is not asked again, because the last round may be too short for any.
             for (group, result) in std::mem::take(&mut pending).into_iter().zip(results) {
                 let after = groups.iter().find(|it| it.id == group.id);
                 // A sync also succeeds, but confirms nothing, while an empty group waits for other nodes.

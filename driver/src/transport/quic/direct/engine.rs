@@ -375,7 +375,8 @@ impl Engine {
     /// Closes a connection and sends `code` to the peer.
     pub(super) fn close(&mut self, id: LinkId, now: Instant, code: CloseCode) {
         let (now, reason) = (self.std(now), code.name().unwrap_or_default());
-        // A repeated close would have to open a TCP connection again.
+        // Keep the datagram with the close, to send it again if it is lost. TCP loses none, and would
+        // need a new connection for that.
         if let Some(conn) = self.conns.get_mut(&id).filter(|conn| !self.tcp.contains(conn.port))
             && !conn.inner.is_handshaking()
             && !conn.inner.is_closed()
