@@ -189,7 +189,8 @@ test("a store shows what it holds under the names of its user", async () => {
   // Another project has a store of the same name, and stops cleanly.
   const blog = await Cluster.start(site, "blog", ["blogger"]);
   await page.keyboard.press("Escape");
-  await nodeIs(page, "blogger", "up");
+  // A node is up before its store is open, and only the voter of a reported store is missed.
+  await nodeIs(page, "blogger", "leader");
   await blog.stop("blogger", "SIGTERM");
   await nodeIs(page, "blogger", "left");
   await page.locator("#problems .warning", { hasText: "blogger shut down" }).waitFor();
