@@ -48,6 +48,15 @@ pub enum Error {
     /// The node has no data directory.
     #[error("this node has no data directory; back up a node that was built with `with_data_dir`")]
     NoDataDir,
+    /// No quorum has confirmed the backup, so it was saved beside the earlier one.
+    #[error(
+        "no quorum has confirmed this backup, so it was saved as {file:?} and the earlier one is \
+        unchanged. Retry with all groups open and online, or rename the file to accept it"
+    )]
+    Stale {
+        /// The path of the new backup.
+        file: PathBuf,
+    },
     /// The file to read, or to overwrite, is not a backup.
     #[error("{file:?} is not a mosaik backup; nothing was changed. Choose a different file")]
     NotABackup {

@@ -53,14 +53,26 @@ pub fn save_groups(
     file: &Path,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Manifest, Error> {
+    save_judged(dir, groups, file, progress, |_| false)
+}
+
+/// Like [`save_groups`], but a backup that `is_stale` does not replace an earlier one.
+pub(crate) fn save_judged(
+    dir: &Path,
+    groups: Option<&[GroupId]>,
+    file: &Path,
+    progress: &mut dyn FnMut(Progress),
+    is_stale: impl FnOnce(&Manifest) -> bool,
+) -> Result<Manifest, Error> {
     let mut saving = Saving::of_groups(dir, groups)?;
     let mut writer = Writer::create(file)?;
     while let Some(part) = saving.next_part()? {
         progress(saving.progress());
         writer.write(&part)?;
     }
-    writer.finish(false)?;
-    Ok(saving.into_manifest())
+    let manifest = saving.into_manifest();
+    let name = writer.finish(is_stale(&manifest))?;
+    if name == file { Ok(manifest) } else { Err(Error::Stale { file: name }) }
 }
 
 /// Produces the bytes of a backup on demand, so that no thread waits for a slow receiver. Its

@@ -1,10 +1,12 @@
 //! Backups taken by a running node.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use mosaik_proto::ids::GroupId;
 
 use super::Network;
 use crate::{
-    backup::{Error, Manifest, Saved, confirmation::Flushed, save},
+    backup::{Error, Manifest, Saved, confirmation::Flushed, saving::save_judged},
     groups::audit::{Eventual as _, Peers},
 };
 
@@ -17,8 +19,8 @@ impl Network {
     /// is on this node, and listed in [`Saved::unconfirmed`], or in [`Saved::forming`] if it seems
     /// to be new. An eventual collection is saved with every write that this node has seen.
     ///
-    /// **An earlier backup at `file` is replaced even by an unconfirmed one.** To keep the last good
-    /// backup, save to another name, and rename the file if [`Saved::unconfirmed`] is empty.
+    /// A backup with unconfirmed groups, or only forming ones, never replaces an earlier backup at
+    /// `file`. It gets the extension `.stale` in addition, and the call fails with [`Error::Stale`].
     ///
     /// If the backup meets a corrupt file of an open group, the node repairs it and starts over.
     ///
@@ -34,7 +36,7 @@ impl Network {
     /// If the future is dropped, the file is written either completely or not at all.
     ///
     /// # Errors
-    /// [`Error::NoDataDir`], or any error of [`save`].
+    /// [`Error::NoDataDir`], [`Error::Stale`], or any error of [`save`](crate::backup::save).
     pub async fn backup(&self, file: impl AsRef<Path>) -> Result<Saved, Error> {
         let (registry, file) = (&self.groups().registry, file.as_ref().to_owned());
         registry.shared.budget.proceed_if_stopping().await;
@@ -45,15 +47,10 @@ impl Network {
         let audit = self.audit().await;
         let elsewhere = Vec::from_iter(audit.elsewhere(Peers::All).into_keys());
         let mut skipped = audit.groups();
-        let manifest = self.save_repairing(&dir, &file).await?;
+        let checks = Arc::new(Checks { barrier, flushed });
+        let manifest = self.save_repairing(&dir, &file, &checks).await?;
         skipped.retain(|id| !manifest.groups.iter().any(|saved| saved.id == *id));
-        let unconfirmed = manifest.groups.iter().filter(|saved| {
-            !flushed.contains(&(saved.id, Some(true)))
-                && !barrier.iter().filter_map(|it| it.confirmation()).any(|it| it.is_met_by(saved))
-        });
-        let is_new = |id: &_| barrier.iter().any(|it| matches!(it, Flushed::New(new) if new == id));
-        let (forming, unconfirmed): (Vec<_>, Vec<_>) =
-            unconfirmed.map(|saved| saved.id).partition(is_new);
+        let (forming, unconfirmed) = checks.forming_and_unconfirmed(&manifest);
         if !forming.is_empty() {
             tracing::warn!(groups = ?forming, "these groups are empty and wait for other nodes: the backup is stale unless they are new");
         }
@@ -67,12 +64,18 @@ impl Network {
     }
 
     /// STORE-84: saves the directory, and starts over after repairing each corrupt store that it meets.
-    async fn save_repairing(&self, dir: &Path, file: &Path) -> Result<Manifest, Error> {
+    async fn save_repairing(
+        &self,
+        dir: &Path,
+        file: &Path,
+        checks: &Arc<Checks>,
+    ) -> Result<Manifest, Error> {
         let repairs = &self.groups().registry.shared.repairs;
         let mut repaired = BTreeSet::new();
         loop {
-            let (dir, file) = (dir.to_owned(), file.to_owned());
-            let saved = self.local().node_blocking(move || save(dir, file, |_| {})).await;
+            let (dir, file, checks) = (dir.to_owned(), file.to_owned(), Arc::clone(checks));
+            let save = move || save_judged(&dir, None, &file, &mut drop, |it| checks.is_stale(it));
+            let saved = self.local().node_blocking(save).await;
             let Some(group) = saved.as_ref().err().and_then(Error::damaged_group) else {
                 return saved;
             };
@@ -80,5 +83,29 @@ impl Network {
                 return saved;
             }
         }
+    }
+}
+
+/// What the groups and the eventual collections reported before the directory was saved.
+struct Checks {
+    barrier: Vec<Flushed>,
+    flushed: Vec<(GroupId, Option<bool>)>,
+}
+
+impl Checks {
+    fn forming_and_unconfirmed(&self, manifest: &Manifest) -> (Vec<GroupId>, Vec<GroupId>) {
+        let Self { barrier, flushed } = self;
+        let unconfirmed = manifest.groups.iter().filter(|saved| {
+            !flushed.contains(&(saved.id, Some(true)))
+                && !barrier.iter().filter_map(|it| it.confirmation()).any(|it| it.is_met_by(saved))
+        });
+        let is_new = |id: &_| barrier.iter().any(|it| matches!(it, Flushed::New(new) if new == id));
+        unconfirmed.map(|saved| saved.id).partition(is_new)
+    }
+
+    /// On a wiped host that reaches no other, all groups are forming.
+    fn is_stale(&self, manifest: &Manifest) -> bool {
+        let (forming, unconfirmed) = self.forming_and_unconfirmed(manifest);
+        !unconfirmed.is_empty() || forming.len() == manifest.groups.len()
     }
 }

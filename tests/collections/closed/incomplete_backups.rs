@@ -2,6 +2,7 @@
 
 use mosaik::{
     GroupKey,
+    backup::Error,
     collections::{CollectionConfig, Map, eventual},
     groups::{Blocked, Role},
     proto::Short,
@@ -201,6 +202,29 @@ fn store_24_a_backup_without_a_quorum_is_written_and_can_be_restored() {
     site.expect(0, Command::Backup, 1, &[UNCONFIRMED]);
     site.cluster.stop(HostId(0));
     site.expect(0, Command::RestoreInPlace, 0, &["Restored"]);
+}
+
+#[test]
+fn store_24_a_stale_backup_leaves_the_earlier_one_in_place() {
+    let mut site = Site::new(16);
+    let stock = site.filled("stock");
+    let node = site.node(0);
+    site.expect(0, Command::Backup, 0, &[]);
+    site.cluster.wait(node.backup("/backup/file")).expect("a backup");
+    let files = ["/backup/app.backup", "/backup/file"];
+    let read = |site: &mut Site, file: &str| site.cluster.world().volume(HostId(0)).read(file);
+    let earlier = files.map(|file| read(&mut site, file).expect("a backup"));
+
+    site.cluster.wait(stock[0].insert(2, 2)).unwrap();
+    site.cluster.crash(HostId(1));
+    site.cluster.crash(HostId(2));
+    site.expect(0, Command::Backup, 1, &["app.backup.stale"]);
+    let error = site.cluster.wait(node.backup("/backup/file")).unwrap_err();
+    assert!(matches!(&error, Error::Stale { file } if *file == *"/backup/file.stale"), "{error}");
+    for (file, earlier) in files.into_iter().zip(earlier) {
+        assert_eq!(read(&mut site, file).expect("kept"), earlier);
+        assert_ne!(read(&mut site, &format!("{file}.stale")).expect("saved"), earlier);
+    }
 }
 
 #[test]
