@@ -52,6 +52,8 @@ pub(crate) async fn busy_network() -> SocketAddr {
     soon(jobs.when().subscribed()).await;
     let visits = <collections::eventual::Counter>::new(&nodes[0], "visits");
     soon(visits.when().loaded()).await;
+    // The event loop samples a queue only after it has published the worker's subscription.
+    eventually(|| scrape(addr, "/metrics").contains("mosaik_queues_dead_letters_total{")).await;
     tokio::spawn(async move {
         let _held = (nodes, handler, visits, jobs, worker);
         loop {
