@@ -257,7 +257,7 @@ impl<T: Value> Queue<T, true> {
     ) -> WriteFuture<Vec<NewJob<T>>, Vec<JobId>> {
         let jobs: Vec<_> = jobs.into_iter().map(Into::into).collect();
         let command = self.push_command(&jobs);
-        call(&self.0, jobs, command, |ids| Some(ids))
+        call(&self.0, jobs, command, Some)
     }
 
     /// Creates a worker that holds up to `slots` jobs at once, at least 1 and at most 1,024. It
