@@ -128,6 +128,8 @@ async fn jobs(client: &Client) -> Result<(), Failure> {
 
 /// JSON-37: the log takes numbered batches. The eventual list refuses them, and gets plain ones.
 async fn import(client: &Client) -> Result<(), Failure> {
+    #[cfg(feature = "writer")]
+    use mosaik::json::internal::ClientImports;
     for (name, write, read) in [("log", "append", "read"), ("eventual_vec", "push", "list")] {
         let mut import = client.import(name, write);
         import.write(r#"{"values":[1,2]}"#).await?;
