@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use mosaik_collections::{Error, Map};
 use mosaik_driver::{
-    backup::{self, Progress, RestoreOptions},
+    backup::{Progress, RestoreOptions},
     groups::Rejection,
 };
 use mosaik_operator::internal::{self as operator, Console, Goal, Target};
