@@ -73,7 +73,9 @@ impl Network {
         let repairs = &self.groups().registry.shared.repairs;
         let mut repaired = BTreeSet::new();
         loop {
-            let (dir, file, checks) = (dir.to_owned(), file.to_owned(), Arc::clone(checks));
+            let dir = dir.to_owned();
+            let file = file.to_owned();
+            let checks = Arc::clone(checks);
             let save = move || save_judged(&dir, None, &file, &mut drop, |it| checks.is_stale(it));
             let saved = self.local().node_blocking(save).await;
             let Some(group) = saved.as_ref().err().and_then(Error::damaged_group) else {

@@ -65,7 +65,7 @@ struct Run {
 }
 
 /// Serves remote administration until the handler is dropped. It does not keep the node running.
-/// The observer is told of each command and refusal.
+/// The observer receives each command and refusal.
 ///
 /// # Errors
 /// Fails if the node serves it already, or cannot advertise another function.
