@@ -88,12 +88,10 @@ spec:
           command: [mosaik, serve, /var/lib/mosaik]
           # The CLI reads the same variables, so `kubectl exec mosaik-0 -- mosaik ls` needs no options.
           env:
-            - name: MOSAIK_NETWORK
-              value: mosaik
             # Each pod by its own name, because the name of the Service hides those that do not run.
             # The first start needs all three. Keep the list when you add pods.
             - name: MOSAIK_BOOTSTRAP
-              value: mosaik-0.mosaik:4400,mosaik-1.mosaik:4400,mosaik-2.mosaik:4400
+              value: mosaik-0.mosaik,mosaik-1.mosaik,mosaik-2.mosaik
             # The voters are spread over the zones. Kubernetes copies this label from the node if its
             # feature PodTopologyLabelsAdmission is on. Otherwise the pod has no failure domain; use
             # `spec.nodeName` then, to spread the voters over the nodes.

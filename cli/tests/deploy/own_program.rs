@@ -29,7 +29,7 @@ fn run_members(command: &[&str], env: &BTreeMap<String, String>) {
     fs::write(config.join(file), secret()).expect("a file");
     set_access(&config.join(file), 0, USER, 0o640);
     // A single seed is a name for all members.
-    let seeds = env["MOSAIK_BOOTSTRAP"].split(',').filter_map(|seed| seed.split(':').next());
+    let seeds = env["MOSAIK_BOOTSTRAP"].split(',');
     let names = (0..3).zip(seeds.cycle()).map(|(at, name)| format!("{} {name}\n", lan.addr(at)));
     let names: String = names.collect();
     let start = |index: u8| {

@@ -38,8 +38,7 @@ fn variable(name: &str) -> &'static str {
 
 /// Returns the name of a host in the list of seeds.
 fn host_name(index: u8) -> &'static str {
-    let seed = variable("MOSAIK_BOOTSTRAP").split(',').nth(index.into()).expect("three seeds");
-    seed.split(':').next().expect("a name")
+    variable("MOSAIK_BOOTSTRAP").split(',').nth(index.into()).expect("three seeds")
 }
 
 /// Starts the service on a host. `dir` keeps the directories of all hosts.
