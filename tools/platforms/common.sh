@@ -39,7 +39,7 @@ write_script() {
 
 # Builds the CLI as the README installs it, but without optimization.
 build_cli() {
-  cargo build --locked -p mosaik-cli --no-default-features "$@"
+  cargo build --locked --ignore-rust-version -p mosaik-cli --no-default-features "$@"
 }
 
 # Runs a command in new namespaces, which have only a loopback interface and end with it.

@@ -31,13 +31,12 @@ fn build_with_conda(root: &Path) -> Result<Vec<Finding>, Finding> {
     let packages = ["rust-src".to_owned(), toolchain::std_package(WASM)];
     let compiler = toolchain::from_conda(root, &build, &TARGETS, &packages)?;
     let build = build.to_string_lossy();
-    // `build-std` is unstable. Both builds get the variable, so that they share their macro crates.
-    let mut vars = vec![("CARGO_TARGET_DIR", &*build), ("RUSTC_BOOTSTRAP", "1")];
+    let mut vars = vec![("CARGO_TARGET_DIR", &*build)];
     vars.extend(compiler.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let builds = [build_args(MICROCONTROLLER) + " -Z build-std=core,alloc", build_args(WASM)];
     Ok(builds.iter().flat_map(|args| command::cargo_with(root, args, &vars)).collect())
 }
 
 fn build_args(target: &str) -> String {
-    format!("build --locked -p mosaik-proto --target {target}")
+    format!("build --locked --ignore-rust-version -p mosaik-proto --target {target}")
 }

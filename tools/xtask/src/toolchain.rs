@@ -4,8 +4,10 @@ use std::{env, fs, path::Path};
 
 use crate::{command, finding::Finding};
 
-/// The Rust version that is installed from conda-forge.
+/// The Rust version that is installed from conda-forge. It is older than the workspace's, so its
+/// builds need `--ignore-rust-version` and [`WRAPPER`].
 const CONDA_RUST: &str = "1.96.0";
+const WRAPPER: &str = "tools/xtask/with-newer-std";
 
 /// Returns whether rustup has installed all of `targets`.
 pub(crate) fn has_targets(root: &Path, targets: &[&str]) -> bool {
@@ -20,7 +22,7 @@ pub(crate) fn from_conda(
     build: &Path,
     targets: &[&str],
     packages: &[String],
-) -> Result<[(String, String); 2], Finding> {
+) -> Result<[(String, String); 4], Finding> {
     let host = command::capture(root, "rustc", &["--print", "host-tuple"])?;
     let host = host.trim();
     let prefix = build.join("toolchain");
@@ -39,7 +41,13 @@ pub(crate) fn from_conda(
     // By default, conda-forge's compiler links with conda-forge's C toolchain.
     let linker = format!("CARGO_TARGET_{}_LINKER", host.to_uppercase().replace('-', "_"));
     let cc = env::var(&linker).unwrap_or_else(|_| "cc".into());
-    Ok([("RUSTC".into(), rustc.display().to_string()), (linker, cc)])
+    Ok([
+        ("RUSTC".into(), rustc.display().to_string()),
+        ("RUSTC_WORKSPACE_WRAPPER".into(), root.join(WRAPPER).display().to_string()),
+        // The wrapper and `build-std` use unstable options.
+        ("RUSTC_BOOTSTRAP".into(), "1".into()),
+        (linker, cc),
+    ])
 }
 
 fn is_installed(prefix: &Path, package: &str) -> bool {

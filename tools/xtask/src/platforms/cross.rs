@@ -28,7 +28,6 @@ impl<'a> Cross<'a> {
         let packages =
             [toolchain::std_package(MACOS), toolchain::std_package(WINDOWS), "rust-src".into()];
         cross.vars.extend(toolchain::from_conda(root, &directory(root), targets, &packages)?);
-        cross.set("RUSTC_BOOTSTRAP", 1);
         if targets.contains(&ARM64) {
             // conda-forge has no recent standard library for this target.
             cross.set("CARGO_UNSTABLE_BUILD_STD", "std");

@@ -17,7 +17,8 @@ pub(crate) fn type_check(root: &Path) -> Vec<Finding> {
 fn check(root: &Path) -> Result<Vec<Finding>, Finding> {
     let lock = fs::read_to_string(root.join("Cargo.lock")).unwrap_or_default();
     let ring = ring_links(&lock).ok_or_else(|| Finding::new("Cargo.lock", "ring is not listed"))?;
-    let mut args = "check --locked --keep-going --workspace --all-features".to_owned();
+    let mut args =
+        "check --locked --ignore-rust-version --keep-going --workspace --all-features".to_owned();
     // Compiling the C code of ring would need the targets' SDKs, so its build script is skipped.
     for target in TARGETS {
         args += &format!(" --target {target} --config target.{target}.{ring}.skipped='1'");
