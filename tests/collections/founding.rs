@@ -11,8 +11,9 @@ use mosaik_sim::{
     Cluster, HostId, Role,
     level2::{Paths, World},
 };
+use mosaik_testkit::alone::in_own_process;
 
-use crate::common::simulated_nodes::Nodes as _;
+use crate::common::{log, simulated_nodes::Nodes as _};
 
 /// Longer than every timeout of a group.
 const LONG: Duration = Duration::from_secs(150);
@@ -103,6 +104,38 @@ fn disc_56_the_first_group_waits_for_every_seed_and_names_the_missing_one() {
     assert_eq!(missing.missing, seeds.addresses.borrow()[2..]);
     seeds.cluster.start(seeds.hosts[2]);
     seeds.assert_writes(&maps[0]);
+}
+
+#[test]
+fn ins_13_seeds_that_start_minutes_apart_log_no_warning() {
+    if !in_own_process(module_path!(), "ins_13_seeds_that_start_minutes_apart_log_no_warning") {
+        return;
+    }
+    log::record_info();
+    let mut seeds = Seeds::new(3, true);
+    let maps = [0, 1, 2].map(|at| {
+        let map = seeds.open(at, "stock");
+        seeds.cluster.pass(Duration::from_mins(2));
+        map
+    });
+    seeds.assert_writes(&maps[0]);
+    seeds.cluster.pass(Duration::from_mins(2));
+    assert!(log::lines("the seed does not respond") > 0 && log::lines("waiting for seeds") > 0);
+    assert_eq!(log::lines("WARN"), 0, "{}", log::warnings());
+}
+
+#[test]
+fn ins_13_a_lasting_wait_for_a_seed_is_one_warning() {
+    if !in_own_process(module_path!(), "ins_13_a_lasting_wait_for_a_seed_is_one_warning") {
+        return;
+    }
+    log::record(tracing::Level::WARN);
+    let mut seeds = Seeds::new(2, true);
+    let _map = seeds.open(0, "stock");
+    seeds.cluster.pass(Duration::from_mins(12));
+    for text in ["the seed does not respond", "waiting for seeds"] {
+        assert_eq!(log::lines(text), 1, "{}", log::warnings());
+    }
 }
 
 #[test]

@@ -110,6 +110,7 @@ fn execute(
         Operation::Update(seed) => shared.report_search(SearchEvent::Seed(seed)),
         Operation::Found(peer) => shared.found(vec![peer]),
         Operation::Warn(problem) => tracing::warn!(%name, "the seed {problem}; retrying"),
+        Operation::Inform(problem) => tracing::info!(%name, "the seed {problem}; retrying"),
         _ => {}
     }
     None

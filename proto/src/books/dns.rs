@@ -101,6 +101,8 @@ pub enum Operation {
     Found(EndpointAddr),
     /// Log why the seed is unusable. The text continues the words "the seed".
     Warn(String),
+    /// Log in the same way, but not as a warning, that the seed may not have started yet.
+    Inform(String),
 }
 
 /// The state machine that resolves and probes one seed whenever a peer behind it is missing, and
@@ -123,8 +125,8 @@ pub struct SeedFinder {
     doubt: Option<Doubt>,
     /// The current search, while a peer is missing.
     search: Option<Search>,
-    /// The problems that were logged during the current search.
-    logged: SortedSet<String>,
+    /// The problems that were logged during the current search, and if each was expected.
+    logged: SortedSet<(String, bool)>,
     /// When the first and the latest lookup began.
     lookups: Option<(Instant, Instant)>,
     next_check: Instant,
@@ -243,7 +245,7 @@ impl SeedFinder {
                 let answer = |addr| (addr, *known.get(&addr).unwrap_or(&SeedAnswer::Pending));
                 known = addrs.into_iter().take(limits::SEED_DIALS).map(answer).collect();
             }
-            Err(error) => self.warn(format!("cannot be resolved: {error}"), peers, out),
+            Err(error) => self.log(format!("cannot be resolved: {error}"), false, peers, out),
         }
         self.samplers.retain(|addr, _| known.contains_key(addr));
         self.seed.addrs = Some(known);
@@ -445,7 +447,9 @@ impl SeedFinder {
                             is reachable; where UDP is blocked, use a `tcp://` seed"
                 .into(),
         };
-        self.warn(problem, peers, out);
+        let is_absent = result.is_err_and(|error| error != DialError::NoAddress);
+        let is_early = self.search.is_none_or(|it| now.since(it.began) < limits::SEED_GRACE);
+        self.log(problem, is_absent && is_early, peers, out);
     }
 
     /// Returns true if `addr` is IPv6 and the seed also has an IPv4 address.
@@ -453,12 +457,22 @@ impl SeedFinder {
         addr.is_ipv6() && self.seed.addrs.iter().flatten().any(|(other, _)| other.is_ipv4())
     }
 
-    /// Warns once about each problem that leaves the node without peers.
-    fn warn(&mut self, problem: String, peers: &dyn Peers, out: &mut Outbox<Operation>) {
+    /// Logs each problem that leaves the node without peers, once for each level.
+    fn log(
+        &mut self,
+        problem: String,
+        is_expected: bool,
+        peers: &dyn Peers,
+        out: &mut Outbox<Operation>,
+    ) {
         let relevant = self.present.is_empty() && peers.is_alone();
-        if relevant && self.logged.len() < limits::SEED_DIALS && self.logged.insert(problem.clone())
-        {
-            out.push(Operation::Warn(problem));
+        let has_room = self.logged.len() < limits::SEED_DIALS;
+        if relevant && has_room && self.logged.insert((problem.clone(), is_expected)) {
+            out.push(if is_expected {
+                Operation::Inform(problem)
+            } else {
+                Operation::Warn(problem)
+            });
         }
     }
 }

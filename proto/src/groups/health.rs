@@ -215,8 +215,8 @@ pub enum Blocked {
     Timing(InvalidTiming),
     /// The group does not bootstrap before the node has reached its configured seeds.
     #[error(
-        "waiting for seeds before bootstrapping: {} reached, {} required, missing {}; start them, or \
-         check their addresses and that {} traffic reaches them. A new network needs every seed, and a \
+        "waiting for seeds before bootstrapping: {} reached, at least {} required, missing {}; start them, \
+         or check their addresses and that {} traffic reaches them. A new network needs every seed, and a \
          founded one a majority that remembers it. If a seed is permanently gone, remove it from the \
          list, or run `mosaik recover --group NAME` (or call `recover`) to start without its data",
         .0.reached, .0.needed, .0.missing.join(", "), transports(&.0.missing)

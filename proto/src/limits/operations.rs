@@ -4,6 +4,8 @@ use core::time::Duration;
 
 /// How long a group's problem must last before it is logged. Starts, restarts and elections take less.
 pub const PROBLEM_GRACE: Duration = Duration::from_secs(5);
+/// How long a wait for seeds lasts before it is a warning. An operator starts new hosts one by one.
+pub const SEED_GRACE: Duration = Duration::from_mins(5);
 /// How long after its start a node is unready because of a stored group that the program has not
 /// opened. The store of a collection that was removed from the program is never opened.
 pub const OPEN_GRACE: Duration = Duration::from_secs(60);

@@ -140,7 +140,9 @@ impl Refusal {
             (_, code) if code.is_about_layout() => {
                 "use the same type on both nodes, or give the changed version another name"
             }
-            (_, CloseCode::DIFFERENT_NETWORK) => "check the network's name and the seeds",
+            (_, CloseCode::DIFFERENT_NETWORK) => {
+                "check the network's name (for the CLI, `-n` or MOSAIK_NETWORK) and the seeds"
+            }
             (By::Us, CloseCode::VERSION_MISMATCH) => {
                 "upgrade that node to 0.1.7 first, or stop all nodes and upgrade them together"
             }

@@ -52,6 +52,10 @@ impl Problem {
         matches!(self, Self::NoQuorum { .. } | Self::Blocked(Blocked::NeedsRecovery { .. }))
     }
 
+    pub(crate) const fn is_wait_for_seeds(&self) -> bool {
+        matches!(self, Self::Blocked(Blocked::AwaitingSeeds(_)))
+    }
+
     /// Returns true if the group is unavailable, and not merely degraded or absent.
     pub(crate) const fn is_blocking(&self) -> bool {
         !matches!(self, Self::MissingVoters(_) | Self::NoVoters | Self::Blocked(Blocked::Deleted))

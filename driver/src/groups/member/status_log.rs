@@ -37,6 +37,17 @@ struct State {
     logged: Option<Problem>,
     timer_armed: bool,
     mismatch_logged: bool,
+    seed_wait: SeedWait,
+}
+
+/// The first hosts of a new network always wait for the last one, so that is no warning at first.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum SeedWait {
+    #[default]
+    NotBegun,
+    Expected,
+    /// It has lasted for [`limits::SEED_GRACE`].
+    Overdue,
 }
 
 impl StatusLog {
@@ -112,28 +123,52 @@ impl StatusLog {
         if let Some((_, due)) = state.pending
             && !std::mem::replace(&mut state.timer_armed, true)
         {
-            let (this, published) = (Arc::clone(self), Arc::clone(&self.published));
-            let closed =
-                async move { published.view.until(|view| view.closed.then_some(())).await };
-            self.background.call_at(due, closed, move || this.on_timer(due));
+            self.call_at(due, move |this| this.on_timer(due));
         }
     }
 
+    /// Sets a timer, which ends with the member.
+    fn call_at(self: &Arc<Self>, due: Instant, call: impl FnOnce(&Arc<Self>) + Send + 'static) {
+        let (this, published) = (Arc::clone(self), Arc::clone(&self.published));
+        let closed = async move { published.view.until(|view| view.closed.then_some(())).await };
+        self.background.call_at(due, closed, move || call(&this));
+    }
+
     fn on_timer(self: &Arc<Self>, now: Instant) {
-        let (group, state) = (&self.title, &mut *lock(&self.state));
+        let state = &mut *lock(&self.state);
         state.timer_armed = false;
         let Some((problem, _)) = state.pending.take_if(|(_, due)| *due <= now) else {
             return self.arm(state);
         };
+        if problem.is_wait_for_seeds() && state.seed_wait == SeedWait::NotBegun {
+            state.seed_wait = SeedWait::Expected;
+            self.call_at(now + limits::SEED_GRACE, |this| this.on_seeds_overdue());
+        }
+        self.log(&problem, state.seed_wait);
+        state.logged = Some(problem);
+    }
+
+    fn on_seeds_overdue(&self) {
+        let current = self.published.view.read(|view| Problem::of(&view.status));
+        let state = &mut *lock(&self.state);
+        state.seed_wait = SeedWait::Overdue;
+        if let Some(problem) = current.filter(Problem::is_wait_for_seeds) {
+            self.log(&problem, state.seed_wait);
+        }
+    }
+
+    fn log(&self, problem: &Problem, seed_wait: SeedWait) {
+        let group = &self.title;
         let mut text = problem.to_string();
         if let Some(dir) = self.control.read(|control| control.dir.clone()) {
             text = command_line::complete(&text, &dir, self.id);
         }
         if matches!(problem, Problem::Blocked(Blocked::Stopped(_) | Blocked::OtherCluster { .. })) {
             tracing::error!(%group, "{text}");
+        } else if problem.is_wait_for_seeds() && seed_wait == SeedWait::Expected {
+            tracing::info!(%group, "{text}");
         } else {
             tracing::warn!(%group, "{text}");
         }
-        state.logged = Some(problem);
     }
 }
