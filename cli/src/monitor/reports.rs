@@ -113,7 +113,8 @@ impl NetworkReports {
     /// Returns the peers that are not listed, but are voters or cannot be reached by a node.
     pub(super) fn missed(&self) -> BTreeSet<PeerId> {
         let obstacles = self.nodes.values().flat_map(|it| &it.report).flat_map(|it| &it.obstacles);
-        let unreached = obstacles.filter(|it| it.cause == Cause::Unreachable).map(|it| &it.peer);
+        let failed = obstacles.filter(|it| matches!(it.cause, Cause::Unreachable | Cause::Busy));
+        let unreached = failed.map(|it| &it.peer);
         self.voters().chain(unreached).filter(|it| !self.nodes.contains_key(it)).copied().collect()
     }
 

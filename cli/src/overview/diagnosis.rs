@@ -200,8 +200,8 @@ impl Diagnosis<'_> {
                     // A node that is exiting refuses connections as if it were at its limit.
                     (Cause::Busy, _)
                         if obstacle.by_peer
-                            && report.known > 0
-                            && index.has_exited(&obstacle.peer) =>
+                            && (index.has_left(&obstacle.peer)
+                                || report.known > 0 && index.has_exited(&obstacle.peer)) =>
                     {
                         false
                     }

@@ -63,8 +63,12 @@ async fn cli_12_a_voter_that_has_just_shut_down_is_a_warning() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_12_a_seed_that_has_just_shut_down_is_no_problem() {
     let (host, seed, stock) = shop().await;
-    eventually(|| stock.discovery().catalog().peers_count() == 1).await;
+    for node in [&seed, &stock] {
+        eventually(|| node.discovery().catalog().peers_count() == 1).await;
+    }
     soon(seed.shutdown()).await;
+    let left = stock.discovery().time_since_leave(seed.local().id()).await;
+    assert!(left.is_some(), "the seed has not announced its shutdown");
     stock.discovery().dial(seed.local().addr()).await;
     fails_to_dial(&stock).await;
     let top = host.run("top --once").await;
