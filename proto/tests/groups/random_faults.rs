@@ -145,7 +145,7 @@ fn calm(cluster: &mut Cluster, plan: Plan, seed: u64) {
     let last = cluster.execute(leader);
     let all_vote = |cluster: &Cluster| {
         let applied = cluster.hosts[0].machine.commands().contains(&last);
-        cluster.committed(leader, last) && applied && cluster.is_full() && cluster.is_even()
+        cluster.committed(leader, last) && applied && has_all_voters(cluster) && cluster.is_even()
     };
     cluster.until(&format!("seed {seed}: everybody serves"), 40 * SECOND, all_vote);
     let applied = cluster.hosts[0].machine.commands().to_vec();
@@ -162,6 +162,16 @@ fn calm(cluster: &mut Cluster, plan: Plan, seed: u64) {
             Some(Outcome::Unknown) | None => {}
         }
     }
+}
+
+/// Returns true if all hosts vote or, of an even number, all but one (RAFT-44).
+fn has_all_voters(cluster: &Cluster) -> bool {
+    let Some(leader) = cluster.leader() else { return false };
+    let voters = &cluster.hosts[leader].status().voters;
+    let votes = |host: &&Host| voters.iter().any(|it| host.status().replica == Some(it.replica));
+    let wanted = (cluster.hosts.len() - 1) | 1;
+    let voting = cluster.hosts.iter().filter(votes).count();
+    cluster.is_formed() && voters.len() == wanted && voting == wanted
 }
 
 mosaik_testkit::seeded_tests! {
