@@ -22,7 +22,8 @@ async fn repeat(tool: &Node, request: [&str; 2], pause: Duration, end: Duration)
     let mut counts = [0; 2];
     let mut last_success = tool.now();
     let mut limit = SECOND;
-    while tool.now() < end {
+    // A failure is followed by a success, whose gap shows how long the recovery took.
+    while tool.now() < end || limit == IN_FLIGHT {
         match client.request(name, operation, "").await {
             Ok(lines) => {
                 assert!(lines.all(async |line| line.is_ok()).await);
@@ -36,12 +37,12 @@ async fn repeat(tool: &Node, request: [&str; 2], pause: Duration, end: Duration)
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::UnknownOutcome, "{error}");
                 counts[1] += 1;
+                assert!(tool.now() - last_success < IN_FLIGHT + pause, "{operation} keeps failing");
                 limit = IN_FLIGHT;
             }
         }
         tool.host.sleep(pause).await;
     }
-    assert!(tool.now() - last_success < SECOND, "{operation} has not recovered");
     counts
 }
 
