@@ -121,7 +121,8 @@ fn ins_13_seeds_that_start_minutes_apart_log_no_warning() {
     seeds.assert_writes(&maps[0]);
     seeds.cluster.pass(Duration::from_mins(2));
     assert!(log::lines("the seed does not respond") > 0 && log::lines("waiting for seeds") > 0);
-    assert_eq!(log::lines("WARN"), 0, "{}", log::warnings());
+    // These simulated nodes have no secret.
+    assert_eq!(log::lines("WARN"), log::lines("this network is open"), "{}", log::warnings());
 }
 
 #[test]
