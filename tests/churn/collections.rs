@@ -26,15 +26,18 @@ pub(super) fn watchers(site: &mut Site) -> Operation {
     })
 }
 
+/// Collections without writes. One with writes outlasts its handles, until it is [`deleted`].
 pub(super) fn replicated(site: &mut Site) -> Operation {
     let nodes = [site.node(), site.node()];
     Box::new(move |site, number| {
-        let [one, other] = nodes.each_ref().map(|node| Map::new(node, format!("map {number}")));
-        site.cluster.wait(one.insert(0_u8, 0_u8)).expect("committed");
-        site.cluster.wait_until(|| other.get(&0).is_some());
+        let maps = nodes.each_ref().map(|node| Map::<u8, u8>::new(node, format!("map {number}")));
+        for map in &maps {
+            site.cluster.wait(map.when().online());
+        }
     })
 }
 
+/// Collections that are emptied. The last replica with entries outlasts its handles (EVT-46).
 pub(super) fn eventual(site: &mut Site) -> Operation {
     let nodes = [site.node(), site.node()];
     Box::new(move |site, number| {
@@ -43,6 +46,8 @@ pub(super) fn eventual(site: &mut Site) -> Operation {
             .map(|node| eventual::Map::<u8, u8>::new(node, format!("map {number}")));
         site.cluster.wait(one.insert(0, 0)).expect("written");
         site.cluster.wait_until(|| other.get(&0).is_some());
+        site.cluster.wait(other.remove(&0)).expect("written");
+        site.cluster.wait_until(|| one.is_empty());
     })
 }
 
