@@ -521,6 +521,24 @@ fn grp_24_the_last_voter_in_memory_hands_over_to_a_returned_member() {
     assert!(early > 10, "only {early} left before the other voted");
 }
 
+#[test]
+fn grp_61_leaving_voters_that_lose_their_leader_hand_over_to_a_learner() {
+    for seed in 0..size::count(10) {
+        let mut cluster = Cluster::elected(seed, 4, |_| GroupConfig { max_voters: 3, ..config() });
+        let command = cluster.commit(0);
+        cluster.run(SECOND);
+        let leader = cluster.leader().expect("a leader");
+        let heir = (0..4).find(|at| !cluster.is_voter(*at)).expect("a learner");
+        for at in (0..4).filter(|at| ![leader, heir].contains(at)) {
+            cluster.input(at, Input::Leave);
+        }
+        cluster.crash(leader);
+        cluster
+            .until(&format!("seed {seed}: the heir leads"), 5 * SECOND, |c| c.hosts[heir].leads());
+        assert!(cluster.hosts[heir].machine.commands().contains(&command));
+    }
+}
+
 /// The target of a leadership transfer may crash before it receives the request.
 #[test]
 fn grp_24_a_leader_that_leaves_asks_another_if_the_first_goes_too() {

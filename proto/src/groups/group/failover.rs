@@ -4,6 +4,7 @@ use core::cmp::Reverse;
 
 use crate::{
     groups::{
+        cluster::successors,
         context::{Cx, Timer},
         member::LocalMember,
     },
@@ -57,7 +58,12 @@ impl Failover {
     /// True if a quorum announces that it has no leader, and this member has its most up-to-date log.
     /// Having one candidate avoids a split vote.
     fn is_best_candidate(member: &LocalMember, raft: &RaftCore) -> bool {
-        if raft.leader().is_some() || !member.votes() {
+        if raft.leader().is_some() {
+            return false;
+        }
+        // If all voters leave, one of them has to lead to hand the group over, and an election timeout
+        // is longer than they stay.
+        if !member.votes() && successors(raft, &member.bonds).next().is_none() {
             return false;
         }
         let leaderless = |replica: &ReplicaId| {
@@ -72,7 +78,7 @@ impl Failover {
             ))
         };
         let (me, voters) = (raft.id(), raft.membership());
-        let mine = (raft.log().last(), true, Reverse(me.peer));
+        let mine = (raft.log().last(), member.votes(), Reverse(me.peer));
         voters.has_majority(|replica| *replica == me || leaderless(replica).is_some(), |_| false)
             && voters.replicas().iter().filter_map(leaderless).all(|other| other < mine)
     }
