@@ -208,11 +208,7 @@ fn a_service_that_stores_nothing_fails_in_every_environment() {
             Cluster::builder(seed).with_environment(Environment::swarm().with(Factor::Zone));
         let cluster = builder.with_workload(Shop(Bug::StoresNothing)).start_nodes();
         let failure = cluster.and_then(|mut cluster| cluster.verify()).unwrap_err().to_string();
-        // A group without writes is offline while the only seed is away (DISC-56). The service hides
-        // that, but the backup that precedes the final read does not.
-        let is_offline = failure.contains("OneSeed") && failure.contains("`mosaik backup` fails");
-        let is_found = failure.contains("acknowledged writes are missing") || is_offline;
-        assert!(is_found, "seed {seed}: {failure}");
+        assert!(failure.contains("acknowledged writes are missing"), "seed {seed}: {failure}");
     }
 }
 
