@@ -129,10 +129,23 @@ impl SplitBrainState {
     /// Returns the decision to append in response to another leader's message. `self` is the state
     /// at the end of this leader's log, and `mine` is the weight that it sent.
     pub(in crate::groups) fn decide(&self, mine: Weight, theirs: &Negotiation) -> Option<Decision> {
-        if self.is_stopped() || theirs.stopped.is_some() {
-            return None;
-        }
         let mine = self.claimed.map_or(mine, |claimed| claimed.max(mine));
+        // A loser's log names the lineage to yield to, which changes if the winner forks or loses.
+        match (self.stopped, theirs.stopped) {
+            (None, None) => {}
+            (Some(_), Some(_)) => return None,
+            (Some(winner), None) => {
+                let succeeds = |it: &Weight| *it > winner && it.lineage != winner.lineage;
+                return theirs.claimed.filter(succeeds).map(Decision::Stops);
+            }
+            (None, Some(winner)) => {
+                let inherited =
+                    self.claimed.filter(|it| *it >= winner && it.lineage != mine.lineage)?;
+                // Not `mine`, whose voters would count twice against a parent that still runs.
+                let renamed = Weight { lineage: mine.lineage, ..inherited };
+                return Some(Decision::Continues(renamed.outbid(inherited)));
+            }
+        }
         if let Some(claimed) = theirs.claimed.filter(|claimed| *claimed > mine) {
             return Some(Decision::Stops(claimed));
         }
@@ -150,3 +163,26 @@ impl SplitBrainState {
 
 #[cfg(test)]
 mod model;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grp_14_a_fork_that_has_met_the_loser_still_loses_to_a_larger_parent() {
+        let [parent, fork, loser] = [1, 2, 3].map(|byte| Lineage([byte; 16]));
+        let claim = Weight::new(0, 5, parent);
+        let inherited = SplitBrainState { claimed: Some(claim), stopped: None };
+        let opening = |state: SplitBrainState, voters, lineage| {
+            state.opening_weight(Weight::new(0, voters, lineage), voters)
+        };
+        let stopped = SplitBrainState { claimed: None, stopped: Some(claim) };
+        let word = Negotiation::yielding(Weight::new(0, 1, loser), stopped);
+
+        let mut state = inherited;
+        state.apply(state.decide(opening(state, 3, fork), &word).expect("the claim is repeated"));
+        assert_eq!(state.claimed.map(|it| it.lineage.0), Some(fork));
+        assert_eq!(state.decide(opening(state, 3, fork), &word), None);
+        assert!(opening(state, 3, fork) < opening(inherited, 5, parent));
+    }
+}

@@ -98,6 +98,74 @@ fn grp_14_several_voters_go_before_a_lone_one() {
     }
 }
 
+/// Returns a cluster whose hosts 0 to 2 have won against host 3. Host 4 has not met the others.
+fn won_by_three(seed: u64) -> Cluster {
+    let mut cluster = Cluster::apart(seed, 5, |_| durable());
+    cluster.join(&[0, 1, 2]);
+    cluster.until("three lead", 10 * SECOND, |cluster| {
+        cluster.hosts.iter().all(|host| host.status().leader.is_some())
+    });
+    for at in [0, 3, 4] {
+        cluster.commit(at);
+    }
+    cluster.until("three vote", SECOND, |cluster| cluster.hosts[0].status().voters.len() == 3);
+    cluster.join(&[0, 1, 2, 3]);
+    decided(&mut cluster, 0, 3);
+    cluster
+}
+
+/// Forks the cluster of hosts 0 to 2 on host 0, and lets the others join the fork with empty disks.
+fn recover_three(cluster: &mut Cluster) {
+    let parent = cluster.hosts[0].lineage();
+    cluster.crash_all([1, 2]);
+    cluster.run(5 * SECOND);
+    cluster.input(0, Input::Recover { request: RequestId(1), gone: [peer(1), peer(2)].into() });
+    cluster.run(5 * SECOND);
+    assert_ne!(cluster.hosts[0].lineage(), parent);
+    for at in [1, 2] {
+        cluster.wipe(at);
+        cluster.start(at);
+    }
+    cluster.until("three vote", 30 * SECOND, |c| c.hosts[0].status().voters.len() == 3);
+    cluster.run(SECOND);
+}
+
+#[test]
+fn grp_14_the_loser_names_a_winner_that_was_recovered() {
+    for seed in 0..size::count(10) {
+        let mut cluster = won_by_three(seed);
+        // The second recovery forks a fork.
+        for _ in 0..2 {
+            recover_three(&mut cluster);
+            decided(&mut cluster, 0, 3);
+        }
+        let (request, to) = (RequestId(1), cluster.hosts[0].lineage().unwrap());
+        cluster.input(3, Input::Yield { request, to });
+        cluster.until("it has joined", 5 * SECOND, |c| c.hosts[3].lineage() == Some(to));
+        assert_eq!(cluster.replies(3), [(request, Ok(()))]);
+    }
+}
+
+#[test]
+fn grp_14_a_fork_that_meets_a_rival_as_it_restarts_still_decides() {
+    for seed in 0..size::count(10) {
+        let mut cluster = won_by_three(seed);
+        // Overrides raise the claim above the weight that the fork has before it applies its log.
+        let leader = (0..3).find(|at| cluster.hosts[*at].leads()).unwrap();
+        for (winner, loser) in [(3, leader), (leader, 3)] {
+            cluster.input(winner, Input::Recover { request: RequestId(2), gone: BTreeSet::new() });
+            decided(&mut cluster, winner, loser);
+        }
+        cluster.crash(3);
+        recover_three(&mut cluster);
+        cluster.crash_all(0..3);
+        cluster.join(&[0, 1, 2, 4]);
+        cluster.start_all(0..3);
+        cluster.run(5 * SECOND);
+        decided(&mut cluster, 0, 4);
+    }
+}
+
 #[test]
 fn grp_14_an_operator_can_choose_the_other_cluster() {
     for seed in 0..size::count(20) {

@@ -139,7 +139,7 @@ impl ClusterState {
     ) -> Option<Control> {
         let SplitBrainStates { applied, logged, index } = states;
         let weight = self.weight_against((peer, lineage), applied, bonds);
-        let weight = applied.opening_weight(weight, self.voters());
+        let opening = applied.opening_weight(weight, self.voters());
         let theirs = self.conflicts.received.get(&peer).copied();
         let senior = match self.sides(&peer, bonds) {
             Some([own, rival]) if own.wins_by_disks(&rival) => true,
@@ -149,7 +149,11 @@ impl ClusterState {
                 .raft()
                 .is_some_and(|raft| wins_by_age(raft.lineage(), raft.log().commands(), lineage)),
         };
-        let weight = self.conflicts.weighs.entry(lineage).or_insert(weight);
+        let weight = self.conflicts.weighs.entry(lineage).or_insert(opening);
+        // A fork may apply its inherited claim only now. A weight in the parent's name is ignored.
+        if applied.claimed.is_some_and(|it| it > *weight && it.lineage != opening.lineage) {
+            *weight = opening;
+        }
         // GRP-92: the other leader may not know that it has to give way, or is bound by a claim.
         if let Some(theirs) = theirs.filter(|_| senior) {
             *weight = weight.outbid(theirs.weight);

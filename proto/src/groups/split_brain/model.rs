@@ -139,7 +139,7 @@ impl State {
     }
 
     /// Lets all leaders exchange messages without faults, and asserts that exactly one lineage
-    /// continues.
+    /// continues, which all others name.
     fn calm(mut self) {
         for _ in 0..12 {
             for at in 0..self.histories.len() {
@@ -155,6 +155,10 @@ impl State {
         }
         let go_on = self.histories.iter().filter(|cluster| !cluster.log.is_stopped()).count();
         assert_eq!(go_on, 1, "{self:#?}");
+        for winner in self.histories.iter().filter_map(|cluster| cluster.log.stopped) {
+            let named = &self.histories[usize::from(winner.lineage.0.0[0])];
+            assert!(!named.log.is_stopped(), "{self:#?}");
+        }
     }
 }
 
