@@ -28,7 +28,7 @@ enum Bug {
     VolatileTokens,
     /// It leaves its data outside of the zone.
     NoZone,
-    /// It acknowledges writes that it never makes.
+    /// It commits a removal in place of each insertion.
     StoresNothing,
     /// It hangs before its first write.
     NeverBegins,
@@ -58,7 +58,8 @@ impl Workload for Shop {
             }
             let write = node.begin_write();
             if self.0 == Bug::StoresNothing {
-                write.finish(Outcome::Acknowledged);
+                let removal = orders.remove(&write.id());
+                write.finish(&removal.await);
                 continue;
             }
             let insert = orders.insert(write.id(), ());
