@@ -11,7 +11,7 @@ use mosaik_proto::{
     discovery::{self, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
     groups::{CommitPoint, OperatorError},
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
-    internal::{invariants::Pace, sorted::SortedMap},
+    internal::{abilities, invariants::Pace, known_data, sorted::SortedMap},
     node::{Event, NodeCore},
     raft::StorageId,
     streams::{Owner, State},
@@ -44,6 +44,8 @@ pub struct NodeSpec {
     pub clock: Clock,
     /// Tags in the node's entry.
     pub tags: Vec<Tag>,
+    /// True if the node updates its entry once it knows that the network was founded (DISC-82).
+    pub reports_founding: bool,
     /// The discovery configuration. The `bootstrap` hosts are added to it.
     pub discovery: discovery::Config,
 }
@@ -58,6 +60,7 @@ impl NodeSpec {
             bootstrap: Vec::new(),
             clock: Clock::default(),
             tags: Vec::new(),
+            reports_founding: false,
             discovery: discovery::Config::default(),
         }
     }
@@ -169,6 +172,9 @@ impl Host {
         let edited = entry.edit(wall, |draft| {
             draft.addrs().insert(self.addr);
             draft.tags().extend(self.spec.tags.iter().copied());
+            if self.spec.reports_founding {
+                known_data::set_flag(draft, abilities::KNOWN_DATA);
+            }
         });
         assert!(edited.is_ok(), "the entry of {} is within the limits", self.id);
         entry

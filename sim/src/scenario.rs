@@ -30,15 +30,29 @@ pub fn network() -> NetworkId {
 /// Adds `nodes` hosts with `tags` tags each. They start within `spread` and use the first as seed.
 pub fn cluster(world: &mut World, rng: &mut Rng, nodes: usize, spread: Duration, tags: usize) {
     let first = HostId(world.hosts().count());
-    for node in 0..nodes {
+    for spec in specs(first, rng, nodes, spread, tags) {
+        world.add_node(spec);
+    }
+}
+
+/// Returns the nodes of a [`cluster`] whose seed will be the host `first`.
+fn specs(
+    first: HostId,
+    rng: &mut Rng,
+    nodes: usize,
+    spread: Duration,
+    tags: usize,
+) -> Vec<NodeSpec> {
+    let spec = |node| {
         let mut spec = NodeSpec::new(network());
         if node > 0 {
             spec.start = Duration::from_nanos(rng.below(spread.as_nanos() as u64 + 1));
             spec.bootstrap = vec![first];
         }
         spec.tags = (0..tags).map(|tag| Tag::hash(format!("{node} {tag}").as_bytes())).collect();
-        world.add_node(spec);
-    }
+        spec
+    };
+    (0..nodes).map(spec).collect()
 }
 
 /// Returns the random generator of a scenario, which is independent of the world's.

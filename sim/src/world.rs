@@ -19,7 +19,7 @@ use mosaik_proto::{
     discovery::Draft,
     groups::{NodeOutput, Output::Barrier},
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
-    internal::{invariants::Invariants, sorted::SortedMap},
+    internal::{abilities, invariants::Invariants, known_data, sorted::SortedMap},
     limits,
     node::{Action, Event, Output},
     rng::Rng,
@@ -378,6 +378,9 @@ impl World {
             }
             if let Output::Groups(NodeOutput::RepeatSearch) = output {
                 self.end_search(process);
+            }
+            if let Output::Groups(NodeOutput::Founded) = output {
+                self.edit(process.host, |draft| known_data::set_flag(draft, abilities::FOUNDED));
             }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);

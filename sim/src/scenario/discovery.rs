@@ -4,9 +4,10 @@ use std::{fmt, time::Duration};
 
 use mosaik_proto::{Digest, time::Instant};
 
-use super::{cluster, generator};
+use super::{generator, specs};
 use crate::{
     failure::Failure,
+    host::NodeSpec,
     net::{self, HostId},
     world::{Fault, Options, World},
 };
@@ -109,7 +110,9 @@ impl Discovery {
         let net = net::Options { loss_ppm: self.loss_ppm, ..base };
         let mut world = World::new(self.seed, Options { net, trace: self.trace });
         let mut rng = generator(self.seed);
-        cluster(&mut world, &mut rng, self.nodes.max(1), SPREAD, TAGS);
+        for spec in specs(HostId(0), &mut rng, self.nodes.max(1), SPREAD, TAGS) {
+            world.add_node(NodeSpec { reports_founding: true, ..spec });
+        }
         world
     }
 }
