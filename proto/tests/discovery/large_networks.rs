@@ -126,6 +126,20 @@ fn disc_61_disc_63_the_seed_redirects_a_join_and_is_released() {
 }
 
 #[test]
+fn disc_61_the_contacts_spread_an_update_of_a_node_that_has_just_joined() {
+    let mut world = large();
+    world.join(NODES, seeded(&world));
+    world.run_for(SECOND / 4);
+    assert!(world.net.link(0, NODES).is_some(), "the seed gets the update directly");
+    let served = |world: &World| world.nodes[0].sent[&frames::ITEMS];
+    let before = served(&world);
+    world.edit(NODES, "new");
+    world.run_for(SECOND / 4);
+    assert!(world.converged());
+    assert_eq!(served(&world), before);
+}
+
+#[test]
 fn disc_62_sync_with_and_dial_keep_their_meaning() {
     let mut world = large();
     world.join(NODES, Config::default());

@@ -167,9 +167,11 @@ impl Parts {
     /// Gossips a new record in the way that suits its source.
     fn spread(&mut self, peer: PeerId, source: Source, cx: &mut Cx<'_>) {
         let large = self.topology.is_large();
-        let idle = |link| cx.connections.queue(link).is_some_and(|q| q.gossip == Gossip::Idle);
-        if large && matches!(source, Source::Hello(link) if idle(link)) {
-            // The peer may be redirected. Its contacts then spread its record (DISC-61).
+        let gossip = source.link().and_then(|link| cx.connections.queue(link)).map(|it| it.gossip);
+        let is_new = matches!(source, Source::Hello(_)) && gossip == Some(Gossip::Idle);
+        if large && (is_new || gossip == Some(Gossip::Redirected)) {
+            // The peer is or may be redirected, and its contacts spread its record. If the seed
+            // announced it first, all of its neighbours would pull it from there (DISC-61).
             cx.arm(Timer::Relay(peer), limits::JOIN_TIMEOUT);
         } else if large || matches!(source, Source::Frame(_)) {
             self.relay(peer, source.link(), cx);
