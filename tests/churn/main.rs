@@ -63,8 +63,8 @@ const ROWS: &[Row] = &[
     Row::new("producers", streams::producers).warm_up(300),
     Row::new("consumer groups", streams::consumer_groups).warm_up(330),
     Row::new("jobs that fail", streams::failing_jobs).warm_up(300),
-    // Up to `LAYOUTS_HELD` of declared types, at both ends of a channel. Each function has 76 bytes.
-    Row::new("functions", functions::functions).warm_up(NAMES).history(80),
+    // Up to `LAYOUTS_HELD` of declared types, at both ends of a channel.
+    Row::new("functions", functions::functions).warm_up(NAMES).history(50),
     Row::new("calls with long timeouts", functions::long_timeouts).operations(200),
     // Up to `KEYS_KEPT`, at the caller and at the handler.
     Row::new("idempotency keys", functions::idempotency_keys).operations(200).history(600),

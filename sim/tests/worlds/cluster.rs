@@ -28,7 +28,7 @@ enum Bug {
     VolatileTokens,
     /// It leaves its data outside of the zone.
     NoZone,
-    /// It commits a removal in place of each insertion.
+    /// It acknowledges writes that it never makes.
     StoresNothing,
     /// It hangs before its first write.
     NeverBegins,
@@ -58,8 +58,7 @@ impl Workload for Shop {
             }
             let write = node.begin_write();
             if self.0 == Bug::StoresNothing {
-                let removal = orders.remove(&write.id());
-                write.finish(&removal.await);
+                write.finish(Outcome::Acknowledged);
                 continue;
             }
             let insert = orders.insert(write.id(), ());
