@@ -429,7 +429,14 @@ impl Search {
         if self.seeds.len() == 0 {
             return self.synced.iter().any(is_founded);
         }
-        self.seeds.vouch(catalog.local_id(), |seed| reached.contains(seed), is_founded)
+        // The flag costs every node an update, and a client can neither save it nor count for others.
+        let me = catalog.local_id();
+        let has_disk = catalog.local().is_some_and(|it| it.abilities().has(Abilities::DATA_DIR));
+        let is_client = !has_disk && !self.seeds.contains(&me);
+        if is_client && catalog.signed_count() > limits::FULL_MESH_PEERS {
+            return false;
+        }
+        self.seeds.vouch(me, |seed| reached.contains(seed), is_founded)
     }
 
     /// DISC-57: a seed that restarts empty knows no peers, so it waits for them to dial it.
