@@ -72,12 +72,10 @@ fn fill_volumes(deployment: &mut Deployment) -> Flow {
 pub(super) fn require_progress(deployment: &mut Deployment, victim: Option<HostId>) -> Flow {
     let mut hosts = deployment.members.all();
     hosts.retain(|host| Some(*host) != victim);
-    let members = &deployment.members;
-    if deployment.factors.has(Factor::OneSeed)
-        && victim == members.servers.get(members.seed).copied()
-    {
+    if is_only_seed(deployment, victim) {
         hosts.retain(|host| deployment.hosts.role(*host) == Role::Server);
-        deployment.shared.lock().ledger.excuse(Excuse::SeedDown, members.clients.len() as u64);
+        let clients = deployment.members.clients.len();
+        deployment.shared.lock().ledger.excuse(Excuse::SeedDown, clients as u64);
     }
     let since = deployment.now() + SETTLE;
     deployment.run_for(SETTLE)?;
@@ -93,6 +91,21 @@ pub(super) fn require_progress(deployment: &mut Deployment, victim: Option<HostI
         deployment.raise(violation.of(Some(workload)).on(host))?;
     }
     Ok(())
+}
+
+fn is_only_seed(deployment: &Deployment, host: Option<HostId>) -> bool {
+    let members = &deployment.members;
+    deployment.factors.has(Factor::OneSeed) && host == members.servers.get(members.seed).copied()
+}
+
+/// DISC-56: returns true if a group on `server` has never had a write, and is offline because
+/// `victim` is the only seed. The other servers are then no quorum of it.
+fn awaits_seed(operator: &mut Operator<'_>, server: HostId, victim: Option<HostId>) -> Flow<bool> {
+    if !is_only_seed(operator.deployment, victim) {
+        return Ok(false);
+    }
+    let groups = operator.run(server, &Command::Groups(None))?.unwrap_or_default();
+    Ok(groups.iter().any(|group| group.last == 0 && group.leader.is_none()))
 }
 
 /// Ends all incidents except those of `victim`, which may get more.
@@ -136,7 +149,9 @@ fn heal_quorum(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
 fn require_answers(operator: &mut Operator<'_>, victim: Option<HostId>) -> Flow {
     let mut healthy = operator.deployment.members.servers.clone();
     healthy.retain(|server| Some(*server) != victim);
-    if let Some(server) = operator.choose(&healthy) {
+    if let Some(server) = operator.choose(&healthy)
+        && !awaits_seed(operator, server, victim)?
+    {
         runbook::back_up_as_it_is(operator, server)?;
     }
     let deployment = &*operator.deployment;
