@@ -28,6 +28,9 @@ const RESULTS: usize = 1_000;
 const CLIENT: usize = 8_000;
 /// The operations that fill the table of recently declared names.
 const NAMES: u64 = 140;
+/// The functions, of 332 bytes each, that fill `LAYOUTS_HELD`. The table then starts afresh, so
+/// only periods of this length sample it at the same levels.
+const DECLARATIONS: u64 = 3_160;
 
 const ROWS: &[Row] = &[
     Row::new("keys", keys::plain).history(RESULTS),
@@ -63,8 +66,7 @@ const ROWS: &[Row] = &[
     Row::new("producers", streams::producers).warm_up(300),
     Row::new("consumer groups", streams::consumer_groups).warm_up(330),
     Row::new("jobs that fail", streams::failing_jobs).warm_up(300),
-    // Up to `LAYOUTS_HELD` of declared types, at both ends of a channel.
-    Row::new("functions", functions::functions).warm_up(NAMES).history(50),
+    Row::new("functions", functions::functions).warm_up(DECLARATIONS).operations(DECLARATIONS),
     Row::new("calls with long timeouts", functions::long_timeouts).operations(200),
     // Up to `KEYS_KEPT`, at the caller and at the handler.
     Row::new("idempotency keys", functions::idempotency_keys).operations(200).history(600),
