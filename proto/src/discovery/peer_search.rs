@@ -429,11 +429,12 @@ impl Search {
         if self.seeds.len() == 0 {
             return self.synced.iter().any(is_founded);
         }
-        // The flag costs every node an update, and a client can neither save it nor count for others.
+        // The flag costs every node an update. That of a client only serves to tell its seeds.
         let me = catalog.local_id();
         let has_disk = catalog.local().is_some_and(|it| it.abilities().has(Abilities::DATA_DIR));
-        let is_client = !has_disk && !self.seeds.contains(&me);
-        if is_client && catalog.signed_count() > limits::FULL_MESH_PEERS {
+        let is_client = !(has_disk || self.fixed_port || self.seeds.contains(&me));
+        let is_large = catalog.signed_count() > limits::FULL_MESH_PEERS;
+        if is_client && is_large && reached.iter().all(is_founded) {
             return false;
         }
         self.seeds.vouch(me, |seed| reached.contains(seed), is_founded)

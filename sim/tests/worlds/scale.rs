@@ -58,20 +58,6 @@ fn more_nodes_than_the_seed_admits_join_within_the_targets() {
     assert!(report.crash.0 <= secs(7), "{report}");
 }
 
-/// DISC-82
-#[test]
-fn in_a_large_network_a_diskless_node_reports_the_founding_only_if_it_is_a_seed() {
-    let mut world = joined(1, limits::FULL_MESH_PEERS + 2);
-    let next = HostId(world.hosts().count());
-    let [seed, client] = [vec![HostId(0), next], vec![HostId(0)]].map(|bootstrap| {
-        world.add_node(NodeSpec { bootstrap, reports_founding: true, ..NodeSpec::new(network()) })
-    });
-    world.run_for(secs(5)).unwrap();
-    let updates = |host| world.version(host).unwrap().counter;
-    assert_eq!(updates(client), updates(HostId(0)), "the first nodes report nothing");
-    assert_eq!(updates(seed), updates(client) + 1);
-}
-
 #[test]
 fn networks_around_the_size_of_a_full_mesh_meet_at_once() {
     for nodes in [9, 10, 33, 41, 42, 50, 80] {
