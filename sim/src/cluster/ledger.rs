@@ -100,7 +100,7 @@ pub enum Excuse {
     DiskFull,
     /// A signal describes a process that is not frozen.
     Frozen,
-    /// A node without a data directory finds the network only through a seed.
+    /// A node without a data directory finds the network only through a seed, and a new group needs it.
     SeedDown,
     /// An idle node keeps dialling lost peers and seeds, within a budget.
     Redial,

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use mosaik_driver::groups::control::{Condition, GroupState};
 use mosaik_proto::{groups::Rejection, internal::sorted::SortedSet, rng::Rng, time::Instant};
 
 use super::{
@@ -105,7 +106,12 @@ fn awaits_seed(operator: &mut Operator<'_>, server: HostId, victim: Option<HostI
         return Ok(false);
     }
     let groups = operator.run(server, &Command::Groups(None))?.unwrap_or_default();
-    Ok(groups.iter().any(|group| group.last == 0 && group.leader.is_none()))
+    let waits = |it: &GroupState| {
+        matches!(it.condition, Condition::Waiting | Condition::NoQuorum | Condition::Offline)
+    };
+    let is_excused = groups.iter().any(|group| group.last == 0 && waits(group));
+    operator.deployment.shared.lock().ledger.excuse(Excuse::SeedDown, is_excused.into());
+    Ok(is_excused)
 }
 
 /// Ends all incidents except those of `victim`, which may get more.
