@@ -62,7 +62,6 @@ pub(crate) struct Node {
     pub(crate) bytes: usize,
     pub(crate) probes: Vec<Probe>,
     pub(crate) is_looking: bool,
-    pub(crate) is_founded: bool,
     pub(crate) seeds_until: Option<Instant>,
 }
 
@@ -150,7 +149,6 @@ impl World {
             bytes: 0,
             probes: Vec::new(),
             is_looking: false,
-            is_founded: false,
             seeds_until: None,
         };
         if n < self.nodes.len() {
@@ -358,7 +356,6 @@ impl World {
             Output::Seek => node.seeks.push(self.now),
             Output::Search(status) => {
                 node.is_looking = status.looking == Some(true);
-                node.is_founded = status.is_founded;
                 node.seeds_until = status.seeds_until;
                 node.probes.extend(status.probes);
             }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mosaik_proto::{
-    discovery::{Command, Config, Input, LocalEntry, SearchEvent},
+    discovery::{Command, Config, Input, LocalEntry},
     inspect::GUEST,
-    internal::{abilities, discovery::frames, known_data},
+    internal::discovery::frames,
     limits,
     wire::{self, CloseCode},
 };
@@ -137,31 +137,6 @@ fn disc_61_the_contacts_spread_an_update_of_a_node_that_has_just_joined() {
     world.run_for(SECOND / 4);
     assert!(world.converged());
     assert_eq!(served(&world), before);
-}
-
-#[test]
-fn disc_82_a_client_reports_the_founding_only_to_a_seed_that_lacks_the_flag() {
-    let reports = |world: &mut World, is_own_seed: bool, has_fixed_port: bool| {
-        let (n, mut config) = (world.nodes.len(), seeded(world));
-        config.bootstrap.extend(is_own_seed.then(|| key(n).public().into()));
-        world.join(n, config);
-        if has_fixed_port {
-            world.step(n, Input::Search(SearchEvent::FixedPort));
-        }
-        world.run_for(SECOND);
-        world.step(n, Input::ReviewSearch);
-        world.nodes[n].is_founded
-    };
-    let mut world = large();
-    assert!(reports(&mut world, false, false));
-
-    let wall = world.clock_of(0).wall;
-    let seed = &mut world.nodes[0].local;
-    seed.edit(wall, |draft| known_data::set_flag(draft, abilities::FOUNDED)).unwrap();
-    world.edit(0, "founded");
-    assert!(!reports(&mut world, false, false));
-    assert!(reports(&mut world, true, false), "it is among its own seeds");
-    assert!(reports(&mut world, false, true), "it may be the seed of others");
 }
 
 #[test]

@@ -3,7 +3,12 @@
 
 use std::time::Duration;
 
-use mosaik_proto::{Digest, limits, time::Instant};
+use mosaik_proto::{
+    Digest,
+    internal::{abilities, known_data},
+    limits,
+    time::Instant,
+};
 use mosaik_sim::{
     Fault, HostId, NodeSpec, Options, World,
     scenario::{Discovery, cluster, generator, network},
@@ -56,6 +61,25 @@ fn more_nodes_than_the_seed_admits_join_within_the_targets() {
     assert!(join <= 700_000 && seed <= 6_000_000 && report.degrees.0 <= 24, "{report}");
     assert!(report.steady.0 <= 1_200 && report.update.1 <= 1_600, "{report}");
     assert!(report.crash.0 <= secs(7), "{report}");
+}
+
+/// DISC-82
+#[test]
+fn a_client_of_a_large_network_reports_the_founding_only_to_a_seed_that_lacks_the_flag() {
+    let reports = |world: &mut World, is_own_seed: bool| {
+        let mut bootstrap = vec![HostId(0)];
+        bootstrap.extend(is_own_seed.then(|| HostId(world.hosts().count())));
+        let spec = NodeSpec { bootstrap, reports_founding: true, ..NodeSpec::new(network()) };
+        let host = world.add_node(spec);
+        world.run_for(secs(5)).unwrap();
+        let updates = |host| world.version(host).unwrap().counter;
+        updates(host) > updates(HostId(1))
+    };
+    let mut world = joined(1, limits::FULL_MESH_PEERS + 2);
+    assert!(reports(&mut world, false));
+    world.edit(HostId(0), |draft| known_data::set_flag(draft, abilities::FOUNDED));
+    assert!(!reports(&mut world, false));
+    assert!(reports(&mut world, true));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik_driver::{book::Books, discovery::Event};
-use mosaik_proto::{PeerId, ids::Tag, time::Instant};
+use mosaik_proto::{PeerId, ids::Tag, internal::abilities, limits, time::Instant};
 use mosaik_sim::{
     Fault, HostId,
     level2::{Host, Options, Paths, World},
@@ -119,6 +119,31 @@ fn two_hundred_nodes_send_about_what_the_model_predicts() {
     {
         assert!(2 * real <= 3 * predicted, "{real} against {predicted}");
     }
+}
+
+/// DISC-82: such a node may be the seed of others, although it is not among its own.
+#[test]
+fn a_node_with_a_fixed_port_reports_the_founding_of_a_large_network() {
+    let mut cluster = Cluster::joined(limits::FULL_MESH_PEERS + 2, |_| None);
+    let reports = Arc::new(Mutex::new(BTreeMap::new()));
+    for port in [0, 4433] {
+        let reports = reports.clone();
+        cluster.world.spawn_node("late", move |host| {
+            let reports = reports.clone();
+            async move {
+                let builder = host.network("scale").with_books(Books::isolated());
+                let builder = builder.with_addresses(([0, 0, 0, 0], port));
+                let seed = host.endpoint_of(HostId(0));
+                let network = builder.with_bootstrap(vec![seed]).build().await.unwrap();
+                host.sleep(secs(3)).await;
+                let has_flag = network.discovery().me().abilities().has(abilities::FOUNDED);
+                reports.lock().unwrap().insert(port, has_flag);
+                std::future::pending::<()>().await;
+            }
+        });
+    }
+    cluster.world.run_for(secs(5)).unwrap();
+    assert_eq!(*reports.lock().unwrap(), [(0, false), (4433, true)].into());
 }
 
 /// DISC-48, LINK-26
