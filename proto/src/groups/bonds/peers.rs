@@ -233,7 +233,10 @@ impl Bonds {
             // The record of a connected peer is current, whatever its clock says.
             let is_current =
                 cx.shared.links.contains_key(peer) || !self.identity.predates_deletion(peer, cx);
-            is_current && self.get(peer).is_none() && self.admission.would_admit(peer, cx)
+            // A voter may show the group's ticket only while it has the group open.
+            is_current
+                && self.get(peer).is_none()
+                && (self.pinned.contains(peer) || self.admission.would_admit(peer, cx))
         });
         peers
     }
