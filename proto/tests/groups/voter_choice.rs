@@ -42,8 +42,10 @@ fn is_redundant(cluster: &mut Cluster, at: usize) -> bool {
 /// A paused host stands for a crashed one whose connections have not timed out.
 #[test]
 fn raft_39_a_crash_loop_occupies_one_vote() {
-    for seed in 0..size::pick(6, 30) {
-        let mut cluster = Cluster::without(seed, 7, &[2, 3, 4, 5, 6], |_| config());
+    // A diskless newcomer also has to be stable (RAFT-41), so only durable ones depend on the roll call.
+    let seeds = 0..size::pick(6, 30);
+    for (seed, config) in seeds.flat_map(|seed| [(seed, config()), (seed, durable())]) {
+        let mut cluster = Cluster::without(seed, 7, &[2, 3, 4, 5, 6], |_| config.clone());
         let command = cluster.commit(0);
         settles(&mut cluster, "a pair", SECOND, &[command]);
         for run in 2..7 {
