@@ -119,8 +119,8 @@ impl Cluster {
         self.agents.clear();
     }
 
-    /// Separates `side` from the other nodes. Receivers drop the packets: a blackhole route would
-    /// give the sender an error, and let multicast through.
+    /// Separates `side` from the other nodes, in addition to earlier partitions. Receivers drop the
+    /// packets: a blackhole route would give the sender an error, and let multicast through.
     pub(crate) fn partition(&self, side: &[usize]) -> Result<()> {
         self.firewalls(|node| {
             let far = (0..self.addrs.len()).filter(|n| side.contains(n) != side.contains(&node));

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench availability
-//! cargo bench --bench availability -- heal heal-2x2 --partition 780
+//! cargo bench --bench availability -- heal heal-all --partition 780
 //! ```
 //!
 //! Every node is a process with a data directory, in its own network namespace. That needs
@@ -32,7 +32,7 @@ struct Args {
     /// Runs of each short row; the median is reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// Seconds that the partition lasts in `heal` and `heal-2x2`
+    /// Seconds that the partition lasts in `heal` and `heal-all`
     #[arg(long, default_value_t = 240)]
     partition: u64,
     /// Megabytes that `load` writes, as values of 1,000 bytes
@@ -61,9 +61,8 @@ enum Row {
     Restarted,
     /// From the end of a partition to a write at the isolated former leader
     Heal,
-    /// The same with four nodes split in half, so that neither side had a quorum
-    #[value(name = "heal-2x2")]
-    HealHalves,
+    /// The same after all nodes were isolated, so that there was no quorum
+    HealAll,
     /// From starting a new single node to its first write
     Lone,
     /// Run time of a program that starts two nodes and writes to a map
@@ -93,7 +92,7 @@ fn main() -> Result<()> {
     for &row in if args.rows.is_empty() { Row::value_variants() } else { &args.rows } {
         let value = row.to_possible_value().expect("no row is hidden");
         let name = format!("availability/{}", value.get_name());
-        let heals = matches!(row, Row::Heal | Row::HealHalves);
+        let heals = matches!(row, Row::Heal | Row::HealAll);
         if !isolated && (heals || row == Row::Partitioned) {
             println!("# SKIPPED {name}: needs network namespaces");
             continue;
@@ -132,7 +131,6 @@ fn main() -> Result<()> {
 fn measure(row: Row, system: System, isolated: bool, args: &Args) -> Result<f64> {
     let size = match row {
         Row::Lone | Row::FirstWrite | Row::FirstCall => 1,
-        Row::HealHalves => 4,
         _ => 3,
     };
     let mut cluster = Cluster::new(system, size, isolated)?;
@@ -142,9 +140,11 @@ fn measure(row: Row, system: System, isolated: bool, args: &Args) -> Result<f64>
         Row::Killed => cluster.signal(leader, "KILL")?,
         Row::Paused => cluster.signal(leader, "STOP")?,
         Row::Partitioned => cluster.partition(&[leader])?,
-        Row::Heal | Row::HealHalves => {
-            let side = &[leader, follower][..size / 2];
-            cluster.partition(side)?;
+        Row::Heal | Row::HealAll => {
+            cluster.partition(&[leader])?;
+            if row == Row::HealAll {
+                cluster.partition(&[follower])?;
+            }
             sleep(Duration::from_secs(args.partition));
             cluster.heal()?;
             return seconds(|| cluster.ask(leader, "write"));
