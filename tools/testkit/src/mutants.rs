@@ -91,7 +91,9 @@ impl Suite {
         child.args(self.skip.iter().chain(&["mutants::"]).flat_map(|module| ["--skip", module]));
         child.args(self.only);
         child.envs(mutant.map(|mutant| (MUTANT, format!("{mutant:?}")))).env("RUST_BACKTRACE", "0");
-        child.stdout(Stdio::piped()).stderr(Stdio::null());
+        child.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::process_group(&mut child, 0);
         let mut child = child.spawn().expect("the test binary can be started");
         let report = BufReader::new(child.stdout.take().expect("piped"));
         let (mut failed, mut in_details) = (Vec::new(), false);
@@ -102,7 +104,12 @@ impl Suite {
             if in_details {
                 println!("{line}");
             } else if name.is_some() && mutant.is_some() && !exhaustive() {
-                child.kill().expect("the child can be killed");
+                // The whole group, because a process that a test has suspended never exits.
+                let group = format!("-{}", child.id());
+                Command::new("kill")
+                    .args(["-s", "KILL", "--", &group])
+                    .status()
+                    .expect("kill runs");
                 break;
             }
         }
