@@ -131,6 +131,39 @@ fn grp_167_a_holder_that_returns_empty_does_not_speak_for_the_others() {
     assert!(matches!(blocked(&empty), Some(Blocked::AwaitingStores { .. })));
 }
 
+/// The holder cannot tell a write that never reached its disk from one that its disk has lost.
+#[test]
+fn grp_167_a_holder_that_returns_without_its_first_write_waits_for_an_operator() {
+    const SYNC: Duration = Duration::from_secs(2);
+    for is_acknowledged in [false, true] {
+        let mut fleet = Fleet::new(false);
+        let (host, orders) = fleet.add(Role::Server, "orders");
+        fleet.cluster.wait(orders.when().online());
+        fleet.cluster.pass(SOON);
+        let older_copy = fleet.cluster.world().volume(host).snapshot();
+        fleet.cluster.world().throttle_disk(host, SYNC);
+        // The command itself is in the second sync.
+        let patience = if is_acknowledged { SOON } else { SYNC * 3 / 2 };
+        let result = fleet.cluster.within(patience, orders.insert(1, 1));
+        assert_eq!(matches!(result, Some(Ok(_))), is_acknowledged);
+        fleet.crash(host);
+        fleet.cluster.world().throttle_disk(host, Duration::ZERO);
+        if is_acknowledged {
+            fleet.cluster.world().volume(host).restore(&older_copy);
+        }
+
+        let orders = fleet.start(host, "orders");
+        fleet.cluster.pass(10 * A_WHILE);
+        let status = blocked(&orders);
+        assert!(
+            matches!(status, Some(Blocked::AwaitingStores { timeout: None, .. })),
+            "{status:?}"
+        );
+        fleet.cluster.wait(orders.admin().recover([])).expect("it waits");
+        fleet.assert_writes_soon(&orders);
+    }
+}
+
 #[test]
 fn grp_166_a_store_is_remembered_although_its_last_run_never_opened_it() {
     for is_zoned in [false, true] {
