@@ -18,7 +18,7 @@ pub(crate) use mosaik::__private::driver::values::{
     Listen, default_founders, is_blank, listen, listen_addr_or, listen_addrs, listen_tcp,
     metrics_addr, name, reject_dash, seed, seeds, variable, with_port,
 };
-pub(crate) use mosaik_host::internal::text;
+pub(crate) use mosaik_os::internal::text;
 
 pub(crate) use self::{
     audience::{AudienceArg, administrators, audience, members},

@@ -193,6 +193,6 @@ pub(crate) fn create_private(file: &Path, text: &str) -> Result<(), String> {
     })?;
     let written = created
         .write_all(text.as_bytes())
-        .and_then(|()| mosaik_host::internal::Fsync::file(&created));
+        .and_then(|()| mosaik_os::internal::Fsync::file(&created));
     written.inspect_err(|_| _ = fs::remove_file(file)).map_err(failed)
 }

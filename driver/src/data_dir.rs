@@ -50,7 +50,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     fs,
     process::{self, ProcessLocal},
 };

@@ -24,4 +24,4 @@ pub(crate) mod send_queue;
 pub(crate) mod spin_guard;
 
 pub(crate) use futures_channel::oneshot;
-pub(crate) use mosaik_host::internal::watch;
+pub(crate) use mosaik_os::internal::watch;

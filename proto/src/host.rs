@@ -6,14 +6,14 @@
 //! for a target without an operating system.
 //!
 //! They are methods of this crate's types, so they must be defined here. The files and the clock are
-//! those of `mosaik-host`.
+//! those of `mosaik-os`.
 
 mod key_file;
 pub(crate) mod names;
 mod secret_file;
 
 use chrono::{DateTime, Duration, Utc};
-pub use mosaik_host::internal::{fs, process, simulation};
+pub use mosaik_os::internal::{fs, process, simulation};
 
 use crate::{crypto::SecretKey, groups::GroupKey, ids::Digest, tickets::Expiration};
 

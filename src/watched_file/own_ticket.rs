@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mosaik_driver::discovery::Discovery;
-use mosaik_host::internal::process;
+use mosaik_os::internal::process;
 use mosaik_proto::{
     PeerId,
     tickets::{Expiration, Ticket},

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::fs::File;
+use mosaik_os::internal::fs::File;
 
 /// The result of one read.
 pub type Contents = Result<Vec<u8>, Unreadable>;

@@ -62,7 +62,7 @@ impl Target for Keys {
 #[cfg(feature = "tdx")]
 impl Target for mosaik_tee::tdx::Collaterals {
     fn load(&mut self, contents: &[u8], first: bool) -> Result<(), Cause> {
-        let text = mosaik_host::internal::text::decode(contents)
+        let text = mosaik_os::internal::text::decode(contents)
             .map_err(|error| format!("invalid collateral: the file is {error}"))?;
         let inserted = self.insert(mosaik_tee::tdx::Collateral::parse(&text)?)?;
         // At startup, several files may be loaded in any order.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::time::UnixMillis;
 
 /// Returns the current wall-clock time.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use metrics::{Counter, counter};
-use mosaik_host::internal::text;
+use mosaik_os::internal::text;
 use mosaik_proto::{
     discovery::PeerEntry,
     ids::{Digest, PeerId, TicketClass, UniqueId},

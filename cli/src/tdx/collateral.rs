@@ -9,7 +9,7 @@ use std::{
 
 use chrono::Utc;
 use clap::{ArgGroup, Args};
-use mosaik_host::internal::fs::{File, replace_through};
+use mosaik_os::internal::fs::{File, replace_through};
 use mosaik_proto::tickets::Expiration;
 use mosaik_tee::tdx::Collateral;
 
@@ -153,7 +153,7 @@ fn keep_access(new: &File, old: &Path) -> io::Result<()> {
     if new.take_access_of(old)? {
         return Ok(());
     }
-    let mode = mosaik_host::internal::fs::metadata(old)?.mode.unwrap_or_default();
+    let mode = mosaik_os::internal::fs::metadata(old)?.mode.unwrap_or_default();
     if mode & 0o444 == 0o444 && new.set_mode(mode & 0o644).is_ok() {
         return Ok(());
     }

@@ -56,7 +56,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<ExitCode, Box<dyn Error>> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let written = options.open(&arguments.file).and_then(|mut file| {
         file.write_all(secret.as_bytes())?;
-        mosaik_host::internal::Fsync::file(&file)
+        mosaik_os::internal::Fsync::file(&file)
     });
     written.map_err(|error| format!("{}: {error}", arguments.file.display()))?;
     match public {

@@ -7,7 +7,7 @@ use mosaik_driver::{
     groups::control::{Client, GroupState, Operation, Responder, Response},
     internal::control::{Clock, GRACE, Request, Scope},
 };
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{ids::GroupId, limits};
 
 use super::{console::Console, failure::Fallible, target::Target};

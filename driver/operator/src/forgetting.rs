@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use mosaik_driver::{groups::control::Operation, internal::store_removal};
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 use super::{
     console::{Console, ask},

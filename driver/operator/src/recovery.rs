@@ -11,7 +11,7 @@ use mosaik_driver::{
         data_dir::store_id,
     },
 };
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::raft::Lineage;
 
 use super::{

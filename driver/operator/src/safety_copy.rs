@@ -17,7 +17,7 @@ use mosaik_driver::{
         room,
     },
 };
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::ids::GroupId;
 
 use super::{

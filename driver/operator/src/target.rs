@@ -12,7 +12,7 @@ use mosaik_driver::{
         tombstone_file,
     },
 };
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{PeerId, ids::GroupId, internal::sorted::sort_by};
 use mosaik_storage::internal::Directory;
 

@@ -6,7 +6,7 @@ use std::{
     vec,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{ids::GroupId, internal::sorted::sort_by_key};
 use mosaik_storage::internal::{Directory, Owner as _, Scan};
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     NetworkId, PeerId, ids::GroupId, internal::sorted::sort_by_key, raft::Lineage, time::UnixMillis,
 };

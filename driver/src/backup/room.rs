@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::limits;
 use mosaik_storage::internal::{Directory, reserve};
 

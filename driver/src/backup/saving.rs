@@ -6,7 +6,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{PeerId, ids::GroupId, time::UnixMillis};
 
 use super::{

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::{Fsync, fs};
+use mosaik_os::internal::{Fsync, fs};
 use mosaik_proto::{PeerId, crypto::SecretKey};
 
 use super::{

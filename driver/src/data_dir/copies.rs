@@ -5,7 +5,7 @@
 
 use std::{io, path::Path};
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     PeerId,
     eventual::{Dot, Neighbour, Vector},

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     Fsync,
     fs::{self, File},
 };

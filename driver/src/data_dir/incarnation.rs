@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::UNIX_EPOCH};
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 use super::lock;
 

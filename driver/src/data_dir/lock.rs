@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     fs::{self, File, OpenOptions, TryLockError},
     process::{self, Process, ProcessLocal},
 };

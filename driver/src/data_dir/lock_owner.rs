@@ -15,7 +15,7 @@
 
 use std::{fmt, io, path::Path};
 
-use mosaik_host::internal::{fs, process, simulation};
+use mosaik_os::internal::{fs, process, simulation};
 
 const VERSION: &str = "mosaik 1";
 /// The maximum size of a valid `holder` file.

@@ -3,7 +3,7 @@
 use std::{io, path::Path};
 
 #[cfg(unix)]
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 /// Hands over `path` with all that is below it, if root owns it and another user runs the node. Blocks.
 #[cfg(unix)]

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     groups::{Mismatch, Schema},
     ids::UniqueId,

@@ -8,7 +8,7 @@ use std::{
     sync::Mutex,
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 use mosaik_proto::{
     NetworkId,
     groups::GroupKey,

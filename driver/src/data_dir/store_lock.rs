@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use mosaik_host::internal::fs::{File, TryLockError};
+use mosaik_os::internal::fs::{File, TryLockError};
 use mosaik_storage::internal::{FileLock, LOCK};
 
 /// Locks a store. Returns `None` if it is in use.

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::{Fsync, fs};
+use mosaik_os::internal::{Fsync, fs};
 use mosaik_proto::ids::GroupId;
 use mosaik_storage::internal::FileLock;
 

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use mosaik_host::internal::allocator;
+use mosaik_os::internal::allocator;
 use mosaik_proto::NetworkId;
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::time::{Instant, Now, UnixMillis};
 use mosaik_storage::internal::{Work, pool};
 

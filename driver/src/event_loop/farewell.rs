@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::{process, simulation};
+use mosaik_os::internal::{process, simulation};
 use mosaik_proto::{groups::NodeInput, node::Event};
 
 use super::{EVENTS, EventLoop, exit_hook::ExitHook};

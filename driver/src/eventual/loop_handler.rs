@@ -178,7 +178,7 @@ impl LoopHandler {
             }
             Report::Persist { ticket, record } => {
                 if let Some(store) = store {
-                    mosaik_host::internal::allocator::record_turnover(record.len() as u64);
+                    mosaik_os::internal::allocator::record_turnover(record.len() as u64);
                     store.submit(Job::Record(ticket, record));
                 }
             }

@@ -287,7 +287,7 @@ impl Store {
                 lock(&self.state).phase = Phase::Appending;
                 self.recover();
                 // Replaying the log has freed the values that it overwrites.
-                mosaik_host::internal::allocator::record_turnover(logged);
+                mosaik_os::internal::allocator::record_turnover(logged);
                 let stored = snapshot.map_or(0, |snapshot| snapshot.bytes());
                 let log_bytes = logged + stored.saturating_sub(state.content().encoded_bytes());
                 (self.report)(Event::Input(Input::Loaded { state, log_bytes }));

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_storage::internal::{Owner, permissions};
 
 use crate::{

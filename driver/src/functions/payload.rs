@@ -1,7 +1,7 @@
 //! Encodes and decodes the argument and the response of a call.
 
 use bytes::Bytes;
-use mosaik_host::internal::allocator;
+use mosaik_os::internal::allocator;
 use mosaik_proto::limits;
 
 use crate::datum::{Datum, decode_as_slice};

@@ -123,7 +123,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         // Resolve the path now, because the working directory may change before the store is
         // opened.
         self.options.store =
-            StorageChoice::Directory(mosaik_host::internal::fs::absolute(&path).unwrap_or(path));
+            StorageChoice::Directory(mosaik_os::internal::fs::absolute(&path).unwrap_or(path));
         self
     }
 

@@ -146,7 +146,7 @@ impl Error {
 
 /// Advice for a data directory that is in use.
 fn way_out(process: u32) -> &'static str {
-    if process == mosaik_host::internal::process::id() {
+    if process == mosaik_os::internal::process::id() {
         "Clone this program's existing `Network`, or use a different directory"
     } else {
         "Stop that process first, or use a different directory"

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::links::{SecretError, Secrets};
 
 use super::{LocalNode, error::Error};

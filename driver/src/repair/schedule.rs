@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::future::join3;
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::ids::GroupId;
 
 use super::{Pace, Repairs};

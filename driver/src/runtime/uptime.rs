@@ -23,5 +23,5 @@ fn read() -> Duration {
 /// The monotonic clock of Windows counts sleep.
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 fn read() -> Duration {
-    mosaik_host::internal::process::monotonic()
+    mosaik_os::internal::process::monotonic()
 }

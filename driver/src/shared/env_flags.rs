@@ -5,7 +5,7 @@ use std::{
     ffi::{OsStr, OsString},
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 /// Returns true for white space and the byte-order mark.
 pub fn is_blank(character: char) -> bool {

@@ -7,7 +7,7 @@ use std::{
     io,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 /// The locks of [`File`], for a file that other processes use while it is locked.
 pub trait AdvisoryLock {

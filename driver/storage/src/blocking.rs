@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use mosaik_host::internal::{process, watch::Watched};
+use mosaik_os::internal::{process, watch::Watched};
 use mosaik_proto::time::Instant;
 
 pub(crate) mod pool;

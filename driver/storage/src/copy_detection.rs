@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 use mosaik_proto::{groups::Index, limits, raft::StorageId};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     Fsync,
     fs::{self, OpenOptions, TryLockError},
     simulation,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mosaik_host::internal::{Fsync, fs::File};
+use mosaik_os::internal::{Fsync, fs::File};
 
 use super::{disk::DiskFile, file_sharing};
 

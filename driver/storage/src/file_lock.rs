@@ -1,6 +1,6 @@
 //! A guard that releases a file lock.
 
-use mosaik_host::internal::fs::File;
+use mosaik_os::internal::fs::File;
 
 /// A locked file, which is unlocked on drop.
 ///

@@ -2,7 +2,7 @@
 
 use std::env;
 
-use mosaik_host::internal::{fs, process, simulation};
+use mosaik_os::internal::{fs, process, simulation};
 
 /// Returns a line with this process's id and, if it is known, the host name.
 pub(super) fn me() -> String {

@@ -20,7 +20,7 @@ use std::{
 };
 
 use metrics::Gauge;
-use mosaik_host::internal::{allocator, watch::lock};
+use mosaik_os::internal::{allocator, watch::lock};
 use mosaik_proto::{
     ids::PeerId,
     internal::admission::{self, ChargeId, Footprint, NodeRoom, Usage},

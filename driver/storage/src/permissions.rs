@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 
 /// Creates a directory that only its owner can use. Missing ancestors get the usual mode.
 pub fn create_private_dir(dir: &Path) -> io::Result<()> {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 
 use super::StoreError;
 

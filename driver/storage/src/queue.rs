@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use event_listener::Listener as _;
-use mosaik_host::internal::watch::{Watched, lock};
+use mosaik_os::internal::watch::{Watched, lock};
 use mosaik_proto::{
     groups::CommitPoint,
     limits,

@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 use metrics::Gauge;
-use mosaik_host::internal::{allocator::record_turnover, watch::lock};
+use mosaik_os::internal::{allocator::record_turnover, watch::lock};
 use mosaik_proto::internal::admission::{Account, Volume};
 
 use self::{memory::OnNode, tail::Tail};

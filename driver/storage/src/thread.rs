@@ -12,7 +12,7 @@
 use std::{io, sync::Arc};
 
 use metrics::Counter;
-use mosaik_host::internal::{simulation, watch::lock};
+use mosaik_os::internal::{simulation, watch::lock};
 use mosaik_proto::{groups::CommitPoint, limits, time::Instant};
 
 use super::{

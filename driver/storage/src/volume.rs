@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use mosaik_host::internal::{process::ProcessLocal, watch::lock};
+use mosaik_os::internal::{process::ProcessLocal, watch::lock};
 use mosaik_proto::internal::admission::Volume;
 
 /// The devices that have an open store, by their number.

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     groups::CommitPoint,
     internal::{

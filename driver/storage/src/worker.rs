@@ -20,7 +20,7 @@ use std::{
 };
 
 use metrics::Counter;
-use mosaik_host::internal::watch::lock;
+use mosaik_os::internal::watch::lock;
 use mosaik_proto::{
     internal::{admission::Account, invariants::Pace},
     limits,

@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     fs::{self, File},
     text,
 };

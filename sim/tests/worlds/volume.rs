@@ -15,7 +15,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use mosaik_host::internal::Fsync;
+use mosaik_os::internal::Fsync;
 use mosaik_proto::{
     Digest,
     host::fs::{self, File},

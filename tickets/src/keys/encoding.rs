@@ -4,7 +4,7 @@ use base64::{
     Engine as _, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
-use mosaik_host::internal::text;
+use mosaik_os::internal::text;
 
 use super::KeyError;
 

@@ -1,4 +1,4 @@
-//! Includes the production files of `driver/src/sync` and `proto/host/src/watch.rs`, compiled against loom's primitives.
+//! Includes the production files of `driver/src/sync` and `os/src/watch.rs`, compiled against loom's primitives.
 
 #[path = "../../../driver/src/sync/broadcast.rs"]
 pub(crate) mod broadcast;
@@ -18,5 +18,5 @@ pub(crate) mod reply;
 pub(crate) mod send_memory;
 #[path = "../../../driver/src/sync/send_queue.rs"]
 pub(crate) mod send_queue;
-#[path = "../../../proto/host/src/watch.rs"]
+#[path = "../../../os/src/watch.rs"]
 pub(crate) mod watch;

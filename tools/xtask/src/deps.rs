@@ -15,18 +15,18 @@ use crate::{
 ///
 /// Tests, benches and examples may use anything but `xtask`.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("mosaik-host", &[]),
-    ("mosaik-proto", &["mosaik-host"]),
+    ("mosaik-os", &[]),
+    ("mosaik-proto", &["mosaik-os"]),
     ("mosaik-macros", &[]),
-    ("mosaik-storage", &["mosaik-host", "mosaik-proto"]),
-    ("mosaik-driver", &["mosaik-host", "mosaik-proto", "mosaik-storage"]),
+    ("mosaik-storage", &["mosaik-os", "mosaik-proto"]),
+    ("mosaik-driver", &["mosaik-os", "mosaik-proto", "mosaik-storage"]),
     ("mosaik-smol-pool", &["mosaik-driver"]),
     ("mosaik-driver-smol", &["mosaik-proto", "mosaik-driver", "mosaik-smol-pool"]),
     ("mosaik-driver-*", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-collections", &["mosaik-proto", "mosaik-driver"]),
-    ("mosaik-operator", &["mosaik-host", "mosaik-proto", "mosaik-storage", "mosaik-driver"]),
+    ("mosaik-operator", &["mosaik-os", "mosaik-proto", "mosaik-storage", "mosaik-driver"]),
     ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections", "mosaik-operator"]),
-    ("mosaik-tickets", &["mosaik-host", "mosaik-proto"]),
+    ("mosaik-tickets", &["mosaik-os", "mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
     (
         "mosaik-sim",
@@ -42,7 +42,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "mosaik",
         &[
-            "mosaik-host",
+            "mosaik-os",
             "mosaik-proto",
             "mosaik-driver",
             "mosaik-driver-*",
@@ -56,7 +56,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "mosaik-cli",
-        &["mosaik", "mosaik-host", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"],
+        &["mosaik", "mosaik-os", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"],
     ),
     ("mosaik-testkit", &["mosaik-proto"]),
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
@@ -84,7 +84,7 @@ const PROTO_USES: [&str; 14] = [
     "derive_more",
     "ed25519-dalek",
     "getrandom",
-    "mosaik-host",
+    "mosaik-os",
     "postcard",
     "rand_chacha",
     "serde",
@@ -93,7 +93,7 @@ const PROTO_USES: [&str; 14] = [
     "tracing",
 ];
 /// Dependencies of proto that only hosts use (feature `host`).
-const PROTO_OPTIONAL: [&str; 2] = ["getrandom", "mosaik-host"];
+const PROTO_OPTIONAL: [&str; 2] = ["getrandom", "mosaik-os"];
 /// Packages that proto may not be built with, not even indirectly.
 const NOT_UNDER_PROTO: [&str; 14] = [
     "tokio",
@@ -128,7 +128,7 @@ const RUNTIMES: [&str; 10] = [
 const SHELTERS: [&str; 2] = ["quinn", "mdns-sd"];
 /// Packages that must not depend on any async runtime.
 const NEUTRAL: [&str; 8] = [
-    "mosaik-host",
+    "mosaik-os",
     "mosaik-storage",
     "mosaik-driver",
     "mosaik-operator",

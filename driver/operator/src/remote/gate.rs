@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use mosaik_driver::functions::handler::Builder;
-use mosaik_host::internal::watch::lock;
+use mosaik_os::internal::watch::lock;
 use mosaik_proto::{
     PeerId,
     discovery::PeerEntry,

@@ -15,7 +15,7 @@ use futures_util::{
     stream,
 };
 use mosaik_driver::{backup::Progress, groups::control::Responder};
-use mosaik_host::internal::watch::lock;
+use mosaik_os::internal::watch::lock;
 use mosaik_proto::time::Instant;
 
 use super::wire::Frame;

@@ -13,7 +13,7 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 use mosaik_proto::{PeerId, internal::address::Address, limits};
 use mosaik_storage::internal::{copy_detection::file_id, kept_files};
 

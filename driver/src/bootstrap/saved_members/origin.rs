@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::{
+use mosaik_os::internal::{
     Fsync,
     fs::{self, File},
 };

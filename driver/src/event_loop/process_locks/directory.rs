@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 use mosaik_proto::{PeerId, groups::ProcessId, internal::sorted::sort};
 
 /// The number of files of ended runs that are kept.

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use mosaik_host::internal::{fs, simulation};
+use mosaik_os::internal::{fs, simulation};
 
 use super::directory::Directory;
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_host::internal::fs::{self, File};
+use mosaik_os::internal::fs::{self, File};
 
 use super::{directory::Run, host::Host};
 use crate::{bootstrap::address_book::worker, sync::watch::lock};

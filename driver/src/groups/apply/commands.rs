@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_host::internal::allocator;
+use mosaik_os::internal::allocator;
 use mosaik_proto::{
     NetworkId,
     groups::{Applying, Cursor, Index},

@@ -53,7 +53,7 @@ impl Environment {
         self.published.applied(at);
         self.committed.set(at.index().0 as f64);
         self.out.applied(through, bytes);
-        mosaik_host::internal::allocator::record_turnover(bytes as u64);
+        mosaik_os::internal::allocator::record_turnover(bytes as u64);
         self.snapshots.store.space.on_turnover(bytes as u64);
     }
 

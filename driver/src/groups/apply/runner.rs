@@ -3,7 +3,7 @@
 use std::sync::{Arc, RwLockWriteGuard};
 
 use bytes::Bytes;
-use mosaik_host::internal::allocator;
+use mosaik_os::internal::allocator;
 use mosaik_proto::{
     Digest,
     groups::{Applying, Cursor, Index, Input, InstallFault, LimitsInput, SnapshotHead},

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
-use mosaik_host::internal::allocator;
+use mosaik_os::internal::allocator;
 use mosaik_proto::{groups::LimitsInput, internal::admission::NodeRoom, raft::Snapshot};
 use mosaik_storage::internal::Space;
 

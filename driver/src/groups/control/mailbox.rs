@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::fs::{self, File, TryLockError};
+use mosaik_os::internal::fs::{self, File, TryLockError};
 use mosaik_proto::{Digest, limits};
 use mosaik_storage::internal::{AdvisoryLock as _, LockMode, has_several_names};
 

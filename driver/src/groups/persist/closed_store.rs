@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     ids::GroupId,
     internal::{

@@ -22,7 +22,7 @@ use std::{
     sync::Arc,
 };
 
-use mosaik_host::internal::{Fsync, fs};
+use mosaik_os::internal::{Fsync, fs};
 use mosaik_proto::{Short, ids::GroupId};
 use mosaik_storage::internal::{Owner, permissions};
 
@@ -293,7 +293,7 @@ fn has_log(path: &Path) -> bool {
 mod tests {
     use std::sync::atomic::Ordering::Relaxed;
 
-    use mosaik_host::internal::fs::File;
+    use mosaik_os::internal::fs::File;
     use mosaik_proto::{
         groups::{ConsensusConfig, GroupKey},
         raft::Founders,

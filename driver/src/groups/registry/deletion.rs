@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use mosaik_host::internal::fs;
+use mosaik_os::internal::fs;
 use mosaik_proto::{
     PeerId,
     groups::{DeletionClaim, DeletionInput, Index, NodeInput, Notice, Rejection, Tombstone},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use mosaik_host::internal::{fs, process, simulation};
+use mosaik_os::internal::{fs, process, simulation};
 use mosaik_proto::{
     PeerId,
     inspect::{FUNCTION, LOCAL_FUNCTION, Report, Request, Topic},

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::simulation;
+use mosaik_os::internal::simulation;
 use mosaik_proto::limits;
 
 use super::Work;

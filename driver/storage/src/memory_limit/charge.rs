@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
 
-use mosaik_host::internal::{allocator, watch::lock};
+use mosaik_os::internal::{allocator, watch::lock};
 use mosaik_proto::internal::admission::{ChargeId, Purpose};
 
 use super::Memory;

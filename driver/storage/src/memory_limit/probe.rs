@@ -1,6 +1,6 @@
 //! Finds the memory limit that is closest to being reached (MEM-01).
 
-use mosaik_host::internal::{fs, simulation};
+use mosaik_os::internal::{fs, simulation};
 use mosaik_proto::internal::admission::Usage;
 
 use super::{

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use mosaik_host::internal::watch::lock;
+use mosaik_os::internal::watch::lock;
 use mosaik_proto::internal::admission::Headroom;
 
 use super::{Memory, trim};

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik_host::internal::{allocator, process, watch::lock};
+use mosaik_os::internal::{allocator, process, watch::lock};
 
 use super::native::NATIVE;
 use crate::blocking::Background;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use metrics::Counter;
-use mosaik_host::internal::watch::lock;
+use mosaik_os::internal::watch::lock;
 use mosaik_proto::{
     groups::Rejection,
     ids::PeerId,

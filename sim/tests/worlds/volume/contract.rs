@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use mosaik_host::internal::Fsync;
+use mosaik_os::internal::Fsync;
 use mosaik_proto::host::fs::{self, File, TryLockError};
 use mosaik_testkit::TempDir;
 

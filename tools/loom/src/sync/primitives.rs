@@ -1,4 +1,4 @@
-//! Loom's versions of the names in `driver/src/sync/primitives.rs` and `proto/host/src/primitives.rs`.
+//! Loom's versions of the names in `driver/src/sync/primitives.rs` and `os/src/primitives.rs`.
 
 use std::task::Waker;
 

@@ -12,7 +12,7 @@ const NOT_IN_PROTO: [&str; 5] = ["HashMap", "HashSet", "thread_rng", "tokio", "s
 /// Names of this machine's clocks, threads and entropy; only `host.rs` and the files below it may
 /// use them.
 const HOST_ONLY: [&str; 10] = [
-    "mosaik_host",
+    "mosaik_os",
     "std::time",
     "SystemTime",
     "Instant::now",
@@ -28,7 +28,7 @@ const BELOW_HOST: &str = "proto/src/host/";
 /// Names of runtimes, which no neutral crate may use.
 const RUNTIMES: [&str; 6] = ["tokio", "smol", "async_std", "async_io", "async_executor", "mio"];
 const NEUTRAL: [&str; 6] = [
-    "proto/host/src/",
+    "os/src/",
     "driver/storage/src/",
     "driver/src/",
     "driver/operator/src/",

@@ -1,5 +1,5 @@
 //! Finds code that would use the real files, wall clock or process id in a simulated node, instead of
-//! those of `mosaik_host`.
+//! those of `mosaik_os`.
 
 use super::RustFile;
 use crate::{
@@ -37,7 +37,7 @@ const NAMES: [&str; 7] = [
     "Utc::now",
     "std::process::id",
 ];
-/// Modules of `std` that `mosaik_host` has too.
+/// Modules of `std` that `mosaik_os` has too.
 const MODULES: [&str; 2] = ["fs", "process"];
 /// Methods that only `Path` has.
 const PATH_METHODS: [&str; 6] =
@@ -58,7 +58,7 @@ pub(super) fn check(rust: &[RustFile<'_>]) -> Vec<Finding> {
         for (at, name) in bypasses(&file.source.code) {
             let line = line_of(&file.source.code, at);
             if !file.is_test_line(line) {
-                let what = format!("`{name}` bypasses the simulator; use `mosaik_host`");
+                let what = format!("`{name}` bypasses the simulator; use `mosaik_os`");
                 found.push(Finding::at(file.path, line, what));
             }
         }

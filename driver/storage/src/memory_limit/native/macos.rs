@@ -3,7 +3,7 @@
 
 use std::{ffi::c_void, mem, ptr};
 
-use mosaik_host::internal::process;
+use mosaik_os::internal::process;
 
 use super::Reading;
 
