@@ -51,6 +51,14 @@ pub use crate::{
 pub mod abilities {
     use crate::discovery::Abilities;
 
+    /// What every node on the built-in driver advertises, whatever its settings.
+    pub const BUILT_IN: Abilities = Abilities::OURS
+        .and(Abilities::DELETION)
+        .and(FIRST_VOTERS)
+        .and(STORE_LIST)
+        .and(KNOWN_DATA)
+        .and(LOG_AGES)
+        .and(LOG_ENDS);
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// The node counts known members by GRP-171, and lists the tags of its stores.

@@ -137,14 +137,7 @@ fn first_entry(
             config.identity.opened_dir.is_some().then_some(abilities::DATA_DIR),
             trace::ENABLED.then_some(Abilities::SPANS),
         ];
-        let ours = Abilities::OURS
-            .and(Abilities::DELETION)
-            .and(abilities::FIRST_VOTERS)
-            .and(abilities::STORE_LIST)
-            .and(abilities::KNOWN_DATA)
-            .and(abilities::LOG_AGES)
-            .and(abilities::LOG_ENDS);
-        entry.set_abilities(extra.into_iter().flatten().fold(ours, Abilities::and));
+        entry.set_abilities(extra.into_iter().flatten().fold(abilities::BUILT_IN, Abilities::and));
     })?;
     Ok(entry)
 }
