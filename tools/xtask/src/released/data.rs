@@ -1,6 +1,10 @@
 //! Opens the recorded data directories and backup files with the current crates.
 
-use std::{collections::BTreeSet, path::Path, thread};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    thread,
+};
 
 use super::{
     Checked,
@@ -18,7 +22,7 @@ pub(super) fn check(current: &Current) -> Checked {
     let env = [("MOSAIK_BIN", &*current.built("mosaik"))];
     let mut found = Vec::new();
     for name in names {
-        let checker = current.program(&root.join(KEPT).join(format!("{name}.rs")), name, &env)?;
+        let checker = current.program(&source(root, name), name, &env)?;
         // The programs mostly wait for elections and expiries.
         thread::scope(|scope| {
             let runs: Vec<_> = RELEASES
@@ -37,7 +41,7 @@ fn open(root: &Path, release: &Release, name: &str, checker: &str) -> Result<(),
     let path = release.recorded(root, &format!("{name}.tar.gz"));
     let archive = path.display().to_string();
     if release.should_record(&path) {
-        program::run(&place, &package::build(root, name)?, &["write"])?;
+        program::run(&place, &package::build(root, &source(root, name), name)?, &["write"])?;
         make(&release.recorded(root, ""))?;
         // Reserved space does not compress.
         command::capture(&place, "tar", &["--exclude=reserve*", "-czf", &archive, "."])?;
@@ -46,4 +50,8 @@ fn open(root: &Path, release: &Release, name: &str, checker: &str) -> Result<(),
         let what = format!("this data of {} does not open whole: {failure}", release.version);
         Finding::new(archive, what)
     })
+}
+
+fn source(root: &Path, name: &str) -> PathBuf {
+    root.join(KEPT).join(format!("{name}.rs"))
 }

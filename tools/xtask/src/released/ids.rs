@@ -16,11 +16,12 @@ const PROGRAM: &str = "api";
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
     let place = folder(root, "run/ids");
+    let source = root.join(KEPT).join(format!("{PROGRAM}.rs"));
     let latest = LATEST.recorded(root, FILE);
     if LATEST.should_record(&latest) {
-        put(&latest, program::run(&place, &package::build(root, PROGRAM)?, &[])?.as_bytes())?;
+        let released = package::build(root, &source, PROGRAM)?;
+        put(&latest, program::run(&place, &released, &[])?.as_bytes())?;
     }
-    let source = root.join(KEPT).join(format!("{PROGRAM}.rs"));
     let today = program::run(&place, &current.program(&source, PROGRAM, &[])?, &[])?;
     let mut found = Vec::new();
     for release in RELEASES {

@@ -25,8 +25,8 @@ const SCENARIOS: [(&str, &str); 8] = [
 /// Builds `wire` against both versions, and runs its scenarios.
 pub(super) fn check(current: &Current) -> Checked {
     let root = &current.root;
-    let old = timed("released wire", || package::build(root, "wire"))?;
     let source = root.join(KEPT).join("wire/main.rs");
+    let old = timed("released wire", || package::build(root, &source, "wire"))?;
     let new = timed("current wire", || current.program(&source, "wire", &[]))?;
     let mut found = Vec::new();
     for (scenario, about) in SCENARIOS {

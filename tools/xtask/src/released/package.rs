@@ -10,9 +10,9 @@ use super::{
 use crate::{command, finding::Finding};
 
 /// Builds one program in a package outside of the workspace, and returns its path.
-pub(super) fn build(root: &Path, program: &str) -> Result<String, Finding> {
+pub(super) fn build(root: &Path, source: &Path, program: &str) -> Result<String, Finding> {
     let package = folder(root, &format!("package-{}", LATEST.name()));
-    put(&package.join("Cargo.toml"), manifest(root)?.as_bytes())?;
+    put(&package.join("Cargo.toml"), manifest(root, source, program)?.as_bytes())?;
     // Today's versions of all dependencies; cargo leaves out those that this package does not need.
     copy(&root.join("Cargo.lock"), &package.join("Cargo.lock"))?;
     // The release may need crates that the workspace has dropped since.
@@ -25,8 +25,7 @@ pub(super) fn build(root: &Path, program: &str) -> Result<String, Finding> {
         ("CARGO_BUILD_BUILD_DIR", &*shared),
         ("CARGO_INCREMENTAL", "0"),
     ];
-    let args = format!("build --offline --bin {program} --features=writer");
-    match command::cargo_with(&package, &args, &env).pop() {
+    match command::cargo_with(&package, "build --offline --features=writer", &env).pop() {
         Some(finding) => Err(finding),
         None => Ok(format!("{target}/debug/{program}")),
     }
@@ -34,11 +33,11 @@ pub(super) fn build(root: &Path, program: &str) -> Result<String, Finding> {
 
 /// Cargo reuses the workspace's build of a dependency only if its features and profile are the same,
 /// so the manifest repeats both.
-fn manifest(root: &Path) -> Result<String, Finding> {
-    let kept = root.join(KEPT);
-    let mut manifest = read(&kept.join("package.toml"))?
+fn manifest(root: &Path, source: &Path, program: &str) -> Result<String, Finding> {
+    let mut manifest = read(&root.join(KEPT).join("package.toml"))?
         .replace("{name}", LATEST.name())
-        .replace("{programs}", &kept.display().to_string());
+        .replace("{program}", program)
+        .replace("{source}", &source.display().to_string());
     let path = sources(root)?;
     manifest +=
         &format!("\n[dependencies]\nmosaik = {{ path = {path:?}, features = [\"json\"] }}\n");
