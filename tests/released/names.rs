@@ -67,8 +67,6 @@ impl Names<'_> {
 
     /// JSON-37: appends an entry in one transaction with the number of its batch.
     async fn import_entry(&self) -> Result {
-        #[cfg(feature = "writer")]
-        use mosaik::json::internal::ClientImports;
         let batch = format!(r#"{{"values":[{}]}}"#, VALUE.trim_start_matches(r#""value":"#));
         self.client.import(&self.name("log"), "append").write(&batch).await?;
         Ok(())

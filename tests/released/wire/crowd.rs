@@ -3,6 +3,7 @@
 use std::{
     io::BufRead,
     net::SocketAddr,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -11,17 +12,13 @@ use mosaik::{
     discovery::{Config, EndpointAddr},
 };
 
-use crate::{
-    Failure, TIMEOUT,
-    member::Member,
-    setup::{Program, loopback},
-};
+use crate::{Failure, TIMEOUT, member::Member, setup::loopback};
 
 /// The nodes of each of the two processes.
 const NODES: usize = 24;
 
 /// Joins the nodes of both programs through a seed of each version, and kills one half.
-pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
+pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
     for programs in [[old, new], [new, old]] {
         let mut first = Member::spawn(programs[0], &["nodes"])?;
         let port = first.ask("port")?;
@@ -30,7 +27,7 @@ pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
         let [first, second] = both;
         drop(second);
         // Noticing the failures takes long, and would otherwise test only the released code.
-        if programs[0].path == new.path {
+        if programs[0] == new {
             Member::all(&mut [first], &(NODES - 1).to_string())?;
         }
     }

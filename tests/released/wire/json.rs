@@ -1,6 +1,6 @@
 //! A JSON client of one version uses a service of the other.
 
-use std::io::BufRead;
+use std::{io::BufRead, path::Path};
 
 use futures::{StreamExt, TryStreamExt};
 use mosaik::{
@@ -10,11 +10,7 @@ use mosaik::{
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::{
-    Failure, TIMEOUT, json_service,
-    member::Member,
-    setup::{Program, loopback},
-};
+use crate::{Failure, TIMEOUT, json_service, member::Member, setup::loopback};
 
 /// Each kind of collection: its name, a write, and the arguments of a `get` that then returns 7.
 const WRITES: [(&str, &str, &str, &str); 10] = [
@@ -38,7 +34,7 @@ const ERRORS: [(&str, &str, &str, ErrorKind); 4] = [
     ("function", "call", r#"{"value":200}"#, ErrorKind::Application),
 ];
 
-pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
+pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
     for [service, client] in [[old, new], [new, old]] {
         let mut service = Member::spawn(service, &["json-service"])?;
         Member::spawn(client, &["json-client", &service.ask("address")?])?.stop()?;
@@ -128,8 +124,6 @@ async fn jobs(client: &Client) -> Result<(), Failure> {
 
 /// JSON-37: the log takes numbered batches. The eventual list refuses them, and gets plain ones.
 async fn import(client: &Client) -> Result<(), Failure> {
-    #[cfg(feature = "writer")]
-    use mosaik::json::internal::ClientImports;
     for (name, write, read) in [("log", "append", "read"), ("eventual_vec", "push", "list")] {
         let mut import = client.import(name, write);
         import.write(r#"{"values":[1,2]}"#).await?;

@@ -43,7 +43,7 @@ impl Load {
         match request.split_once(' ').unwrap_or((request, "")) {
             ("online", _) => self.store.when().online().await,
             ("redundant", _) => until(|| self.store.admin().status().tolerates == 1).await,
-            ("start", writer) => self.start(writer.parse()?).await,
+            ("start", writer) => self.start(writer.parse()?).await?,
             ("advance", _) => {
                 let target = self.progress.acknowledged.load(Relaxed) + ADVANCE;
                 until(|| self.progress.acknowledged.load(Relaxed) >= target).await;
@@ -55,8 +55,8 @@ impl Load {
         Ok("ok".into())
     }
 
-    async fn start(&self, writer: u8) {
-        let (elements, jobs) = self.collections().await;
+    async fn start(&self, writer: u8) -> Result<(), Failure> {
+        let (elements, jobs) = self.collections().await?;
         let store = self.store.clone();
         let progress = Arc::clone(&self.progress);
         let task = tokio::spawn(async move {
@@ -79,6 +79,7 @@ impl Load {
             }
         });
         *self.writer.lock().expect("not poisoned") = Some(task);
+        Ok(())
     }
 
     /// Finishes the current write, and returns the number of acknowledged ones.
@@ -92,7 +93,7 @@ impl Load {
 
     /// Checks that this replica has exactly the acknowledged writes, given as a count per writer.
     async fn verify(&self, counts: &str) -> Result<(), Failure> {
-        let (elements, jobs) = self.collections().await;
+        let (elements, jobs) = self.collections().await?;
         while self.store.sync().await.is_err() {
             sleep(PAUSE).await;
         }
@@ -108,13 +109,7 @@ impl Load {
         Ok(())
     }
 
-    async fn collections(&self) -> (Set<(u64, u8)>, Queue<u8>) {
-        loop {
-            match self.store.queue("jobs").await {
-                Ok(jobs) => return (self.store.set("elements"), jobs),
-                // The version of a member that has just started is not known yet.
-                Err(_) => sleep(PAUSE).await,
-            }
-        }
+    async fn collections(&self) -> Result<(Set<(u64, u8)>, Queue<u8>), Failure> {
+        Ok((self.store.set("elements"), self.store.queue("jobs").await?))
     }
 }

@@ -39,9 +39,8 @@ mod tcp_host;
 mod timeout;
 mod upgrade;
 
-use std::{env, error::Error};
+use std::{env, error::Error, path::Path};
 
-use setup::Program;
 use timeout::TIMEOUT;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -62,12 +61,12 @@ fn main() -> Result<(), Failure> {
         ["member", network, number, founders] => {
             node::run(network, number.parse()?, Some(founders.parse()?))
         }
-        [scenario, old] => run(scenario, &Program::released(old), &Program::current()?),
+        [scenario, old] => run(scenario, Path::new(old), &env::current_exe()?),
         _ => Err("usage: wire SCENARIO OLD".into()),
     }
 }
 
-fn run(scenario: &str, old: &Program, new: &Program) -> Result<(), Failure> {
+fn run(scenario: &str, old: &Path, new: &Path) -> Result<(), Failure> {
     match scenario {
         "open" | "secret" => upgrade::run(scenario, old, new),
         "split" => split::run(old, new),

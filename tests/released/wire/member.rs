@@ -2,10 +2,11 @@
 
 use std::{
     io::{BufRead, BufReader, Lines, Write},
+    path::Path,
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use crate::{Failure, setup::Program};
+use crate::Failure;
 
 /// A member's child process, which is killed when this handle is dropped.
 pub struct Member {
@@ -15,7 +16,7 @@ pub struct Member {
 
 impl Member {
     pub fn start(
-        program: &Program,
+        program: &Path,
         network: &str,
         number: u8,
         founders: Option<u8>,
@@ -25,8 +26,8 @@ impl Member {
         Self::spawn(program, &Vec::from_iter(arguments))
     }
 
-    pub fn spawn(program: &Program, arguments: &[&str]) -> Result<Self, Failure> {
-        Self::run(Command::new(&program.path).args(arguments).envs(program.env.iter().copied()))
+    pub fn spawn(program: &Path, arguments: &[&str]) -> Result<Self, Failure> {
+        Self::run(Command::new(program).args(arguments))
     }
 
     pub fn run(command: &mut Command) -> Result<Self, Failure> {

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use mosaik::{
     Network,
-    collections::Store,
+    collections::{NewJob, Store},
     json::{Api, Audience, Client, Kind},
 };
 use serde_json::{Value, json};
@@ -37,6 +37,7 @@ pub async fn round(network: &Network, number: u8, round: u8) -> Result<(), Failu
     delete_held_lock(&own, &next, &lock).await?;
     next.drop_name(&lock).await?;
     repeat_write(&own, &next, &map, round).await?;
+    work_remotely(&next, &map, number, round).await?;
     let mut entries = own.request(&map, "list", r#"{"prefix":"round/"}"#).await?;
     for earlier in 0..=round {
         let entry: Value = serde_json::from_str(&entries.next().await.ok_or("no entry")??)?;
@@ -64,6 +65,26 @@ async fn delete_held_lock(own: &Client, next: &Client, lock: &str) -> Result<(),
     let refused = own.request_one(lock, "lock", "{}").await;
     assert_eq!(refused.map_err(|error| error.kind()), Err(mosaik::json::ErrorKind::Conflict));
     ask(own, lock, "unlock", &json!({ "token": claim["token"] }).to_string()).await?;
+    Ok(())
+}
+
+/// Fails a job and then confirms it, in transactions of a worker that uses another member's replica.
+async fn work_remotely(next: &Client, map: &str, number: u8, round: u8) -> Result<(), Failure> {
+    let name = format!("queue-{number}");
+    assert_eq!(next.create(Kind::Queue, &name).await?, round == 0);
+    let queue = next.queue::<u8>(&name);
+    let states = next.map::<String, u32>(map);
+    let id = queue.push(NewJob::new(round).once(round)).await?;
+    assert_eq!(queue.push(NewJob::new(round).once(round)).await?, id);
+    let mut worker = queue.worker(1);
+    for attempt in 1..=2 {
+        let job = worker.next().await.ok_or("the worker ended")?;
+        assert_eq!((job.id().0, *job, job.deliveries()), (id, round, attempt));
+        let write = next.transact().put(&states, "attempt", &attempt);
+        let write = if attempt == 1 { write.failing(&job, "once") } else { write.confirming(&job) };
+        assert!(write.await?);
+        assert_eq!(states.get("attempt").await?, Some(attempt));
+    }
     Ok(())
 }
 

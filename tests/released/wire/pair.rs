@@ -1,6 +1,6 @@
 //! One node of each version: exclusion from a stream, named corridors, and a full member.
 
-use std::{io::BufRead, time::Duration};
+use std::{io::BufRead, num::NonZeroU8, path::Path, time::Duration};
 
 use mosaik::{
     collections::{Error::Refused, Map, eventual},
@@ -12,12 +12,7 @@ use mosaik::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    Failure, TIMEOUT,
-    member::Member,
-    services::until,
-    setup::{Program, loopback},
-};
+use crate::{Failure, TIMEOUT, member::Member, services::until, setup::loopback};
 
 /// The types of items and entries are those of other scenarios, so that they are compiled once.
 type Item = (u8, u64);
@@ -27,7 +22,7 @@ const FULL: u8 = 1;
 /// The tag that a selective consumer requires of its producer.
 const TAG: &str = "admitted";
 
-pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
+pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
     for [first, full] in [[old, new], [new, old]] {
         let start =
             |program, number: u8| Member::spawn(program, &["pair-host", &number.to_string()]);
@@ -115,12 +110,13 @@ impl Host {
     }
 
     /// COR-01, COR-06: the full host is the stage, and reports an item that it cannot decode.
+    /// Its type has the layout of the source's, because streams refuse any other.
     async fn use_corridor(&self) -> Result<(), Failure> {
         let corridor = Corridor::named(&Zone::new("zone", AnyTicket), "corridor", ["in", "out"])?;
         let streams = self.network.streams();
         if self.number == FULL {
             let (mut input, output) =
-                streams.corridor_stage::<(bool, u64), Item>(&corridor, "out")?;
+                streams.corridor_stage::<(NonZeroU8, u64), Item>(&corridor, "out")?;
             tokio::spawn(async move {
                 while let Some((_, value)) = input.next().await {
                     output.send((0, value * 2)).await.expect("the node runs");
@@ -130,8 +126,8 @@ impl Host {
         }
         let mut sink = streams.corridor_sink::<Item>(&corridor).build();
         let source = streams.corridor_source::<Item>(&corridor).build()?;
-        source.send((u8::MAX, 1)).await?;
-        source.send((0, 21)).await?;
+        source.send((0, 1)).await?;
+        source.send((1, 21)).await?;
         assert_eq!(sink.next().await, Some((0, 42)));
         until(|| sink.missed() == 1).await;
         Ok(())

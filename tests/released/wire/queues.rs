@@ -9,6 +9,8 @@ use mosaik::{
 
 use crate::{Failure, MEMBERS, services::until};
 
+const SHORT_AGE: Duration = Duration::from_millis(300);
+
 /// The handles of one member: a store, and a standalone collection of each kind.
 pub struct Queues {
     number: u8,
@@ -39,46 +41,12 @@ impl Queues {
         self.pass_job_on(turns).await?;
         self.use_sessions(round).await?;
         self.take_turn(turns).await?;
-        #[cfg(not(feature = "writer"))]
-        {
-            self.fail_job().await?;
-            self.limit_ages(round).await?;
-        }
-        self.find_dead_letters(round).await
+        self.fail_job(round).await?;
+        self.limit_ages(round).await
     }
 
-    /// Opens the queue in which a member fails one job in each round after its upgrade.
-    async fn failures_of(&self, member: u8) -> Result<Queue<u8>, Failure> {
-        Ok(self.store.queue(UniqueId::from_u8(2 * MEMBERS + member)).await?)
-    }
-
-    /// QUE-61: released members apply a transaction that fails a job, and keep its reason.
-    async fn find_dead_letters(&self, round: usize) -> Result<(), Failure> {
-        for member in (0..MEMBERS).take(round) {
-            let queue = self.failures_of(member).await?;
-            until(|| queue.dead_letters().len() == round - usize::from(member)).await;
-            for letter in queue.dead_letters() {
-                assert_eq!(
-                    (letter.deliveries, letter.cause),
-                    (2, JobFailure::Rejected("2".into()))
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// QUE-23: sessions are enabled in a mixed cluster, and each version applies the other's commands.
+    /// QUE-23: each version applies the other's commands of the session rules.
     async fn use_sessions(&self, round: usize) -> Result<(), Failure> {
-        // The first round has only released members.
-        if round == 0 {
-            return Ok(());
-        }
-        // This fails until all members have met.
-        while futures::try_join!(self.store.enable_sessions(), self.queue.enable_sessions())
-            .is_err()
-        {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
         let gated = |member| self.store.queue::<u8>(UniqueId::from_u8(MEMBERS + member % MEMBERS));
         let outbox = gated(self.number + 1).await?;
         outbox.pause().await?;
@@ -101,18 +69,9 @@ impl Queues {
     async fn pass_job_on(&self, turns: usize) -> Result<(), Failure> {
         let Self { number, store, .. } = self;
         let next = (number + 1) % MEMBERS;
-        let (inbox, outbox, done) = loop {
-            let opened = futures::try_join!(
-                store.queue::<u8>(UniqueId::from_u8(*number)),
-                store.queue::<u8>(UniqueId::from_u8(next)),
-                store.log::<u8>("done"),
-            );
-            match opened {
-                Ok(opened) => break opened,
-                // The version of a member that has just started is not known yet.
-                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-            }
-        };
+        let inbox = store.queue::<u8>(UniqueId::from_u8(*number)).await?;
+        let outbox = store.queue::<u8>(UniqueId::from_u8(next)).await?;
+        let done = store.log::<u8>("done").await?;
         outbox.push(next).await?;
         let mut worker = inbox.worker(1);
         let job = worker.next().await.ok_or("the worker ended")?;
@@ -145,51 +104,60 @@ impl Queues {
         until(|| queue.is_empty()).await;
         Ok(())
     }
-}
 
-/// What only current members do. Only the released build has the feature `writer`.
-#[cfg(not(feature = "writer"))]
-impl Queues {
-    async fn fail_job(&self) -> Result<(), Failure> {
-        let queue = self.failures_of(self.number).await?.with_retries(1);
-        queue.push(self.number).await?;
-        let mut worker = queue.worker(1);
+    /// QUE-61: fails both attempts of a job in transactions, and finds the dead letters of all members.
+    async fn fail_job(&self, round: usize) -> Result<(), Failure> {
+        let failures_of = |member| self.store.queue::<u8>(UniqueId::from_u8(2 * MEMBERS + member));
+        let own = failures_of(self.number).await?.with_retries(1);
+        own.push(self.number).await?;
+        let mut worker = own.worker(1);
         for attempt in 1..=2 {
             let job = worker.next().await.ok_or("the worker ended")?;
             assert_eq!(job.is_last_attempt(), attempt == 2);
             self.store.transact().failing(&job, attempt).await?;
         }
+        for member in 0..MEMBERS {
+            let queue = failures_of(member).await?;
+            until(|| queue.dead_letters().len() == round + 1).await;
+            for letter in queue.dead_letters() {
+                assert_eq!(letter.deliveries, 2);
+                assert_eq!(letter.cause, JobFailure::Rejected("2".into()));
+            }
+        }
         Ok(())
     }
 
-    /// LOG-10: a limit by age is refused until the last member is upgraded, and then removes entries.
+    /// LOG-07: limits logs by age, and waits until the entries of all members have expired.
     async fn limit_ages(&self, round: usize) -> Result<(), Failure> {
-        let is_mixed = round < usize::from(MEMBERS);
-        let aged = self.store.log::<u64>("aged").await?;
-        for (log, age) in
-            [(&self.log, Duration::from_secs(3_600)), (&aged, Duration::from_millis(300))]
-        {
-            loop {
-                match log.set_max_age(age).await {
-                    Ok(_) => break,
-                    Err(collections::Error::Unavailable((), why))
-                        if is_mixed && why.contains("older version") =>
-                    {
-                        break;
-                    }
-                    // The record of a member that has just restarted may not have arrived.
-                    Err(collections::Error::Unavailable(..)) => {
-                        tokio::time::sleep(Duration::from_millis(50)).await
-                    }
-                    Err(error) => return Err(error.into()),
-                }
+        set_max_age(&self.log, Duration::from_secs(3_600)).await?;
+        // A released member checks the others' versions only for a log's first limit (LOG-10), so
+        // each member takes a new log in each round.
+        let aged = |round, member| self.store.log::<u64>(format!("aged {round} {member}"));
+        let own = aged(round, self.number).await?;
+        own.append(0).await?;
+        set_max_age(&own, SHORT_AGE).await?;
+        own.append(1).await?;
+        for round in 0..=round {
+            for member in 0..MEMBERS {
+                let log = aged(round, member).await?;
+                until(|| log.max_age() == Some(SHORT_AGE) && log.is_empty()).await;
             }
-            assert_eq!(log.max_age(), (!is_mixed).then_some(age));
-        }
-        if !is_mixed {
-            let offset = aged.append(0).await?;
-            until(|| aged.first_offset().is_none_or(|first| first > offset)).await;
         }
         Ok(())
     }
+}
+
+async fn set_max_age(log: &Log<u64>, age: Duration) -> Result<(), Failure> {
+    loop {
+        match log.set_max_age(age).await {
+            Ok(_) => break,
+            // The record of a member that has just restarted may not have arrived.
+            Err(collections::Error::Unavailable(..)) => {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    assert_eq!(log.max_age(), Some(age));
+    Ok(())
 }

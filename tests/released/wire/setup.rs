@@ -1,30 +1,11 @@
-//! The environment and the configuration of the nodes of each version.
+//! The configuration of the nodes.
 
-use std::{env, io, net::SocketAddr, path::PathBuf};
+use std::net::SocketAddr;
 
 use mosaik::{Network, NetworkBuilder, SecretKey, discovery::Config};
 
-/// The variables that only current nodes get, in every scenario. They stand for the steps that the
-/// changelog asks of an operator.
-const UPGRADED_ENV: &[(&str, &str)] = &[("MOSAIK_OPEN_ACCESS", "on")];
 /// The secret of the network `secret`.
 const SECRET: &str = "6f1d0c9b7a3e48d2b5c4f09e81a7d36b";
-
-/// A build of this program, and the variables that its processes get.
-pub struct Program {
-    pub path: PathBuf,
-    pub env: &'static [(&'static str, &'static str)],
-}
-
-impl Program {
-    pub fn released(path: &str) -> Self {
-        Self { path: path.into(), env: &[] }
-    }
-
-    pub fn current() -> io::Result<Self> {
-        Ok(Self { path: env::current_exe()?, env: UPGRADED_ENV })
-    }
-}
 
 /// Configures a node on loopback that does not search for peers.
 pub fn loopback(network: &str) -> NetworkBuilder {
@@ -33,7 +14,7 @@ pub fn loopback(network: &str) -> NetworkBuilder {
         .with_discovery(Config::builder().no_auto_bootstrap())
 }
 
-/// Configures a member with a data directory. Every network but `secret` keeps the defaults.
+/// Configures a member with a data directory. A network other than `open` and `secret` is private.
 pub fn member(network: &str, number: u8, is_isolated: bool) -> NetworkBuilder {
     let mut builder = loopback(network)
         .with_secret_key(key(number))
@@ -41,13 +22,11 @@ pub fn member(network: &str, number: u8, is_isolated: bool) -> NetworkBuilder {
     if !is_isolated {
         builder = builder.with_discovery(Config::builder().with_local_discovery(true));
     }
-    if network == "secret" {
-        builder = builder
-            .with_secret(SECRET)
-            .with_autopilot()
-            .with_failure_domain(format!("rack-{number}"));
+    match network {
+        "open" => builder.with_open_access(),
+        "secret" => builder.with_secret(SECRET).with_failure_domain(format!("rack-{number}")),
+        _ => builder,
     }
-    builder
 }
 
 pub fn key(number: u8) -> SecretKey {

@@ -1,11 +1,12 @@
 //! Split brain between a released cluster and a current one: exactly one continues.
 
 use std::{
+    path::Path,
     thread,
     time::{Duration, Instant},
 };
 
-use crate::{Failure, TIMEOUT, member::Member, setup::Program};
+use crate::{Failure, TIMEOUT, member::Member};
 
 /// One side of a split brain.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +26,7 @@ struct Cluster {
     sum: i64,
 }
 
-pub fn run(old: &Program, new: &Program) -> Result<(), Failure> {
+pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
     let side = |released, (voters, writes)| Side { released, voters, writes };
     let check = |case: usize| {
         let ([older, younger], released) = (CASES[case / 2], case % 2 == 0);
@@ -72,7 +73,7 @@ fn meet([mut winner, mut loser]: [Cluster; 2]) -> Result<(), Failure> {
 
 impl Cluster {
     /// Bootstraps a cluster whose members are numbered from `first`.
-    fn start(program: &Program, network: &str, side: Side, first: u8) -> Result<Self, Failure> {
+    fn start(program: &Path, network: &str, side: Side, first: u8) -> Result<Self, Failure> {
         let start = |n| Member::start(program, network, first + n, Some(side.voters));
         let mut members = (0..side.voters).map(start).collect::<Result<Vec<_>, _>>()?;
         let address = members[0].ask("address")?;

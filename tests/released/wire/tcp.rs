@@ -2,15 +2,15 @@
 //!
 //! The hosts are network namespaces, because bulk data within one host never uses TCP.
 
-use std::{env, process::Command};
+use std::{env, path::Path, process::Command};
 
-use crate::{Failure, member::Member, setup::Program};
+use crate::{Failure, member::Member};
 
 const IPS: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
 
 /// Lets each version dial the other once, and sends in both directions of that link. `usage` is
 /// `tcp-links` or `tcp-bulk`.
-pub fn run(usage: &str, old: &Program, new: &Program) -> Result<(), Failure> {
+pub fn run(usage: &str, old: &Path, new: &Path) -> Result<(), Failure> {
     let probe = Command::new("unshare").args(["-rn", "ip", "link", "add", "type", "veth"]).status();
     if !probe.is_ok_and(|status| status.success()) {
         let reason = "`unshare` and `ip` cannot create a network namespace";
@@ -35,9 +35,9 @@ pub fn run(usage: &str, old: &Program, new: &Program) -> Result<(), Failure> {
 }
 
 /// Starts each program in a new network namespace, and joins the two with a veth pair.
-fn connect(usage: &str, programs: [&Program; 2]) -> Result<[Member; 2], Failure> {
-    let start = |command: &mut Command, program: &Program| {
-        command.arg(&program.path).args(["tcp-host", usage]).envs(program.env.iter().copied());
+fn connect(usage: &str, programs: [&Path; 2]) -> Result<[Member; 2], Failure> {
+    let start = |command: &mut Command, program: &Path| {
+        command.arg(program).args(["tcp-host", usage]);
         let mut host = Member::run(command)?;
         // Only now is the process known to be in its namespace.
         host.expect("started").map(|()| host)

@@ -72,6 +72,7 @@ async fn start(line: &str, is_bulk: bool) -> Result<Network, Failure> {
     // The other host cannot reach a UDP socket on loopback, as if UDP were blocked.
     let udp = if is_bulk { ip } else { Ipv4Addr::LOCALHOST.into() };
     let builder = Network::builder("tcp")
+        .with_open_access()
         .with_books(Books::isolated())
         .with_addresses([SocketAddr::new(udp, 0)]);
     let builder = match words.next() {

@@ -1,8 +1,10 @@
 //! A rolling upgrade of three members under load.
 
-use crate::{Failure, MEMBERS, member::Member, setup::Program};
+use std::path::Path;
 
-pub fn run(network: &str, old: &Program, new: &Program) -> Result<(), Failure> {
+use crate::{Failure, MEMBERS, member::Member};
+
+pub fn run(network: &str, old: &Path, new: &Path) -> Result<(), Failure> {
     let start = |program, number| Member::start(program, network, number, None);
     let mut members = (0..MEMBERS).map(|n| start(old, n)).collect::<Result<Vec<_>, _>>()?;
     let mut sum = 0;

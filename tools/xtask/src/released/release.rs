@@ -62,6 +62,12 @@ pub(super) const RELEASES: &[Release] = &[
         commit: "d9553fa584ca09d9bf08ed6828f98949b3a5135d",
         archives: "stores collections backups queues deletions sessions names closed layouts",
     },
+    Release {
+        version: "0.2.0",
+        commit: "2a275a9af47ff80c4ebe3bdcea9a478d90ef0a1f",
+        archives: "stores collections backups queues deletions sessions names closed layouts \
+                   ages failures revocations founded",
+    },
 ];
 
 impl Release {
