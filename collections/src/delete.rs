@@ -88,7 +88,7 @@ async fn check_open(group: &Group<StoreMachine>) -> Result<(), DeleteError> {
     }
 }
 
-/// COL-15: commits a deletion, unless a member could not apply it.
+/// Commits a deletion, unless this member may not write.
 async fn submit(
     group: &Group<StoreMachine>,
     prefix: Blob,

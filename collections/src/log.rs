@@ -6,9 +6,8 @@ use std::{future::ready, ops::Range, time::Duration, vec::Vec};
 
 use mosaik_driver::Network;
 use mosaik_proto::{
-    collections::{State, log::Command},
+    collections::log::Command,
     ids::{GroupId, StoreId},
-    internal::abilities::LOG_AGES,
 };
 
 pub use self::entries::{LogEntries, LogError};
@@ -189,32 +188,20 @@ impl<T: Value> Log<T, true> {
     /// The entries of a log without a limit count from this call. A call with another age keeps the ages
     /// of the entries, and one with the same age changes nothing, so a program can make it at every start.
     ///
-    /// The first limit is refused while a member runs release 0.1.7, or is an unreachable voter of unknown
-    /// version. From then on, the log or its store is not replicated to that release.
-    ///
     /// # Cancel safety
     /// Nothing is sent until the future is polled. If it is dropped, the limit may or may not be set.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] without a quorum, or with the member that may be too old. Another [`Error`]
-    /// if the write fails. It is safe to retry.
+    /// [`Error::Unavailable`] without a quorum, and another [`Error`] if the write fails. It is safe
+    /// to retry.
     #[doc(alias("retention", "ttl"))]
     #[must_use = "the limit is set when the future is awaited"]
     pub fn set_max_age(&self, age: impl Into<Option<Duration>>) -> WriteFuture<()> {
         let (log, max_ms) = (self.0.clone(), age.into().map(millis));
         Box::pin(async move {
             sync_for_write(log.member(), log.when()).await?;
-            // LOG-10: release 0.1.7 would skip the command.
-            if log.read(|content| content.log.leases().is_none()) {
-                if max_ms.is_none() {
-                    return Ok(log.version());
-                }
-                // A new group has its voters only after its first write.
-                if log.read(|content| content.log.digest() == 0) {
-                    log.write((), Ok(Command::Open)).await?;
-                }
-                let checked = log.member().check_abilities(LOG_AGES).await;
-                checked.map_err(|why| Error::Unavailable((), why.to_string()))?;
+            if max_ms.is_none() && log.read(|content| content.log.leases().is_none()) {
+                return Ok(log.version());
             }
             log.write((), Ok(Command::SetMaxAge(max_ms))).await
         })

@@ -1,4 +1,4 @@
-//! Commits a write that is needed once: a queue or a log in a store, or the job rules.
+//! Commits the write that creates a queue or a log in a store.
 
 use std::{
     future::ready,
@@ -24,7 +24,7 @@ use crate::{
 /// The time between two attempts to create a collection while the other members start.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// A queue or a log could not be opened in a store, or sessions could not be enabled. It is safe to retry.
+/// A queue or a log could not be opened in a store. It is safe to retry.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -92,16 +92,16 @@ impl<C: Content> Handle<C> {
 }
 
 /// A write that is needed once.
-pub(crate) struct Creation<'a> {
-    pub(crate) member: &'a Arc<LocalMember>,
-    pub(crate) when: &'a When,
+struct Creation<'a> {
+    member: &'a Arc<LocalMember>,
+    when: &'a When,
     /// Returns true if the local replica has the effect of the write.
-    pub(crate) exists: &'a (dyn Fn() -> bool + Sync),
-    pub(crate) write: &'a (dyn Fn() -> WriteFuture<()> + Sync),
+    exists: &'a (dyn Fn() -> bool + Sync),
+    write: &'a (dyn Fn() -> WriteFuture<()> + Sync),
 }
 
 impl Creation<'_> {
-    pub(crate) async fn run(self) -> Result<(), OpenError> {
+    async fn run(self) -> Result<(), OpenError> {
         self.member.budget().proceed().await;
         // Hosts start in any order, so a program must not fail for being the first.
         let is_starting = self.when.group().first_online().is_none();

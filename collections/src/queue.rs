@@ -1,6 +1,5 @@
 //! The durable job queue.
 
-mod gate;
 mod job;
 mod new_job;
 mod reports;
@@ -294,9 +293,16 @@ impl<T: Value> Queue<T, true> {
         let jobs = jobs.iter().map(|job| self.encode(job, now)).collect::<Result<Vec<_>, _>>()?;
         // Only a gated queue remembers a job's key for a replacement or a successor (QUE-29).
         if jobs.iter().any(|job| job.once.is_some()) {
-            self.0.pass_gate();
+            self.pass_gate();
         }
         Ok(Command::Push { jobs, max_bytes: self.1.max_bytes })
+    }
+
+    /// QUE-32: queues the gate ahead of a command that depends on it, and does not pass it by itself.
+    fn pass_gate(&self) {
+        if !self.0.read(|jobs| jobs.queue.is_gated()) {
+            self.0.write_in_background(&Command::EnableSessions);
+        }
     }
 
     fn encode(&self, job: &NewJob<T>, now: UnixMillis) -> Result<queue::NewJob, EncodeError> {
@@ -321,7 +327,7 @@ impl<T: Value> Queue<T, true> {
     pub fn execute(&self, command: Command) -> WriteFuture<(), (Version, Answer)> {
         if matches!(command, Command::Take { .. }) {
             self.0.member().announce_worker();
-            self.0.pass_gate();
+            self.pass_gate();
         }
         self.0.call((), Ok(command), |version, answer, ()| match answer {
             Answer::Refused(why) => Err(Error::of_refusal(why, ())),

@@ -41,10 +41,10 @@ writers_only! {
         extend update_priority update_value compare_exchange_value remove remove_keys remove_range
         pop_min pop_max clear delete;
     [T: Value] Queue<T, false> => push push_many worker revive remove schedule pause resume replace
-        purge enable_sessions delete;
+        purge delete;
     [T: Key] Set<T, false> => insert extend insert_for insert_ephemeral touch remove remove_many clear
         delete;
-    [] Store<false> => transact enable_sessions delete_collection delete;
+    [] Store<false> => transact delete_collection delete;
     [T: Value] Vec<T, false> => push_back push_front extend insert swap pop_back pop_front remove
         truncate clear delete;
     [T: Value] eventual::Cell<T, false> => write set clear;

@@ -275,6 +275,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         Ok(handle)
     }
 
+    #[cfg(test)]
     pub(crate) const fn group(&self) -> &Group<StoreMachine> {
         &self.group
     }

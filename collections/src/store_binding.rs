@@ -138,8 +138,7 @@ impl Binding {
             // The log may yet have an undeclared write under any of its ids.
             let is_guess = self.can_change && self.bound_in.load(Relaxed) != machine.generation();
             let candidates = if is_guess { self.candidates() } else { &[] };
-            let gate = (part.kind == Kind::Queue).then_some(&Part::SESSIONS);
-            self.written(&mut [&part].into_iter().chain(candidates).chain(gate))
+            self.written(&mut [&part].into_iter().chain(candidates))
         })
     }
 

@@ -583,7 +583,6 @@ impl StateMachine for StoreMachine {
         self.finish_restore();
         let since = self.last_deletion;
         if !since.is_zero() {
-            here.require_deletion();
             here.erase_through(since);
         }
         self.parts().upkeep(here, |part, replica| {

@@ -201,7 +201,7 @@ impl Error {
 
     /// Decodes the reason of an error that a peer has sent.
     ///
-    /// Clients see an error's JSON, so it has no field for that, and nodes of 0.1.7 send none. Only this
+    /// Clients see an error's JSON, so it has no field for that, and nodes of 0.2.0 send none. Only this
     /// function reads messages. The words that it looks for are part of the protocol.
     pub(crate) fn with_stated_reason(self) -> Self {
         let text = self.message();

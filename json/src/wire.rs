@@ -1,6 +1,6 @@
 //! The functions and messages between a client and a service.
 //!
-//! Nodes of 0.1.7 exchange the same messages, so new arguments and results go into their JSON text.
+//! Nodes of 0.2.0 exchange the same messages, so new arguments and results go into their JSON text.
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 

@@ -52,17 +52,9 @@ pub mod abilities {
     use crate::discovery::Abilities;
 
     /// What every node on the built-in driver advertises, whatever its settings.
-    pub const BUILT_IN: Abilities = Abilities::OURS
-        .and(Abilities::DELETION)
-        .and(FIRST_VOTERS)
-        .and(STORE_LIST)
-        .and(KNOWN_DATA)
-        .and(LOG_AGES)
-        .and(LOG_ENDS);
+    pub const BUILT_IN: Abilities = Abilities::OURS.and(Abilities::DELETION).and(KNOWN_DATA);
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
-    /// The node counts known members by GRP-171, and lists the tags of its stores.
-    pub const FIRST_VOTERS: Abilities = Abilities::FIRST_VOTERS;
     /// An operator has set stores aside on the node.
     pub const FORGOT_STORES: Abilities = Abilities::FORGOT_STORES;
     /// The node knows that its network was founded.
@@ -73,14 +65,8 @@ pub mod abilities {
     pub const REFUSED_LOG: Abilities = Abilities::REFUSED_LOG;
     /// The node says in its record which data it has, and knows of.
     pub const KNOWN_DATA: Abilities = Abilities::KNOWN_DATA;
-    /// The node replicates logs that have an age limit.
-    pub const LOG_AGES: Abilities = Abilities::LOG_AGES;
-    /// The node reads tombstones that say where a log ended.
-    pub const LOG_ENDS: Abilities = Abilities::LOG_ENDS;
     /// The data directory was restored from a backup.
     pub const RESTORED: Abilities = Abilities::RESTORED;
-    /// The node's record accounts for every closed store.
-    pub const STORE_LIST: Abilities = Abilities::STORE_LIST;
 }
 
 /// What a node says in its record about its own data, and that of its peers.

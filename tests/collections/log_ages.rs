@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use mosaik::collections::{Error, Log, LogError, Store};
+use mosaik::collections::{Log, LogError, Store};
 use mosaik_sim::{Cluster, HostId};
 
 use super::deletion::hosts::{Hosts, three_servers};
@@ -123,9 +123,8 @@ fn log_09_a_new_log_takes_a_limit_and_removes_a_burst_at_once() {
     assert!(log.is_empty(), "{} are left", log.len());
 }
 
-/// `tests/released/wire` has members of the release that lacks the commands.
 #[test]
-fn log_10_only_the_first_limit_needs_the_version_of_every_voter() {
+fn log_10_a_limit_needs_only_a_quorum() {
     let mut hosts = three_servers(5);
     let logs = open_all(&mut hosts, true);
     let store = <Store>::new(&hosts.node_at(0), "app");
@@ -136,13 +135,9 @@ fn log_10_only_the_first_limit_needs_the_version_of_every_voter() {
     let stores = [0, 1].map(|at| <Store>::new(&hosts.start(HostId(at)), "app"));
     hosts.wait(stores[0].when().online());
     let other = hosts.wait(stores[0].log::<u32>("other")).expect("opened");
-    let refused = hosts.wait(other.set_max_age(SECOND));
-    assert!(
-        matches!(&refused, Err(Error::Unavailable((), why)) if why.contains("version")),
-        "{refused:?}"
-    );
-    assert_eq!(other.max_age(), None);
     hosts.wait(other.set_max_age(None)).expect("it has no limit");
+    hosts.wait(other.set_max_age(SECOND)).expect("set");
+    assert_eq!(other.max_age(), Some(SECOND));
     let log = open(&mut hosts, 0, true);
     hosts.wait(log.set_max_age(700 * SECOND)).expect("set");
 }

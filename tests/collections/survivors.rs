@@ -8,6 +8,7 @@ use mosaik::{
     driver::Network,
     groups::{Blocked, GroupKey},
 };
+use mosaik_proto::collections::queue::Command;
 use mosaik_sim::{Cluster, HostId, Role};
 
 use crate::common::{
@@ -140,7 +141,7 @@ fn grp_14_an_idle_queue_rejoins_although_it_has_had_two_voters() {
     cluster.wait(discover_all(smaller));
     let queues = networks.each_ref().map(|it| Queue::<u32>::new(it, "jobs"));
     cluster.wait(queues[0].push(7)).expect("committed");
-    cluster.wait(queues[3].enable_sessions()).expect("committed");
+    cluster.wait(queues[3].execute(Command::EnableSessions)).expect("committed");
     cluster.wait_until(|| queues[3].admin().status().voters.len() == 2);
     cluster.wait(discover_all(&networks));
     cluster.wait_until(|| queues.iter().all(|queue| queue.len() == 1));

@@ -19,7 +19,7 @@ use mosaik_testkit::{eventually, scaled, second_loopback_ip, soon};
 use crate::hostile::peers::{
     CONTROL, HELLO, Hostile, READY, STREAM, Victim, counted,
     counts::refused,
-    entries::{Fields, hello, wall},
+    entries::{BASELINE, Fields, abilities, hello, wall},
     memory,
     peer::{Raw, announced, frame, subscribe},
     report,
@@ -31,7 +31,7 @@ use crate::hostile::peers::{
 type Introduction = (&'static str, Vec<u8>, CloseCode);
 
 /// Returns invalid hellos, and first frames that are not hellos (LINK-01, LINK-03, WIRE-01,
-/// WIRE-03, WIRE-04).
+/// WIRE-03, WIRE-04, LINK-49).
 fn introductions(me: &Hostile) -> Vec<Introduction> {
     let (network, key, entry) = (me.network, &me.key, me.entry());
     let with = |first: u8, rest: Vec<u8>| [vec![first], rest].concat();
@@ -47,10 +47,12 @@ fn introductions(me: &Hostile) -> Vec<Introduction> {
     let mut flipped = entry.clone();
     *flipped.last_mut().expect("a signature") ^= 1;
     let version = |n| hello_of(hello(n, network, 0, &entry));
+    let before_0_2_0 = changed(&|f| f.functions = [abilities(BASELINE & !(1 << 80))].into());
     let violation = CloseCode::PROTOCOL_VIOLATION;
     let mut all = vec![
         ("an older version", version(PROTOCOL_VERSION - 1), CloseCode::VERSION_MISMATCH),
         ("a newer version", version(u16::MAX), CloseCode::VERSION_MISMATCH),
+        ("a node without age limits", before_0_2_0, CloseCode::VERSION_MISMATCH),
         (
             "another network",
             hello_of(hello(PROTOCOL_VERSION, NetworkId::random(), 0, &entry)),

@@ -7,7 +7,7 @@ const SECRET_ADVICE: &str = "Give both the same network secret: `with_secret` in
                              --secret-file for this tool, or MOSAIK_SECRET for either. A node \
                              without one admits only its own user's processes with the same runtime \
                              directory.";
-const VERSION_ADVICE: &str = "Upgrade the older node. One before 0.1.7 must be upgraded to 0.1.7 first, unless you stop \
+const VERSION_ADVICE: &str = "Upgrade the older node. One before 0.2.0 must be upgraded to 0.2.0 first, unless you stop \
     all nodes and upgrade them together.";
 const QUORUM_ADVICE: &str = "Start the missing voters, or check the network path to those that run. If they are \
     permanently lost, run `mosaik recover DATA_DIR` on a surviving member. See docs/operations/runbook.md.";

@@ -95,7 +95,6 @@ async fn process() {
 
 async fn with_collections(api: Api, network: &Network, shop: &Store) -> Api {
     // On a busy machine, the first election can take longer than a write waits for a leader.
-    eventually_async(async || shop.enable_sessions().await).await;
     let mails = eventually_async(async || shop.queue::<Mail>("mails").await).await;
     let events = eventually_async(async || shop.log::<String>("events").await).await;
     let ratios = shop.map::<String, f64>("ratios");

@@ -9,10 +9,7 @@ use mosaik_proto::{
         log::{Command, Log},
         store::Kind,
     },
-    internal::{
-        abilities::LOG_AGES,
-        invariants::{Check, Invariants},
-    },
+    internal::invariants::{Check, Invariants},
 };
 
 use super::{Content, RawChange, SessionNumber, leases::Leases};
@@ -115,7 +112,6 @@ impl<T: Value> Content for LogContent<T> {
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
         let Some(leases) = self.log.leases() else { return Upkeep::default() };
-        here.require(LOG_AGES);
         // Nobody renews an entry, so an outage does not postpone its removal.
         self.leases.upkeep_as(leases, here, |_| true, Command::Expire)
     }

@@ -266,7 +266,7 @@ impl StoreTransaction {
         self.failing_in(&queue.0, receipt, &reason, queue.1.max_bytes)
     }
 
-    /// QUE-61: uses only commands that release 0.1.7 applies alike.
+    /// QUE-61: combines existing commands, so that it needs no gate.
     fn failing_in<T: Value>(
         self,
         queue: &Handle<Jobs<T>>,

@@ -80,7 +80,7 @@ impl<T> NewJob<T> {
     /// push its successor under the same key, which restarts the window. Only the same value without a
     /// delay is still a duplicate.
     ///
-    /// Suppose that release 0.1.7 pushed a job without `enable_sessions`, and that it became a dead
+    /// Suppose that a release before 0.2.0 stored a job without sessions, and that it became a dead
     /// letter and was revived. Its successor then takes over the key only if it has the same value.
     ///
     /// # Panics

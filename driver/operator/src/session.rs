@@ -39,7 +39,6 @@ pub struct Listing {
     /// The last known addresses of their members.
     pub addresses: Addresses,
     /// The last known names of their members, not escaped.
-    #[serde(default)]
     pub names: BTreeMap<PeerId, String>,
 }
 

@@ -52,21 +52,15 @@ struct Pending {
 pub(super) fn derive(name: &str, root: &str, run: fn(&[usize], Sample) -> Option<Found>) -> Layout {
     // An element of a tuple is reached only through values for those before it.
     let probe = |route: &[usize]| Sample::all().find_map(|sample| run(route, sample));
-    // Nodes of 0.1.7 compare nothing after a short array that lacks elements, so all are listed if they fit.
-    let schema = describe(root, &probe, false).or_else(|_| describe(root, &probe, true));
-    Layout::new(schema.unwrap_or_else(|cut| {
+    Layout::new(describe(root, &probe).unwrap_or_else(|cut| {
         tracing::warn!(name, "the type is too large to compare all of it; wrap parts in `Cbor`");
         cut
     }))
 }
 
-/// Describes a type breadth first. The error has as much as fits. If `is_compact`, each array is
-/// described by one element.
-fn describe(
-    root: &str,
-    probe: &dyn Fn(&[usize]) -> Option<Found>,
-    is_compact: bool,
-) -> Result<Schema, Schema> {
+/// Describes a type breadth first. The error has as much as fits. An array is described by its
+/// first element.
+fn describe(root: &str, probe: &dyn Fn(&[usize]) -> Option<Found>) -> Result<Schema, Schema> {
     let mut schema = Schema::default();
     let Some(found) = probe(&[]) else { return Ok(schema) };
     schema.insert(format!("{root}{}", Layout::STRICT), Shape::Other(String::new()));
@@ -77,7 +71,7 @@ fn describe(
         let child_route = |index| [&route[..], &[index]].concat();
         let (shape, mut children) = children(&found, |index| probe(&child_route(index)));
         let note = note(&shape, &children);
-        if is_compact && note.is_none() && is_positional(&shape) {
+        if note.is_none() && is_positional(&shape) {
             children.truncate(1);
         }
         let note = note.map(|names| (format!("{path}{}", Layout::NOTE), Shape::Enum(names)));

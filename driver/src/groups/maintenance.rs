@@ -211,12 +211,6 @@ impl Here<'_> {
         }
     }
 
-    /// Declares that only members which support deletion can apply this state machine's log.
-    #[doc(hidden)]
-    pub fn require_deletion(&self) {
-        self.require(Abilities::DELETION);
-    }
-
     /// Declares that the command at `index` has deleted data, which must also leave the disk.
     #[doc(hidden)]
     pub fn erase_through(&self, index: Index) {

@@ -42,8 +42,7 @@ impl Client {
     /// `None` stays as it is. See `Log::set_max_age`.
     ///
     /// # Errors
-    /// As for `create`. While a member runs release 0.1.7, the log is created without these limits, and
-    /// the error is [`ErrorKind::UnknownOutcome`].
+    /// As for `create`. After [`ErrorKind::UnknownOutcome`], the log may exist without these limits.
     pub async fn create_log_with(
         &self,
         name: &str,

@@ -330,8 +330,7 @@ impl Route {
 
     /// Classifies a node's answer.
     pub(super) fn on_answer(&self, node: PeerId, error: Error) -> Setback {
-        // A node of 0.1.7 refuses the requests of workers, and an upgraded one may take them.
-        if error.kind() != ErrorKind::Unavailable && error.field() != Some(wire::WORKER) {
+        if error.kind() != ErrorKind::Unavailable {
             return Setback::Final(error);
         }
         self.avoid(Some(node));

@@ -220,9 +220,6 @@ impl Names {
                 Some(entry) => return Err(taken(name, format_args!("is a {}", entry.kind))),
                 None => self.check_new(name, &entries)?,
             }
-            // Besides the job rules, this lets later names be created while a member is down. A
-            // store that is written at every start could not give way to a restored one.
-            self.store.enable_sessions().await.map_err(Error::unavailable)?;
             let stamp = self.store.version().0.0;
             let entry = Entry { kind: kind.to_string(), stamp, is_dropping: false };
             if self.replace(entries, name, Some(entry)).await? {

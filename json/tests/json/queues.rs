@@ -7,6 +7,7 @@ use mosaik::{
     collections::{Queue, Store},
     json::Client,
 };
+use mosaik_proto::collections::queue::Command;
 
 use crate::support::{SECOND, parse, script, simulate};
 
@@ -92,7 +93,7 @@ fn json_11_waiting_takes_outlast_the_timeout_block_no_write_and_are_woken_singly
         }));
         let push = async {
             // The first use of a queue also writes a gap and the gate.
-            jobs.enable_sessions().await.unwrap();
+            jobs.execute(Command::EnableSessions).await.unwrap();
             service.host.sleep(10 * SECOND).await;
             let before = jobs.version().0.0;
             remote.push(&1).await.unwrap();

@@ -33,7 +33,6 @@ async fn member(host: Host, builder: NetworkBuilder) -> Result<(), Error> {
     let store = <Store>::writer_with_config(&node.network, "shop", config());
     let gate = <Lock>::writer_with_config(&node.network, "gate", config());
     store.when().online().await;
-    store.enable_sessions().await.unwrap();
     let api = node
         .api()
         .with("sum", store.counter("sum"))

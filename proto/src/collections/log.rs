@@ -42,8 +42,7 @@ pub enum Command {
     Trim(u64),
     /// Sets the size beyond which the oldest entries are removed.
     SetMaxBytes(u64),
-    /// Sets or lifts the age in milliseconds beyond which entries are removed. It needs an ability,
-    /// and so does the next command (LOG-10).
+    /// Sets or lifts the age in milliseconds beyond which entries are removed.
     SetMaxAge(Option<u64>),
     /// Ends [leases](Log::leases), as [`table::Command::End`](super::table::Command::End) does.
     Expire(Vec<(Blob, Index)>),

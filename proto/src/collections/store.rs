@@ -39,7 +39,7 @@ pub enum Command {
     Since(Index, Box<Self>),
     /// A deletion after which offsets and job ids continue above those of its collections.
     KeepIds(Box<Self>),
-    /// Permits the gated commands of queues.
+    /// Adds [`Part::SESSIONS`]. Only releases up to 0.2.0 send it.
     EnableSessions,
 }
 

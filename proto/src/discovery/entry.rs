@@ -245,6 +245,12 @@ impl PeerEntry {
         self.0.functions.abilities()
     }
 
+    /// True if the node is known to lack a data directory. A custom driver does not say.
+    pub(crate) fn is_diskless(&self) -> bool {
+        let abilities = self.abilities();
+        abilities.has(Abilities::KNOWN_DATA) && !abilities.has(Abilities::DATA_DIR)
+    }
+
     /// Returns the peer's streams whose id derives from an item type, each with that type's
     /// fingerprint.
     pub fn stream_types(&self) -> impl Iterator<Item = (StreamId, TypeMark)> {

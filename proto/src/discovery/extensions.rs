@@ -63,9 +63,9 @@ const TRACE: usize = 11;
 pub struct Abilities(u128);
 
 impl Abilities {
-    /// The 37 features of release 0.1.7, which every connected peer has (LINK-49). They are still
-    /// advertised one by one, because a node of that release tests each before it uses it.
-    pub const BASELINE: Self = Self(0x003b_16b4_2500_a296_feff);
+    /// The 40 features of release 0.2.0 that need nothing from a driver, and that every connected
+    /// peer has (LINK-49). A node of that release tests some of them singly, so none may be dropped.
+    pub const BASELINE: Self = Self(0x0001_003b_96b4_2500_b296_feff);
 
     /// The protocol features that this version supports with any driver.
     pub const OURS: Self = Self::BASELINE;
@@ -82,11 +82,6 @@ impl Abilities {
     /// Only the driver of such a node advertises it.
     pub(crate) const DATA_DIR: Self = Self(1 << 34);
 
-    /// Needs a majority of only those writers that a first command gives a vote (GRP-171), and
-    /// lists a tag for each store that a group relies on (GRP-166). The driver adds it to
-    /// [`OURS`](Self::OURS).
-    pub(crate) const FIRST_VOTERS: Self = Self(1 << 63);
-
     /// No features.
     pub const NONE: Self = Self(0);
 
@@ -98,17 +93,10 @@ impl Abilities {
     /// support from the driver, which adds it to [`OURS`](Self::OURS).
     pub const DELETION: Self = Self(1 << 24);
 
-    /// Reads tombstones that say where the deleted log ended, and index floors (GRP-129, GRP-131).
-    /// The driver adds it together with [`DELETION`](Self::DELETION).
-    pub(crate) const LOG_ENDS: Self = Self(1 << 28);
-
-    /// Accounts for every closed store in its record (GRP-90). The driver adds it to
-    /// [`OURS`](Self::OURS).
-    pub(crate) const STORE_LIST: Self = Self(1 << 30);
-
-    /// Says in its record which data it has, and knows of (GRP-164, GRP-166). The driver adds it to
-    /// [`OURS`](Self::OURS).
-    pub(crate) const KNOWN_DATA: Self = Self(1 << 61);
+    /// The node's record shows whether it has a data directory, and which data it has and knows of
+    /// (GRP-90, GRP-164, GRP-166). Only the built-in driver keeps such a record. Release 0.2.0 reads
+    /// both bits.
+    pub(crate) const KNOWN_DATA: Self = Self(1 << 30 | 1 << 61);
 
     /// The node has stored commands of some group, in memory or on disk (GRP-164).
     pub(crate) const HAS_COMMANDS: Self = Self(1 << 62);
@@ -122,26 +110,18 @@ impl Abilities {
     /// An operator has set stores aside on this node, so its record withdraws those that it lacks (GRP-167).
     pub(crate) const FORGOT_STORES: Self = Self(1 << 71);
 
-    /// Applies the commands, and reads the snapshots, of a log with an age limit (LOG-10). The driver adds
-    /// it to [`OURS`](Self::OURS).
-    pub(crate) const LOG_AGES: Self = Self(1 << 80);
-
     const NAMED: &[(&str, Self)] = &[
         ("BASELINE", Self::BASELINE),
         ("REACH", Self::REACH),
         ("SPANS", Self::SPANS),
         ("RESTORED", Self::RESTORED),
         ("DATA_DIR", Self::DATA_DIR),
-        ("FIRST_VOTERS", Self::FIRST_VOTERS),
         ("DELETION", Self::DELETION),
-        ("STORE_LIST", Self::STORE_LIST),
-        ("LOG_ENDS", Self::LOG_ENDS),
         ("KNOWN_DATA", Self::KNOWN_DATA),
         ("HAS_COMMANDS", Self::HAS_COMMANDS),
         ("REFUSED_LOG", Self::REFUSED_LOG),
         ("FOUNDED", Self::FOUNDED),
         ("FORGOT_STORES", Self::FORGOT_STORES),
-        ("LOG_AGES", Self::LOG_AGES),
     ];
 
     /// Returns true if all features in `others` are set.
@@ -599,12 +579,14 @@ mod tests {
         assert!(groups().all(|group| !local.signed().is_in(&group)));
     }
 
-    /// A peer of release 0.1.7 falls back to an encoding that is gone if one bit is missing.
+    /// A peer of release 0.2.0 refuses this node, or sends it deleted frames, if one bit is missing.
     #[test]
-    fn disc_09_the_baseline_has_the_bits_of_release_0_1_7() {
+    fn disc_09_the_built_in_driver_advertises_the_bits_of_release_0_2_0() {
         let single = [17, 18, 20, 23, 25, 29, 31, 40, 42, 45, 50, 52, 53, 55, 57, 58, 60, 64, 65];
-        let bits = (0..=7).chain(9..=15).chain(single).chain(67..=69);
+        let bits = (0..=7).chain(9..=15).chain(single).chain(67..=69).chain([28, 63, 80]);
         assert_eq!(Abilities::BASELINE.0, bits.map(|bit| 1u128 << bit).sum::<u128>());
+        let of_driver = crate::internal::abilities::BUILT_IN.without(Abilities::BASELINE);
+        assert_eq!(of_driver.0, 1 << 24 | 1 << 30 | 1 << 61);
     }
 
     #[test]

@@ -113,7 +113,7 @@ impl Flags {
     pub(super) const LIMITED: Self = Self(16);
     /// The sender lacks writes that did not fit in its memory, and wants a `BACKLOG` after each change.
     pub(super) const BEHIND: Self = Self(32);
-    /// The sender answers `REFRESH` (EVT-23).
+    /// Always set, so it shows that the sender's flags have arrived, after which it gets `REFRESH` (EVT-23).
     pub(super) const REFRESHES: Self = Self(64);
     /// The sender's join needs this channel, so the receiver does not close it as a spare one.
     pub(super) const NEEDED: Self = Self(128);

@@ -129,7 +129,7 @@ impl Call {
             return (None, frames::Options { queue, ..frames::Options::default() });
         };
         let timeout = millis(self.terms.timeout);
-        (Some(self.head), frames::Options { tail: key.tail, timeout, queue })
+        (Some(self.head), frames::Options { tail: Some(key.tail), timeout, queue })
     }
 }
 

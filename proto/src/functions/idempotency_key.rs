@@ -6,8 +6,7 @@ use crate::ids::Digest;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub(super) head: [u8; 16],
-    /// The last 16 bytes, or `None` if a custom driver of an earlier release sent only a head.
-    pub(super) tail: Option<[u8; 16]>,
+    pub(super) tail: [u8; 16],
 }
 
 impl Key {
@@ -16,7 +15,7 @@ impl Key {
         let (head, tail) = halves(key);
         // All numeric keys start with zeros, so that head would identify none of them.
         let head = if head == [0; 16] { halves(&key.hashed()).0 } else { head };
-        Self { head, tail: Some(tail) }
+        Self { head, tail }
     }
 
     /// Returns the key hashed together with a scope, such as a function id, which keeps table

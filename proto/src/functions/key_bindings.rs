@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn fun_06_a_key_stays_bound_if_the_function_may_have_run() {
-        let (mut keys, key) = (KeyBindings::default(), Key { head: [1; 16], tail: None });
+        let (mut keys, key) = (KeyBindings::default(), Key { head: [1; 16], tail: [0; 16] });
         let peer = PeerId::from_bytes([1; 32]);
         keys.begin(key, peer, 7);
         keys.begin(key, peer, 7);
@@ -104,8 +104,8 @@ mod tests {
         for n in 0..limits::KEYS_KEPT as u64 {
             let mut other = [2; 16];
             other[..8].copy_from_slice(&n.to_be_bytes());
-            keys.begin(Key { head: other, tail: None }, peer, 7);
-            keys.end(Key { head: other, tail: None }, true);
+            keys.begin(Key { head: other, tail: [0; 16] }, peer, 7);
+            keys.end(Key { head: other, tail: [0; 16] }, true);
         }
         assert_eq!((keys.get(&key), keys.bound.len()), (None, limits::KEYS_KEPT));
     }

@@ -112,8 +112,8 @@ impl Invariants for ResponseCache {
 mod tests {
     use super::*;
 
-    fn key(n: usize, tail: Option<u8>) -> Key {
-        Key { head: (n as u128).to_be_bytes(), tail: tail.map(|tail| [tail; 16]) }
+    fn key(n: usize, tail: u8) -> Key {
+        Key { head: (n as u128).to_be_bytes(), tail: [tail; 16] }
     }
 
     const FAILED: Result<Returned, CloseCode> = Err(CloseCode::FUNCTION_FAILED);
@@ -121,15 +121,15 @@ mod tests {
     #[test]
     fn fun_09_keys_outlive_responses_up_to_their_own_limit() {
         let mut responses = ResponseCache::default();
-        responses.start(key(0, None), InvocationId(1));
+        responses.start(key(0, 0), InvocationId(1));
         let last = limits::KEYS_KEPT + 1;
-        (1..=last).for_each(|n| responses.finish(key(n, None), FAILED, false, None));
-        assert!(matches!(responses.find(key(0, None)), Some(KeyState::InProgress(_))));
-        assert!(responses.find(key(1, None)).is_none());
+        (1..=last).for_each(|n| responses.finish(key(n, 0), FAILED, false, None));
+        assert!(matches!(responses.find(key(0, 0)), Some(KeyState::InProgress(_))));
+        assert!(responses.find(key(1, 0)).is_none());
         for n in [2, last - limits::ANSWERS_KEPT] {
-            assert!(matches!(responses.find(key(n, None)), Some(KeyState::Executed)));
+            assert!(matches!(responses.find(key(n, 0)), Some(KeyState::Executed)));
         }
-        let oldest = key(last - limits::ANSWERS_KEPT + 1, None);
+        let oldest = key(last - limits::ANSWERS_KEPT + 1, 0);
         assert!(matches!(responses.find(oldest), Some(KeyState::Finished { .. })));
         assert_eq!(responses.calls.len(), limits::KEYS_KEPT + 1);
     }
@@ -137,9 +137,9 @@ mod tests {
     #[test]
     fn fun_09_keys_match_only_with_the_same_tail() {
         let mut responses = ResponseCache::default();
-        responses.finish(key(1, None), FAILED, false, None);
-        responses.finish(key(2, Some(7)), FAILED, false, None);
-        let lookups = [(1, None), (1, Some(7)), (2, Some(7)), (2, None), (2, Some(8))];
+        responses.finish(key(1, 0), FAILED, false, None);
+        responses.finish(key(2, 7), FAILED, false, None);
+        let lookups = [(1, 0), (1, 7), (2, 7), (2, 0), (2, 8)];
         let found = lookups.map(|(n, tail)| responses.find(key(n, tail)).is_some());
         assert_eq!(found, [true, false, true, false, false]);
     }
@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn fun_09_a_call_that_never_started_leaves_no_key() {
         let mut responses = ResponseCache::default();
-        responses.start(key(1, None), InvocationId(1));
-        responses.finish(key(1, None), Err(CloseCode::FUNCTION_NOT_FOUND), false, None);
-        assert!(responses.find(key(1, None)).is_none());
+        responses.start(key(1, 0), InvocationId(1));
+        responses.finish(key(1, 0), Err(CloseCode::FUNCTION_NOT_FOUND), false, None);
+        assert!(responses.find(key(1, 0)).is_none());
     }
 }

@@ -75,7 +75,10 @@ impl Incoming {
     fn key(&self) -> Option<Key> {
         let head = self.call.key.filter(|_| self.streamed.is_none())?;
         let scope = [*self.peer.as_bytes(), *self.call.function.as_bytes()];
-        Some(Key { head, tail: self.call.options.tail }.scoped(scope.as_flattened()))
+        Some(
+            Key { head, tail: self.call.options.tail.unwrap_or_default() }
+                .scoped(scope.as_flattened()),
+        )
     }
 }
 

@@ -49,6 +49,6 @@ fn has_commands(entry: &PeerEntry) -> bool {
     if abilities.has(Abilities::KNOWN_DATA) {
         return abilities.has(Abilities::HAS_COMMANDS);
     }
-    // A driver without that ability does not say, and would create its groups regardless.
+    // A custom driver does not say, and would create its groups regardless.
     entry.has_stores() || !entry.groups().is_empty() || entry.hidden_groups().next().is_some()
 }

@@ -319,12 +319,13 @@ fn grp_18_a_stopped_voter_of_another_cluster_keeps_its_storage() {
         let input = Input::Execute { first: 0, count: 1, data: Bytes::from_static(&[0, 1, 9]) };
         harness.step(CoreInput::Input { group, input });
         harness.link(1);
-        // An established voter that announces no commands has stopped. Any other has none.
+        // A stopped voter announces no commands, although it has some.
         let announcement = |boot| frames::Announcement {
             life: frames::BootId { boot, start: boot },
             leads: false,
             established: is_stopped,
             commands: 0,
+            details: frames::Details { is_stopped, ..frames::Details::default() },
             ..leader()
         };
         let channel = bonded(&mut harness, "c", &announcement(5));

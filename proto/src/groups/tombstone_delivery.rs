@@ -37,16 +37,6 @@ impl Cx<'_> {
         self.env.catalog.local().is_some_and(|ours| ours.abilities().has(Abilities::DELETION))
     }
 
-    /// True if both this node and the peer advertise [`Abilities::LOG_ENDS`].
-    pub(super) fn reads_log_ends(&self, peer: &PeerId) -> bool {
-        self.has_ability(peer, Abilities::LOG_ENDS)
-            && self
-                .env
-                .catalog
-                .local()
-                .is_some_and(|ours| ours.abilities().has(Abilities::LOG_ENDS))
-    }
-
     /// Keeps tombstones, and sends the new ones to the peers that are connected or name their groups.
     pub(super) fn add_tombstones(&mut self, tombstones: &[Tombstone]) {
         tombstones.iter().for_each(|tombstone| self.shared.tombstones.insert(*tombstone));
@@ -83,9 +73,8 @@ impl Cx<'_> {
             return self.unwant(peer, NO_GROUP);
         };
         let (mut claims, named) = tombstones.due(entry, delivery);
-        let with_ends = self.reads_log_ends(&peer);
         // Only once per connection, so that floors cannot circulate.
-        if with_ends && !delivery.has_floors && self.shared.links.contains_key(&peer) {
+        if !delivery.has_floors && self.shared.links.contains_key(&peer) {
             claims.extend(tombstones.floors.to_pass_on());
             delivery.has_floors = claims.iter().any(|claim| !claim.names_lineage());
         }
@@ -101,9 +90,7 @@ impl Cx<'_> {
             self.unwant(peer, NO_GROUP);
         } else {
             let channel = self.open(link.link, (NO_GROUP, peer));
-            frames::put_tombstones(&claims, with_ends, &mut |head, body| {
-                self.write(channel, head, body)
-            });
+            frames::put_tombstones(&claims, &mut |head, body| self.write(channel, head, body));
             delivery.channel = Some(channel);
         }
         self.shared.tombstones.deliveries.insert(peer, delivery);
@@ -202,8 +189,7 @@ impl GroupsCore {
         out: &mut Outbox<CoreOutput>,
     ) {
         let Opened { peer, channel, .. } = *opened;
-        let Ok(mut claims) = frames::read_tombstones(opened.frame.kind, &opened.frame.payload)
-        else {
+        let Ok(mut claims) = frames::read_tombstones(&opened.frame.payload) else {
             return out.push(CoreOutput::Close { channel, code: CloseCode::PROTOCOL_VIOLATION });
         };
         let tombstones = &mut self.shared.tombstones;
@@ -233,23 +219,16 @@ impl GroupsCore {
         let Some((NO_GROUP, peer)) = self.shared.channels.owner(channel) else { return false };
         self.shared.channels.end(channel);
         let cx = &mut self.context(env, out);
-        // A peer without `LOG_ENDS` may drop a claim whose sender it does not admit yet.
-        let may_forget = !cx.reads_log_ends(&peer);
         let delivery = cx.shared.tombstones.deliveries.entry(peer).or_default();
         delivery.channel = None;
         // A transport reports a graceful close as the end of the stream.
-        if !matches!(
-            reason,
-            DownReason::Finished | DownReason::Closed(CloseCode::GRACEFUL_SHUTDOWN)
-        ) {
-            *delivery = Delivery::default();
-        } else if may_forget && delivery.named.is_some() {
-            delivery.named = None;
-        } else {
+        if matches!(reason, DownReason::Finished | DownReason::Closed(CloseCode::GRACEFUL_SHUTDOWN))
+        {
             cx.send_tombstones(peer);
-            return true;
+        } else {
+            *delivery = Delivery::default();
+            cx.set_timer(Timer::Tombstones(peer), Some(env.now.mono + limits::TOMBSTONE_RETRY));
         }
-        cx.set_timer(Timer::Tombstones(peer), Some(env.now.mono + limits::TOMBSTONE_RETRY));
         true
     }
 }

@@ -134,7 +134,7 @@ mod tests {
         }
         let has = |number| tombstones.find(UniqueId::from_usize(number), lineage).is_some();
         assert!(!has(0) && has(1) && has(limits::TOMBSTONES));
-        let claims: Vec<_> = tombstones.claims().collect();
+        let claims: Vec<_> = tombstones.claims().map(|claim| (claim, claim.end)).collect();
         let limit = frames::opening_limit(frames::TOMBSTONES).unwrap();
         assert!(wire::encode(&claims).len() <= limit as usize);
     }

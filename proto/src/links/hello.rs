@@ -59,7 +59,7 @@ impl Hello {
 
     /// LINK-01: checks the protocol version, then the network id, then that the record belongs to
     /// this peer, is within the limits and is validly signed. LINK-49: last, that the peer is not
-    /// older than release 0.1.7.
+    /// older than release 0.2.0.
     pub(super) fn check(
         payload: &[u8],
         network: &NetworkId,

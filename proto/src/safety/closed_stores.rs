@@ -69,7 +69,7 @@ impl ClosedStore {
             _ => peer.lists_store(StoredGroup::Unlisted),
         };
         is_unnamed
-            || !peer.abilities().has(Abilities::STORE_LIST)
+            || !peer.abilities().has(Abilities::KNOWN_DATA)
             || peer.is_in(&self.id)
             || peer.lists_store(StoredGroup::Id(self.id))
             || peer.lists_store(StoredGroup::Id(self.summary.key))

@@ -135,8 +135,7 @@ struct Worker {
     ready_key: Option<ReadyKey>,
     /// The first position in `undecoded` that has not been offered to this worker.
     position: u64,
-    /// The state for detecting a stall, or `None` if the worker does not support job tracking.
-    activity: Option<Activity>,
+    activity: Activity,
 }
 
 impl Worker {
@@ -145,8 +144,8 @@ impl Worker {
         room && !self.blocked && !self.is_paused()
     }
 
-    fn is_paused(&self) -> bool {
-        self.activity.as_ref().is_some_and(|activity| activity.paused)
+    const fn is_paused(&self) -> bool {
+        self.activity.paused
     }
 }
 
@@ -177,14 +176,7 @@ impl ConsumerGroup {
     }
 
     /// Adds a worker with this limit on unconfirmed items and bytes.
-    pub(super) fn join(
-        &mut self,
-        id: SubscriptionId,
-        peer: PeerId,
-        window: Credit,
-        tracked: bool,
-        now: Instant,
-    ) {
+    pub(super) fn join(&mut self, id: SubscriptionId, peer: PeerId, window: Credit, now: Instant) {
         let worker = Worker {
             peer,
             window,
@@ -196,7 +188,7 @@ impl ConsumerGroup {
             blocked: false,
             ready_key: None,
             position: 0,
-            activity: tracked.then(Activity::new),
+            activity: Activity::new(),
         };
         self.workers.insert(id, worker);
         self.empty_since = None;
@@ -271,9 +263,7 @@ impl ConsumerGroup {
         }
         worker.bytes -= u64::from(job.payload);
         worker.busy_since = now;
-        if let Some(activity) = &mut worker.activity {
-            activity.on_progress(now, worker.jobs.is_empty());
-        }
+        worker.activity.on_progress(now, worker.jobs.is_empty());
         let peer = worker.peer;
         self.end_isolation(peer, number);
         self.check_alone(peer);
@@ -342,7 +332,7 @@ impl ConsumerGroup {
             self.jobs.get_mut(&number).expect("every number in the retry queue belongs to a job");
         job.deliveries = job.deliveries.saturating_add(1);
         job.worker = to;
-        job.gated = job.deliveries > 1 && self.workers[&to].activity.is_some();
+        job.gated = job.deliveries > 1;
         let (deliveries, payload, data) =
             (job.deliveries, u64::from(job.payload), job.item.clone());
         let items = Slice { first: number, items: 1, payload, data };
@@ -394,9 +384,7 @@ impl ConsumerGroup {
             worker.jobs.extend(items.first..items.first + u64::from(items.items));
             worker.bytes += items.payload;
             (worker.turn, worker.served_at) = (self.turns, now);
-            if let Some(activity) = &mut worker.activity {
-                self.check_at = earliest([self.check_at, Some(activity.on_delivery(now))]);
-            }
+            self.check_at = earliest([self.check_at, Some(worker.activity.on_delivery(now))]);
         }
         self.update_ready(to);
     }

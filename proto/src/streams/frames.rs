@@ -9,11 +9,10 @@
 //! | 5 `ASK` | producer | nothing: requests an acknowledgement |
 //! | 6 `HAVE` | consumer | nothing: acknowledges all items before the `ASK` |
 //! | 7 `UNDECODABLE` | consumer | how many items its application could not decode, and the last of them |
-//! | 8 `SHARE` | consumer, in place of `SUBSCRIBE` | stream, window, incarnation that it knows, name of its consumer group |
 //! | 9 `JOBS` | producer | first sequence number (u64), count (u32), deliveries (u32), then the batch |
 //! | 10 `SETTLE` | consumer | whether items were done, their deliveries, the first and the last of them |
 //! | 11 `SPANS` | producer | numbers of items that follow, each with its span (TRC-02) |
-//! | 12 `SHARE_TRACKED` | consumer, in place of `SHARE` | as `SHARE`; both ends may then send the next two |
+//! | 12 `SHARE` | consumer, in place of `SUBSCRIBE` | stream, window, incarnation that it knows, name of its consumer group |
 //! | 13 `NOTICE` | consumer | a [`Notice`] |
 //! | 14 `ORDER` | producer | an [`Order`] |
 //! | 15 `RESIZE` | consumer | its new window, and a grant that may be lower than the last |
@@ -47,11 +46,10 @@ pub(super) const ITEMS: u8 = 4;
 pub(super) const ASK: u8 = 5;
 pub(super) const HAVE: u8 = 6;
 pub(super) const UNDECODABLE: u8 = 7;
-pub(super) const SHARE: u8 = 8;
 pub(super) const JOBS: u8 = 9;
 pub(super) const SETTLE: u8 = 10;
 pub(super) const SPANS: u8 = 11;
-pub(super) const SHARE_TRACKED: u8 = 12;
+pub(super) const SHARE: u8 = 12;
 pub(super) const NOTICE: u8 = 13;
 pub(super) const ORDER: u8 = 14;
 pub(super) const RESIZE: u8 = 15;
@@ -73,7 +71,7 @@ const JOBS_PREFIX: usize = PREFIX + 4;
 /// Returns the maximum payload size for a frame kind that a producer receives (WIRE-03).
 pub(crate) const fn to_producer(kind: u8) -> Option<u32> {
     match kind {
-        SUBSCRIBE | REJOIN | SHARE | SHARE_TRACKED => Some(128),
+        SUBSCRIBE | REJOIN | SHARE => Some(128),
         WAITED => Some(232),
         TYPED => Some(limits::LAYOUT_BYTES as u32 + 240),
         NOTICE => Some(11),
@@ -202,10 +200,6 @@ pub(super) struct Share {
     pub(super) known: Option<u64>,
     /// The name of the consumer group.
     pub(super) group: String,
-    /// True if the worker asks for job tracking, which it does by sending the request as
-    /// `SHARE_TRACKED`. Only a worker on a custom driver of an earlier release does not.
-    #[serde(skip)]
-    pub(super) tracked: bool,
     #[serde(skip)]
     pub(super) wait: Option<Wait>,
 }
@@ -243,9 +237,6 @@ impl SubscribeRequest {
             SUBSCRIBE => read(payload).map(Self::All),
             REJOIN => read(payload).map(|all| Self::All(Subscribe { rejoins: true, ..all })),
             SHARE => read(payload).map(Self::Worker),
-            SHARE_TRACKED => {
-                read(payload).map(|share| Self::Worker(Share { tracked: true, ..share }))
-            }
             _ => Err(DecodeError),
         }
     }
@@ -265,9 +256,7 @@ impl SubscribeRequest {
             Self::All(all) => {
                 (if all.rejoins { REJOIN } else { SUBSCRIBE }, wire::encode(all), all.wait)
             }
-            Self::Worker(share) => {
-                (if share.tracked { SHARE_TRACKED } else { SHARE }, wire::encode(share), share.wait)
-            }
+            Self::Worker(share) => (SHARE, wire::encode(share), share.wait),
         };
         match wait {
             Some(wait) => message(WAITED, &(wait, kind, &body[..])),

@@ -45,7 +45,7 @@ impl Refusal {
         }
         Some(match self.code {
             CloseCode::VERSION_MISMATCH if matches!(self.by, By::Us) => {
-                "the peer runs a release of mosaik before 0.1.7, or another protocol version"
+                "the peer runs a release of mosaik before 0.2.0, or another protocol version"
             }
             CloseCode::VERSION_MISMATCH => "the nodes use different protocol versions",
             CloseCode::DIFFERENT_NETWORK => "the nodes are in different networks",
@@ -144,7 +144,7 @@ impl Refusal {
                 "check the network's name (for the CLI, `-n` or MOSAIK_NETWORK) and the seeds"
             }
             (By::Us, CloseCode::VERSION_MISMATCH) => {
-                "upgrade that node to 0.1.7 first, or stop all nodes and upgrade them together"
+                "upgrade that node to 0.2.0 first, or stop all nodes and upgrade them together"
             }
             (By::Them, CloseCode::VERSION_MISMATCH) => "upgrade the older node",
             (By::Them, CloseCode::NOT_ADMITTED | CloseCode::GROUP_NOT_ALLOWED) => {

@@ -33,7 +33,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The two sides use different protocol versions, or one runs a release before 0.1.7.
+    /// The two sides use different protocol versions, or one runs a release before 0.2.0.
     VERSION_MISMATCH = 100;
     /// The two ends belong to different networks.
     DIFFERENT_NETWORK = 101;

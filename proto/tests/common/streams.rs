@@ -193,6 +193,7 @@ impl Bench {
                 vec![data(args, frame(SUBSCRIBE, &payload))]
             }
             "share" => vec![data(args, frame(jobs::SHARE, &jobs::share(args)))],
+            "start" => vec![data(args, frame(jobs::NOTICE, &jobs::start(args)))],
             "done" => vec![data(args, frame(jobs::SETTLE, &jobs::settle(args, true)))],
             "back" => vec![data(args, frame(jobs::SETTLE, &jobs::settle(args, false)))],
             "jobs" => vec![data(args, frame(jobs::JOBS, &jobs::jobs(args)))],

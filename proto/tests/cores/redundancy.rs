@@ -48,7 +48,7 @@ fn edit(store: &mut ClosedStore) -> &mut Summary {
 /// Returns the record of a peer that lists these stores.
 fn listing(name: &str, stores: &[StoredGroup]) -> PeerEntry {
     let signed = record(name, |draft| {
-        draft.set_abilities(Abilities::OURS.and(abilities::STORE_LIST));
+        draft.set_abilities(Abilities::OURS.and(abilities::KNOWN_DATA));
         draft.set_stored_groups(stores.iter().copied());
     });
     signed.into_unsigned()
@@ -157,7 +157,7 @@ fn grp_120_a_voter_counts_unless_its_record_rules_the_store_out() {
     let without_list = record("c", |draft| draft.set_abilities(Abilities::NONE));
     assert!(counts(&store, without_list.into_unsigned()));
     let open = record("c", |draft| {
-        draft.set_abilities(abilities::STORE_LIST);
+        draft.set_abilities(abilities::KNOWN_DATA);
         draft.add_group(group());
     });
     assert!(counts(&store, open.into_unsigned()));

@@ -1,4 +1,4 @@
-//! The refusal of nodes before release 0.1.7, inside whole nodes.
+//! The refusal of nodes before release 0.2.0, inside whole nodes.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::{
 };
 
 const UPGRADE_PATH: &str =
-    "upgrade that node to 0.1.7 first, or stop all nodes and upgrade them together";
+    "upgrade that node to 0.2.0 first, or stop all nodes and upgrade them together";
 
 /// Two nodes, and what the first has reported.
 struct Pair {

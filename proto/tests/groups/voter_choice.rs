@@ -2,12 +2,10 @@
 
 use mosaik_proto::{
     Digest,
-    discovery::Abilities,
     groups::{
         AdminInput, GroupConfig, Input, MemberOptions, MissingSeeds, NodeInput, Notice, SearchInput,
     },
     ids::RequestId,
-    internal::abilities::FIRST_VOTERS,
 };
 use mosaik_testkit::size;
 
@@ -262,7 +260,6 @@ fn unused(seed: u64, servers: usize, workers: usize) -> Cluster {
     let hosts = servers + workers;
     let mut cluster =
         Cluster::elected(seed, hosts, |at| if at < servers { durable() } else { config() });
-    (0..hosts).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
     cluster.run(SECOND);
     cluster
 }
@@ -299,18 +296,6 @@ fn grp_171_workers_decide_between_two_halves_of_the_servers() {
         cluster.commit(1 - alone);
         assert!(!cluster.hosts[alone].leads());
     }
-}
-
-#[test]
-fn grp_171_all_writers_count_beside_one_without_the_preset() {
-    let mut cluster = Cluster::without(1, 3, &[2], |at| if at == 0 { durable() } else { config() });
-    (0..2).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(FIRST_VOTERS)));
-    cluster.start(2);
-    cluster.run(10 * SECOND);
-    cluster.partition(&[0]);
-    cluster.run(15 * SECOND);
-    cluster.commit(2);
-    assert!(!cluster.hosts[0].leads());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Randomized tests of consumer groups: each item is assigned to one worker at a time until it is
 //! acknowledged.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use mosaik_proto::{
     Core as _,
@@ -18,9 +18,10 @@ use crate::common::{
     streams::{Bench, read_items},
 };
 
-const SHARE: u8 = 8;
 const JOBS: u8 = 9;
 const SETTLE: u8 = 10;
+const SHARE: u8 = 12;
+const NOTICE: u8 = 13;
 
 /// The items assigned to one worker: the delivery count for each sequence number.
 type Hands = BTreeMap<u64, u32>;
@@ -54,10 +55,12 @@ impl ConsumerGroup {
     }
 
     fn step(&mut self, event: Input) {
+        let mut repeated = Vec::new();
         for action in self.bench.step(event) {
             match action {
                 Output::Write { channel, head, body } if head.as_slice()[0] == JOBS => {
-                    self.take(channel, &[&head.as_slice()[5..], &body].concat());
+                    let jobs = self.take(channel, &[&head.as_slice()[5..], &body].concat());
+                    repeated.extend(jobs.map(|job| (channel, job)));
                 }
                 Output::Close { channel, code } => {
                     assert_eq!(code, CloseCode::GRACEFUL_SHUTDOWN);
@@ -67,9 +70,14 @@ impl ConsumerGroup {
                 _ => {}
             }
         }
+        // STR-36: a repeated delivery counts only once the worker has started it.
+        for (channel, job) in repeated {
+            self.step(data(channel.0, frame(NOTICE, &wire::encode(&(0_u8, job)))));
+        }
     }
 
-    fn take(&mut self, channel: ChannelId, payload: &[u8]) {
+    /// Gives jobs to a worker, and returns those that were delivered before.
+    fn take(&mut self, channel: ChannelId, payload: &[u8]) -> Range<u64> {
         let (first, count, rest) = read_items(&payload.to_vec().into());
         let deliveries = u32::from_be_bytes(rest[..4].try_into().unwrap());
         for number in first..first + u64::from(count) {
@@ -81,6 +89,7 @@ impl ConsumerGroup {
             hands.insert(number, deliveries);
             assert!(hands.len() as u64 <= *window, "no more than the worker takes");
         }
+        first..if deliveries > 1 { first + u64::from(count) } else { first }
     }
 
     /// Makes a random worker acknowledge one of its items if `done` is true, or return it
@@ -242,8 +251,6 @@ fn str_17_arbitrary_worker_frames_cause_no_panic() {
 /// STR-17, STR-34: arbitrary job notices cause no failure, and no job is abandoned twice.
 #[test]
 fn str_34_any_notices_are_survived() {
-    const SHARE_TRACKED: u8 = 12;
-    const NOTICE: u8 = 13;
     const UNDECODABLE: u8 = 7;
     for seed in 0..size::count(200) {
         let mut rng = Rng::new([9; 32]).fork(&seed.to_string());
@@ -251,7 +258,7 @@ fn str_34_any_notices_are_survived() {
         let share = wire::encode(&(StreamId::from("s"), (4_u64, 300_u64), None::<u64>, "w"));
         let join = |bench: &mut Bench, channel: u64| {
             bench.run(&format!("accept b {channel}"));
-            bench.step(data(channel, frame(SHARE_TRACKED, &share)));
+            bench.step(data(channel, frame(SHARE, &share)));
         };
         join(&mut bench, 1);
         join(&mut bench, 3);

@@ -38,8 +38,6 @@ pub(super) struct Orders {
     retries: u32,
     has_deadline: bool,
     longest_work: Duration,
-    /// True if the program calls `enable_sessions`, which changes no rule.
-    enables_sessions: bool,
     session_timeout: Duration,
     starts: Arc<Mutex<Starts>>,
 }
@@ -90,7 +88,6 @@ impl Draw for Orders {
             retries: ENDLESS,
             has_deadline: false,
             longest_work: 2 * ACK_TIMEOUT,
-            enables_sessions: rng.chance(250_000),
             session_timeout: Duration::from_secs(if rng.chance(250_000) { 10 } else { 3 }),
             starts: Arc::default(),
         };
@@ -175,9 +172,6 @@ impl Orders {
 
     async fn open(&self, node: &Node) -> Shop {
         let store = self.store(node);
-        if self.enables_sessions {
-            open_part(node, &store, || store.enable_sessions()).await;
-        }
         let jobs = open_part(node, &store, || store.queue::<Order>("jobs")).await;
         let jobs = jobs
             .with_max_bytes(self.capacity * (self.job_bytes as u64 + 256))

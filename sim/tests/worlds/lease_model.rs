@@ -72,7 +72,7 @@ impl Members {
         let mut hosts = [Role::Server, Role::Server, Role::Server, Role::Client]
             .map(|role| add_node(&mut cluster, role));
         let mut stores = hosts.map(|host| <Store>::new(&cluster.start(host), "model"));
-        cluster.wait(stores[0].enable_sessions()).expect("a quorum");
+        cluster.wait(stores[0].log::<u8>("first write")).expect("a quorum");
         cluster.wait(stores[0].admin().redundant());
         cluster.wait(stores[3].sync()).expect("a quorum");
         let leader = stores[0].admin().status().leader;

@@ -8,6 +8,7 @@ use mosaik::{
     collections::{CollectionConfig, Queue, Store},
     groups::{Admin, Blocked},
 };
+use mosaik_proto::collections::queue::Command;
 use mosaik_sim::{Cluster, HostId};
 
 use super::simulated::Backups;
@@ -31,7 +32,6 @@ fn only(name: &str) -> RestoreOptions {
 fn work(cluster: &mut Cluster, queue: &Queue<u32>) -> RemoteHandle<Option<u32>> {
     let queue = queue.clone();
     let (task, result) = futures::FutureExt::remote_handle(async move {
-        queue.enable_sessions().await.ok()?;
         let mut worker = queue.worker(1);
         let job = worker.next().await?;
         let value = *job;
@@ -91,7 +91,7 @@ fn store_96_a_job_that_was_pushed_since_the_deletion_is_never_replaced() {
     let (hosts @ [a, b, _], file) = deleted_queue(&mut cluster);
     let queues = hosts.map(|host| open(&mut cluster, host));
     cluster.wait(queues[1].when().online());
-    cluster.wait(queues[1].enable_sessions()).unwrap();
+    cluster.wait(queues[1].execute(Command::EnableSessions)).unwrap();
     cluster.wait(queues[1].admin().redundant());
     take_down(&mut cluster, a);
     cluster.wait(queues[1].push(1)).unwrap();
@@ -145,7 +145,6 @@ fn store_96_a_store_tells_locks_and_sessions_from_content() {
 
         let store = <Store>::new(&node, "app");
         cluster.wait(store.admin().when().online());
-        cluster.wait(store.enable_sessions()).unwrap();
         let _queue = cluster.wait(store.queue::<u32>("mails")).unwrap();
         let _log = cluster.wait(store.log::<u32>("events")).unwrap();
         let lock = store.lock("leader");

@@ -33,34 +33,27 @@ fn work(cluster: &mut Cluster, process: &Process, started: &Arc<Mutex<Vec<u32>>>
 
 #[test]
 fn que_30_every_job_runs_exactly_once_through_rolling_deployments() {
-    for is_gated in [false, true] {
-        let (mut cluster, mut servers) = shop(1);
-        let client = Process::client(&mut cluster);
-        let queue = if is_gated {
-            client.gated_queue::<u32>(&mut cluster)
-        } else {
-            client.queue(&mut cluster)
-        };
-        let queue = queue.with_retries(0);
-        let started = Arc::default();
-        servers.iter().for_each(|server| work(&mut cluster, server, &started));
-        let mut pushed = 0;
-        for _ in 0..size::pick(1, 20) {
-            for server in &mut servers {
-                cluster.wait(queue.push_many(pushed..pushed + 40)).expect("committed");
-                pushed += 40;
-                cluster.pass(SECOND / 2);
-                cluster.stop(server.host);
-                server.restart(&mut cluster);
-                cluster.wait(server.store.admin().redundant());
-                work(&mut cluster, server, &started);
-            }
+    let (mut cluster, mut servers) = shop(1);
+    let client = Process::client(&mut cluster);
+    let queue = client.queue::<u32>(&mut cluster).with_retries(0);
+    let started = Arc::default();
+    servers.iter().for_each(|server| work(&mut cluster, server, &started));
+    let mut pushed = 0;
+    for _ in 0..size::pick(1, 20) {
+        for server in &mut servers {
+            cluster.wait(queue.push_many(pushed..pushed + 40)).expect("committed");
+            pushed += 40;
+            cluster.pass(SECOND / 2);
+            cluster.stop(server.host);
+            server.restart(&mut cluster);
+            cluster.wait(server.store.admin().redundant());
+            work(&mut cluster, server, &started);
         }
-        cluster.wait_until(|| queue.is_empty());
-        let mut started = started.lock().unwrap().clone();
-        started.sort_unstable();
-        assert_eq!((started, queue.stats().dead), ((0..pushed).collect(), 0));
     }
+    cluster.wait_until(|| queue.is_empty());
+    let mut started = started.lock().unwrap().clone();
+    started.sort_unstable();
+    assert_eq!((started, queue.stats().dead), ((0..pushed).collect(), 0));
 }
 
 #[test]

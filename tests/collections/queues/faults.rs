@@ -166,7 +166,7 @@ fn que_20_a_stored_queue_opens_without_a_quorum_after_a_power_loss() {
 }
 
 #[test]
-fn col_11_que_20_versions_logs_and_sessions_need_only_a_quorum() {
+fn col_11_que_20_versions_and_logs_need_only_a_quorum() {
     let (mut hosts, queues) = cluster();
     let (leader, down) = (queues[0].0, queues[2].0);
     hosts.crash(HostId(down as _));
@@ -176,7 +176,6 @@ fn col_11_que_20_versions_logs_and_sessions_need_only_a_quorum() {
     hosts.wait(map.enable_versions()).expect("enabled");
     assert!(matches!(map.get_versioned(&1), Ok(None)));
     hosts.wait(store.log::<u8>("events")).expect("created");
-    hosts.wait(store.enable_sessions()).expect("enabled");
 }
 
 #[test]

@@ -182,7 +182,7 @@ fn a_confirmation_reports_neither_a_producer_nor_another_job() {
 #[test]
 fn que_49_only_a_jobs_own_lost_write_uses_up_an_attempt() {
     let (mut cluster, [server, _second, _third]) = shop(8);
-    let queue = server.gated_queue::<u8>(&mut cluster);
+    let queue = server.queue::<u8>(&mut cluster);
     let values = server.store.vec::<serde_json::Value>("values");
     cluster.wait(queue.push(1)).expect("committed");
     let mut worker = queue.worker(1);

@@ -1,4 +1,4 @@
-//! The job rules of `enable_sessions`.
+//! The rules for jobs whose workers have sessions.
 
 use mosaik::collections::{JobFailure, JobState, Queue};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use crate::common::{log, simulated_nodes::Nodes as _};
 #[test]
 fn que_24_a_crash_kills_only_the_job_that_has_started() {
     let (mut cluster, [server, _second, _third]) = shop(1);
-    let queue = server.gated_queue::<u8>(&mut cluster).with_retries(0);
+    let queue = server.queue::<u8>(&mut cluster).with_retries(0);
     let ids = cluster.wait(queue.push_many([1, 2, 3])).expect("committed");
     let client = Process::client(&mut cluster);
     let mut worker = client.queue::<u8>(&mut cluster).worker(3);
@@ -25,7 +25,7 @@ fn que_24_a_crash_kills_only_the_job_that_has_started() {
 #[test]
 fn que_25_a_job_that_keeps_crashing_its_workers_is_set_aside() {
     let (mut cluster, [server, _second, _third]) = shop(2);
-    let queue = server.gated_queue::<u8>(&mut cluster);
+    let queue = server.queue::<u8>(&mut cluster);
     cluster.wait(queue.push(1)).expect("committed");
     for crashes in 1..=3 {
         let client = Process::client(&mut cluster);
@@ -55,9 +55,9 @@ enum Task {
 #[test]
 fn que_26_an_old_worker_leaves_new_jobs_to_a_new_one() {
     let (mut cluster, [new, old, _third]) = shop(3);
-    let queue = new.gated_queue::<Task>(&mut cluster).with_retries(0);
+    let queue = new.queue::<Task>(&mut cluster).with_retries(0);
     cluster.wait(queue.push_many([Task::Ship, Task::Ship, Task::Pack])).expect("committed");
-    let mut worker = old.gated_queue::<old::Task>(&mut cluster).worker(1);
+    let mut worker = old.queue::<old::Task>(&mut cluster).worker(1);
     let job = next(&mut cluster, &mut worker);
     cluster.wait(job.confirm()).expect("confirmed");
     cluster.assert_pending(SECOND, worker.next());
@@ -74,7 +74,7 @@ fn que_26_an_old_worker_leaves_new_jobs_to_a_new_one() {
 #[test]
 fn que_28_a_postponed_job_keeps_its_deliveries() {
     let (mut cluster, [server, _second, _third]) = shop(4);
-    let queue = server.gated_queue::<u8>(&mut cluster).with_retries(0);
+    let queue = server.queue::<u8>(&mut cluster).with_retries(0);
     cluster.wait(queue.push(1)).expect("committed");
     let mut worker = queue.worker(1);
     for _ in 0..3 {

@@ -145,29 +145,22 @@ fn col_20_ttls_leave_time_to_renew_after_an_outage_but_delays_do_not_wait() {
 
 #[test]
 fn que_27_a_late_transaction_does_not_overwrite_the_next_job_of_its_key() {
-    for is_gated in [false, true] {
-        let (mut cluster, [server, _second, _third]) = shop(7);
-        let queue = if is_gated {
-            server.gated_queue::<u8>(&mut cluster)
-        } else {
-            server.queue(&mut cluster)
-        };
-        let queue = queue.with_retries(0);
-        let status = server.store.cell::<u8>("status");
-        let mut slow = queue.worker(1).with_ack_timeout(2 * SECOND);
-        join(&mut cluster, &mut slow);
-        cluster
-            .wait(queue.push_many([1, 2].map(|job| NewJob::new(job).ordered_by(7))))
-            .expect("committed");
-        let first = next(&mut cluster, &mut slow);
-        let mut other = queue.worker(1);
-        let second = next(&mut cluster, &mut other);
-        let set = |job: &mosaik::collections::Job<u8>| {
-            server.store.transact().then(&status, Some(**job)).confirming(job)
-        };
-        cluster.wait(set(&second)).expect("committed");
-        assert!(matches!(cluster.wait(set(&first)), Err(Error::JobLost(_))));
-        assert_eq!((status.get(), queue.stats().dead), (Some(2), 1));
-        assert!(first.lost().now_or_never().is_some());
-    }
+    let (mut cluster, [server, _second, _third]) = shop(7);
+    let queue = server.queue::<u8>(&mut cluster).with_retries(0);
+    let status = server.store.cell::<u8>("status");
+    let mut slow = queue.worker(1).with_ack_timeout(2 * SECOND);
+    join(&mut cluster, &mut slow);
+    cluster
+        .wait(queue.push_many([1, 2].map(|job| NewJob::new(job).ordered_by(7))))
+        .expect("committed");
+    let first = next(&mut cluster, &mut slow);
+    let mut other = queue.worker(1);
+    let second = next(&mut cluster, &mut other);
+    let set = |job: &mosaik::collections::Job<u8>| {
+        server.store.transact().then(&status, Some(**job)).confirming(job)
+    };
+    cluster.wait(set(&second)).expect("committed");
+    assert!(matches!(cluster.wait(set(&first)), Err(Error::JobLost(_))));
+    assert_eq!((status.get(), queue.stats().dead), (Some(2), 1));
+    assert!(first.lost().now_or_never().is_some());
 }

@@ -58,12 +58,6 @@ impl Process {
         cluster.wait(self.store.queue("jobs")).expect("opened")
     }
 
-    /// Opens the queue with the current job rules.
-    pub(super) fn gated_queue<T: Value>(&self, cluster: &mut Cluster) -> Queue<T> {
-        cluster.wait(self.store.enable_sessions()).expect("enabled");
-        self.queue(cluster)
-    }
-
     pub(super) fn leads(&self) -> bool {
         self.store.admin().status().leader == Some(self.network.local().id())
     }

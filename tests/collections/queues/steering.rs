@@ -46,7 +46,7 @@ fn jobs_are_listed_by_state_in_pages_and_purged() {
 #[test]
 fn a_pause_lasts_through_a_snapshot_and_a_restart() {
     let (mut cluster, mut servers) = shop(2);
-    let queue = servers[0].gated_queue::<u8>(&mut cluster);
+    let queue = servers[0].queue::<u8>(&mut cluster);
     cluster.wait(queue.pause()).expect("paused");
     cluster.wait(queue.push(1)).expect("committed");
     cluster.wait(queue.compact()).expect("compacted");
@@ -55,7 +55,7 @@ fn a_pause_lasts_through_a_snapshot_and_a_restart() {
     let queue = servers[0].queue::<u8>(&mut cluster);
     let mut worker = queue.worker(1);
     cluster.assert_pending(20 * SECOND, worker.next());
-    assert!(queue.is_paused() && queue.has_sessions());
+    assert!(queue.is_paused());
     cluster.wait(queue.resume()).expect("resumed");
     assert_eq!(*next(&mut cluster, &mut worker), 1);
 }
@@ -63,8 +63,7 @@ fn a_pause_lasts_through_a_snapshot_and_a_restart() {
 #[test]
 fn que_29_a_job_is_replaced_for_as_long_as_it_is_delayed() {
     let (mut cluster, [server, _second, _third]) = shop(3);
-    let queue =
-        server.gated_queue::<u8>(&mut cluster).with_dedup_window(SECOND).with_max_bytes(193);
+    let queue = server.queue::<u8>(&mut cluster).with_dedup_window(SECOND).with_max_bytes(193);
     let reminder = |value, seconds| NewJob::new(value).after(seconds * SECOND).once("remind-7");
     let first = cluster.wait(queue.push(reminder(1, 60))).expect("committed");
     cluster.pass(10 * SECOND);

@@ -28,7 +28,7 @@ fn que_43_a_chain_continues_whatever_its_period_is() {
 #[test]
 fn que_43_other_follow_ups_are_still_duplicates() {
     let (mut cluster, [server, _second, _third]) = shop(2);
-    let queue = server.gated_queue::<u8>(&mut cluster);
+    let queue = server.queue::<u8>(&mut cluster);
     let page = |number: u8| NewJob::new(number).once(number);
     cluster.wait(queue.push_many([page(1), page(2)])).expect("committed");
     let mut worker = queue.worker(1);
@@ -43,7 +43,7 @@ fn que_43_other_follow_ups_are_still_duplicates() {
 #[test]
 fn que_43_a_revived_job_continues_its_chain() {
     let (mut cluster, [server, _second, _third]) = shop(3);
-    let queue = server.gated_queue::<u8>(&mut cluster);
+    let queue = server.queue::<u8>(&mut cluster);
     let tick = |run| NewJob::new(run).after(SECOND).once("tick");
     cluster.wait(queue.push(tick(0))).expect("committed");
     let mut worker = queue.worker(1);

@@ -53,7 +53,7 @@ impl Fields {
             addrs: BTreeSet::new(),
             tags: BTreeSet::new(),
             streams: BTreeSet::new(),
-            functions: [baseline()].into(),
+            functions: [abilities(BASELINE)].into(),
             groups: BTreeSet::new(),
             tickets: BTreeMap::new(),
         }
@@ -73,10 +73,12 @@ impl Fields {
     }
 }
 
-/// LINK-49: the note with the abilities without which a node refuses a peer.
-fn baseline() -> UniqueId {
-    const BITS: u128 = 0x003b_16b4_2500_a296_feff;
-    let note = [&b"\0mosaik\0\x01"[..], &BITS.to_le_bytes(), &[0; 7]].concat();
+/// LINK-49: the abilities without which a node refuses a peer.
+pub(crate) const BASELINE: u128 = 0x0001_003b_96b4_2500_b296_feff;
+
+/// DISC-09: returns the note that lists these abilities.
+pub(crate) fn abilities(bits: u128) -> UniqueId {
+    let note = [&b"\0mosaik\0\x01"[..], &bits.to_le_bytes(), &[0; 7]].concat();
     UniqueId::from_bytes(note.try_into().expect("32 bytes"))
 }
 

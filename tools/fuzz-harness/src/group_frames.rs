@@ -121,6 +121,8 @@ fn announcement(input: &mut Input<'_>, world: &GroupWorld) -> Vec<u8> {
     let mut bytes = encode(&said).to_vec();
     bytes.extend(encode(&rest));
     bytes.extend(encode(&(input.byte() > 0xf8)));
+    // GRP-138: stopped and a reader's copy, and then the defaults of the other nine values.
+    bytes.extend(encode(&(flag(6), flag(7), [0u8; 9])));
     bytes
 }
 

@@ -19,7 +19,6 @@ pub(super) struct Request {
     pub(super) group: Option<String>,
     pub(super) timeout: Duration,
     /// True if the client would rather use another node than one that is cut off.
-    #[serde(default)]
     pub(super) may_decline: bool,
 }
 

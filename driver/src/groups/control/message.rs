@@ -33,13 +33,10 @@ pub struct Request {
     /// The time that each operation may take.
     pub timeout: Duration,
     /// The groups whose redundancy is to be checked. The results follow those of the operations.
-    #[serde(default)]
     pub checks: Vec<GroupId>,
     /// True if the operations retire the whole node, which then stops serving its functions.
-    #[serde(default)]
     pub retires_node: bool,
     /// The check of the node's closed stores, which runs last.
-    #[serde(default)]
     pub audit: Option<Scope>,
     /// The inode of the directory that the command has named, if another one shares its control files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,12 +59,12 @@ pub enum Scope {
 pub struct Findings {
     /// The groups for which the command has to fail, or of which a backup has to warn.
     pub risks: Vec<DataAtRisk>,
-    /// The nodes that have closed stores which this node lacks. The CLI of 0.1.7 requires this field.
-    pub elsewhere: Vec<PeerId>,
+    /// The CLI of 0.2.0 requires this field, but does not read it.
+    #[serde(skip_deserializing)]
+    pub elsewhere: [PeerId; 0],
     /// True while the program is expected to open more groups after its start.
     pub is_starting: bool,
     /// The nodes that have groups, open or closed, which this node lacks.
-    #[serde(default)]
     pub missing: BTreeMap<PeerId, Elsewhere>,
 }
 
@@ -110,22 +107,18 @@ pub struct Response {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Findings>,
     /// The addresses of the members that the node sees.
-    #[serde(default)]
     pub addresses: Addresses,
     /// The names that those members declare, not escaped.
-    #[serde(default)]
     pub names: BTreeMap<PeerId, String>,
     /// What quorums have confirmed for [`Operation::Sync`].
-    #[serde(default)]
     pub confirmations: Vec<Confirmation>,
     /// The eventual collections that are open.
-    #[serde(default)]
     pub replicas: Vec<ReplicaState>,
 }
 
 /// Why an operation has failed.
 ///
-/// It is encoded as its text, which is all that 0.1.7 sends and reads. The texts of the variants are
+/// It is encoded as its text, which is all that 0.2.0 sends and reads. The texts of the variants are
 /// therefore part of the protocol, and cannot be reworded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(from = "String", into = "String")]
@@ -179,7 +172,6 @@ pub struct GroupState {
     /// The declared name, not escaped.
     pub name: Option<String>,
     /// The type of the state machine, if the group is open, has no name and is not in a zone.
-    #[serde(default)]
     pub type_name: Option<String>,
     /// The cluster that the member belongs to.
     pub lineage: Option<Lineage>,
@@ -199,13 +191,10 @@ pub struct GroupState {
     /// The reason why the member is offline, not escaped.
     pub blocked: Option<String>,
     /// A condition that needs attention although the member is online, not escaped.
-    #[serde(default)]
     pub warning: Option<String>,
     /// See [`Admin::full_members`].
-    #[serde(default)]
     pub full_members: Vec<PeerId>,
     /// See [`Admin::behind_for_memory`].
-    #[serde(default)]
     pub behind_for_memory: Vec<PeerId>,
 }
 

@@ -130,9 +130,7 @@ impl Responder {
             Scope::Redundancy => (audit.of_redundancy().await, Peers::Voters),
             Scope::Backup => (audit.of_backup().await, Peers::All),
         };
-        let missing = audit.elsewhere(peers);
-        let closed = missing.iter().filter(|(_, elsewhere)| elsewhere.has_closed);
-        Findings { risks, elsewhere: closed.map(|(peer, _)| *peer).collect(), is_starting, missing }
+        Findings { risks, elsewhere: [], is_starting, missing: audit.elsewhere(peers) }
     }
 
     async fn state(&self, admin: Admin) -> GroupState {

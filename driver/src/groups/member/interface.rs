@@ -279,7 +279,7 @@ impl LocalMember {
 
     // --- deletion ---------------------------------------------------------------------------
 
-    /// Checks that this member may write, and that no member is known to lack support for deletion.
+    /// Checks that this member may delete.
     pub fn check_deletion(&self) -> GroupFuture<Result<(), OperatorError>> {
         self.deletion(DeletionInput::Check)
     }

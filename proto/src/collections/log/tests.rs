@@ -147,7 +147,7 @@ fn log_10_the_formats_of_an_age_limit_are_fixed() {
     let expected = [&[2, 1, 9, 1, 16], &key[..], &[0, 9, 3], &[1, 2, 0, 99, 2, 1, 7]].concat();
     assert_eq!(snapshot(&log), expected);
     assert_eq!(restored(&log), log);
-    assert!(wire::decode_first::<Header>(&expected).is_err(), "0.1.7 would misread it");
+    assert!(wire::decode_first::<Header>(&expected).is_err(), "it is no snapshot without ages");
 }
 
 fn command() -> impl Strategy<Value = Command> {

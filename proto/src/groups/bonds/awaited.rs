@@ -95,7 +95,8 @@ impl AwaitedPeers {
                 Reason::Member if is_silent(peer) => return true,
                 Reason::OldRecord | Reason::Member => {}
             }
-            let is_volatile = !config.durable || catalog.last_record(peer).is_some_and(is_diskless);
+            let is_volatile =
+                !config.durable || catalog.last_record(peer).is_some_and(PeerEntry::is_diskless);
             let expires = outnumbered || is_volatile && catalog.get(peer).is_none();
             // GRP-88: the data returns as soon as the peer's program is rolled back.
             let overdue = cx.now().since(*since) >= config.timing.dead_voter_timeout
@@ -107,11 +108,6 @@ impl AwaitedPeers {
     pub(super) fn remove(&mut self, peer: &PeerId) {
         self.waits.remove(peer);
     }
-}
-
-/// Only a driver with FIRST_VOTERS says whether its node has a data directory.
-fn is_diskless(entry: &PeerEntry) -> bool {
-    entry.abilities().has(Abilities::FIRST_VOTERS) && !entry.abilities().has(Abilities::DATA_DIR)
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -31,7 +31,7 @@ impl Bonds {
     /// Tells a new member the floor. The bond is ordered, so a leader has it before this member can
     /// count as a founder.
     pub(in crate::groups) fn send_floor(&mut self, peer: &PeerId, cx: &mut Cx<'_>) {
-        if let Some(floor) = self.index_floor(cx).filter(|_| cx.reads_log_ends(peer)) {
+        if let Some(floor) = self.index_floor(cx) {
             self.signal(peer, Signal::Floor(floor), cx);
         }
     }

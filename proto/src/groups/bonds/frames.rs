@@ -28,8 +28,7 @@
 //! | snapshot | 34 `FETCH_CHUNK` | opener | last entry, digest, number |
 //! | snapshot | 35 `CHUNK` | acceptor | number, then the bytes |
 //! | snapshot | 36 `NO_CHUNK` | acceptor | number |
-//! | none | 40 `TOMBSTONES` | opener, first and only | a list of [`DeletionClaim`]s; only to peers that read it |
-//! | none | 41 `TOMBSTONES_WITH_ENDS` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
+//! | none | 41 `TOMBSTONES` | opener, first and only | a list of [`FullClaim`]s; only to peers that read it |
 //! | none | 42 `DELETED_LEASES` | opener, first and only | a list of [`DeletedLease`]s; only to peers that read it |
 
 mod announcement;
@@ -90,8 +89,7 @@ const MANIFEST: u8 = 33;
 const FETCH_CHUNK: u8 = 34;
 const CHUNK: u8 = 35;
 const NO_CHUNK: u8 = 36;
-pub(in crate::groups) const TOMBSTONES: u8 = 40;
-pub(in crate::groups) const TOMBSTONES_WITH_ENDS: u8 = 41;
+pub(in crate::groups) const TOMBSTONES: u8 = 41;
 pub(in crate::groups) const DELETED_LEASES: u8 = 42;
 
 /// The size in bytes of a membership proof.
@@ -406,10 +404,9 @@ pub(in crate::groups) fn limit(class: Class, accepted: bool, kind: u8) -> Option
 pub(in crate::groups) fn opening_limit(kind: u8) -> Option<u32> {
     match kind {
         OPEN => Some((64 + PROOF + ANNOUNCEMENT) as u32),
-        TOMBSTONES => Some((8 + 34 * limits::TOMBSTONES) as u32),
         DELETED_LEASES => Some((8 + 60 * 2 * limits::DELETED_LEASES) as u32),
         // As many index floors as tombstones.
-        TOMBSTONES_WITH_ENDS => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
+        TOMBSTONES => Some((8 + 56 * 2 * limits::TOMBSTONES) as u32),
         _ => None,
     }
 }
@@ -460,17 +457,9 @@ pub(in crate::groups) fn put_open(
 }
 
 /// Writes the only frame of a channel that delivers tombstones.
-pub(in crate::groups) fn put_tombstones(
-    claims: &[DeletionClaim],
-    with_ends: bool,
-    sink: &mut impl Sink,
-) {
-    if with_ends {
-        let claims: Vec<FullClaim> = claims.iter().map(|claim| (*claim, claim.end)).collect();
-        put(TOMBSTONES_WITH_ENDS, &[], wire::encode(&claims), sink);
-    } else {
-        put(TOMBSTONES, &[], wire::encode(&claims), sink);
-    }
+pub(in crate::groups) fn put_tombstones(claims: &[DeletionClaim], sink: &mut impl Sink) {
+    let claims: Vec<FullClaim> = claims.iter().map(|claim| (*claim, claim.end)).collect();
+    put(TOMBSTONES, &[], wire::encode(&claims), sink);
 }
 
 /// Writes the only frame of a channel that delivers the leases on deleted locks.
@@ -572,12 +561,8 @@ pub(in crate::groups) fn read_open(payload: &Bytes) -> Result<(Open, Bytes), Dec
 
 /// Decodes the frame of a channel that delivers tombstones.
 pub(in crate::groups) fn read_tombstones(
-    kind: u8,
     payload: &[u8],
 ) -> Result<Vec<DeletionClaim>, DecodeError> {
-    if kind == TOMBSTONES {
-        return wire::decode(payload);
-    }
     let claims: Vec<FullClaim> = wire::decode(payload)?;
     Ok(claims.into_iter().map(|(claim, end)| DeletionClaim { end, ..claim }).collect())
 }

@@ -74,7 +74,7 @@ impl Identity {
         // A tag stands for all groups of a key, so the record has to name the group too.
         let has_tag = |tag| self.tags.contains(&tag);
         if self.names_store(entry) {
-            !entry.abilities().has(Abilities::FIRST_VOTERS)
+            !entry.abilities().has(Abilities::KNOWN_DATA)
                 || entry.kept_stores().any(|tag| has_tag(tag) || tag == StoreTag::UNLISTED)
         } else {
             self.common(entry).is_some() && entry.kept_stores().any(has_tag)

@@ -16,12 +16,12 @@ pub(super) fn verify(
     if right != blake3::Hash::from_bytes(proof) {
         return Err(CloseCode::GROUP_NOT_FOUND);
     }
-    Announcement::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
+    wire::decode(bytes).map_err(|_| CloseCode::PROTOCOL_VIOLATION)
 }
 
 /// Encodes this member's announcement, and prefixes its proof for this bond.
 pub(super) fn seal_for(bond: &Bond, mine: &Announcement, me: PeerId) -> Vec<u8> {
-    seal(&bond.prover, bond, me, &mine.encode())
+    seal(&bond.prover, bond, me, &wire::encode(mine))
 }
 
 /// Prefixes an encoded announcement of this member with its proof.

@@ -9,7 +9,7 @@
 //! Workers that come and go then cannot stop the servers.
 
 use crate::{
-    discovery::Abilities,
+    discovery::PeerEntry,
     groups::{Blocked, ConsensusConfig, GroupConfig, bonds::Bonds, context::Cx, lifecycle::Census},
     ids::PeerId,
     limits,
@@ -32,8 +32,6 @@ enum Reachability {
 struct Writer {
     is_durable: bool,
     is_named_founder: bool,
-    /// False if it lacks [`Abilities::FIRST_VOTERS`]. Majorities of different sets exclude nothing.
-    counts_first_voters: bool,
 }
 
 /// The writers of which a majority is needed.
@@ -55,6 +53,8 @@ impl Electorate {
 pub(in crate::groups) struct KnownMembers {
     others: SortedMap<PeerId, (Writer, Reachability)>,
     own: Writer,
+    /// False if this member is a reader.
+    can_vote: bool,
     /// The number of founders that the group requires.
     founders: usize,
 }
@@ -63,27 +63,18 @@ impl KnownMembers {
     /// Records which voting members are currently connected.
     pub(super) fn note(&mut self, config: &GroupConfig, bonds: &Bonds, cx: &Cx<'_>) {
         self.founders = config.founders.count();
-        let local = cx.env.catalog.local();
-        self.own = Writer {
-            is_durable: config.durable,
-            is_named_founder: config.founders.names(&cx.me),
-            counts_first_voters: config.can_vote
-                && local.is_none_or(|ours| ours.abilities().has(Abilities::FIRST_VOTERS)),
-        };
+        self.can_vote = config.can_vote;
+        self.own =
+            Writer { is_durable: config.durable, is_named_founder: config.founders.names(&cx.me) };
         let mut here = SortedMap::new();
         for (peer, announced) in bonds.peers() {
             if !announced.can_vote || announced.left {
                 self.remove(&peer);
                 continue;
             }
-            // A bond can outlast the peer's record.
-            let counts_first_voters = match cx.env.catalog.get(&peer) {
-                Some(entry) => entry.abilities().has(Abilities::FIRST_VOTERS),
-                None => self.others.get(&peer).is_some_and(|(it, _)| it.counts_first_voters),
-            };
             let is_durable = announced.is_durable();
             let is_named_founder = config.founders.names(&peer);
-            here.insert(peer, Writer { is_durable, is_named_founder, counts_first_voters });
+            here.insert(peer, Writer { is_durable, is_named_founder });
         }
         self.look(&here, cx.now());
     }
@@ -153,9 +144,8 @@ impl KnownMembers {
             + usize::from(!electorate.has(self.own));
         // An awaited peer may have data in memory, so it counts unless a ready worker outweighs it.
         let awaited = || bonds.awaited().filter(|peer| counts(peer) != Some(true));
-        let is_worker = |peer: &PeerId| {
-            cx.has_ability(peer, Abilities::FIRST_VOTERS) && cx.lacks(peer, Abilities::DATA_DIR)
-        };
+        let is_worker =
+            |peer: &PeerId| cx.env.catalog.get(peer).is_some_and(PeerEntry::is_diskless);
         let awaited = awaited().count() - awaited().filter(is_worker).take(workers).count();
         let ready = 1 + caught_up.len() - workers;
         Census { reachable, unreachable, awaited, ready, ..Census::default() }
@@ -187,10 +177,9 @@ impl KnownMembers {
         }
     }
 
-    /// True if all agree that the first command gives the votes to the durable writers.
+    /// True if this member is a writer, and the first command gives the votes to the durable writers.
     fn has_durable_voters(&self) -> bool {
-        self.all().all(|(writer, _)| writer.counts_first_voters)
-            && self.all().filter(|(it, _)| it.is_durable).count() >= self.founders.max(1)
+        self.can_vote && self.all().filter(|(it, _)| it.is_durable).count() >= self.founders.max(1)
     }
 
     /// Returns the numbers of reachable and of unreachable members.

@@ -215,10 +215,12 @@ impl Deletion {
         );
         cx.add_tombstones(&[tombstone]);
         for peer in member.bonds.peers().map(|(peer, _)| peer).collect::<Vec<_>>() {
-            if let Some(end) = end.filter(|_| cx.reads_log_ends(&peer)) {
-                member.bonds.signal(&peer, Signal::DeletedAt(lineage, at, end), cx);
-            } else if cx.supports_deletion(&peer) {
-                member.bonds.signal(&peer, Signal::Deleted(lineage, at), cx);
+            if cx.supports_deletion(&peer) {
+                let signal = match end {
+                    Some(end) => Signal::DeletedAt(lineage, at, end),
+                    None => Signal::Deleted(lineage, at),
+                };
+                member.bonds.signal(&peer, signal, cx);
             }
         }
         member.notice(Notice::Deleted(lineage), cx);

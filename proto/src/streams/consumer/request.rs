@@ -56,7 +56,6 @@ impl Consumer {
             window: subscribe.window,
             known: subscribe.resume.map(|at| at.incarnation),
             group,
-            tracked: true,
             wait,
         }))
     }

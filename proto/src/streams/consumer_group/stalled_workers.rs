@@ -48,7 +48,7 @@ impl ConsumerGroup {
         let mut next = self.expire_isolations(now);
         let active = self.workers.values().filter(|worker| !worker.is_paused()).count();
         for (id, worker) in &mut self.workers {
-            let Some(activity) = &mut worker.activity else { continue };
+            let activity = &mut worker.activity;
             let Some(due) = activity.quiet_since.map(|since| since + activity.timeout) else {
                 continue;
             };
@@ -70,9 +70,8 @@ impl ConsumerGroup {
         if !self.take_from(id, number, now) {
             return;
         }
-        if let Some(worker) = self.workers.get_mut(&id)
-            && let Some(activity) = &mut worker.activity
-        {
+        if let Some(worker) = self.workers.get_mut(&id) {
+            let activity = &mut worker.activity;
             activity.paused = true;
             // A worker that had started nothing may just poll rarely. Two such workers would pass
             // jobs back and forth forever.
@@ -86,14 +85,9 @@ impl ConsumerGroup {
 
     /// Resumes assigning jobs to a paused worker.
     pub(in crate::streams) fn resume(&mut self, id: SubscriptionId) {
-        if let Some(activity) = self.workers.get_mut(&id).and_then(|it| it.activity.as_mut()) {
-            activity.paused = false;
+        if let Some(worker) = self.workers.get_mut(&id) {
+            worker.activity.paused = false;
             self.update_ready(id);
         }
-    }
-
-    /// Returns `true` if a worker supports job tracking, and so may send `NOTICE` frames.
-    pub(in crate::streams) fn is_tracked(&self, id: SubscriptionId) -> bool {
-        self.workers.get(&id).is_some_and(|worker| worker.activity.is_some())
     }
 }

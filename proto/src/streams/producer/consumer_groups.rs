@@ -411,7 +411,7 @@ pub(super) fn vacancy(first: u64, cause: VacancyCause, retains: bool) -> Option<
     (!retains).then_some(Vacancy { first, cause })
 }
 
-/// Sends an `ORDER` frame to a tracked worker. There are at most three per delivery, so unsent bytes
+/// Sends an `ORDER` frame to a worker. There are at most three per delivery, so unsent bytes
 /// stay bounded.
 pub(super) fn order(worker: &mut Outgoing, order: Order, cx: &mut Cx<'_>) {
     worker.notify(frames::ORDER, &order, cx);

@@ -31,7 +31,7 @@ impl Producer {
         share: &Share,
         cx: &mut Cx<'_>,
     ) -> Result<SubscriptionId, CloseCode> {
-        let Share { window, ref group, tracked, .. } = *share;
+        let Share { window, ref group, .. } = *share;
         if !is_worker_window(window) || group.len() > limits::CONSUMER_GROUP_NAME {
             return Err(CloseCode::PROTOCOL_VIOLATION);
         }
@@ -59,7 +59,7 @@ impl Producer {
             let refused = share.wait.and_then(|wait| wait.refused);
             let allowed = refused.and(start).map(|start| start.first);
             group.end_vacancy(peer, self.audience.withheld_from(&peer), allowed, &self.log);
-            group.join(subscription, peer, window, tracked, cx.now());
+            group.join(subscription, peer, window, cx.now());
             if let Some(start) = first_start.filter(|it| it.due < group.first_due) {
                 let last = core::mem::replace(&mut group.first_due, start.due) - 1;
                 announce_skipped(self.id, subscription, (start.due, last), &mut self.consumers, cx);
@@ -103,7 +103,7 @@ impl Producer {
                 Some(settle) => group.settle(subscription, settle, now),
                 None => return self.on_violation(subscription, cx),
             },
-            frames::NOTICE if group.is_tracked(subscription) => match frames::read(payload) {
+            frames::NOTICE => match frames::read(payload) {
                 Ok(Notice::Start(number)) => {
                     if group.start(subscription, number) {
                         order(worker, Order::Proceed(number), cx);

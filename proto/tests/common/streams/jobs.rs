@@ -9,11 +9,11 @@ use mosaik_proto::{
 
 use super::{Args, Pair, batch, pair, show_pair};
 
-pub(crate) const SHARE: u8 = 8;
+pub(crate) const SHARE: u8 = 12;
 pub(crate) const JOBS: u8 = 9;
 pub(crate) const SETTLE: u8 = 10;
-const SHARE_TRACKED: u8 = 12;
-const NOTICE: u8 = 13;
+pub(super) const NOTICE: u8 = 13;
+const ORDER: u8 = 14;
 
 /// Encodes a `SHARE` payload from `share CHANNEL STREAM GROUP [window=I/B] [known=INCARNATION]`.
 pub(super) fn share(args: &Args<'_>) -> Bytes {
@@ -26,6 +26,11 @@ pub(super) fn share(args: &Args<'_>) -> Bytes {
 pub(super) fn settle(args: &Args<'_>, done: bool) -> Bytes {
     let (first, last) = args.pair(2);
     wire::encode(&(done, args.read::<u32>(1), first, last))
+}
+
+/// Encodes a `NOTICE` payload from `start CHANNEL JOB`.
+pub(super) fn start(args: &Args<'_>) -> Bytes {
+    wire::encode(&(0_u8, args.read::<u64>(1)))
 }
 
 /// Encodes a `JOBS` payload from `jobs CHANNEL FIRST COUNT SIZE [again=DELIVERIES]`.
@@ -64,7 +69,6 @@ pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> 
             let known = known.map(|known| format!(" known {known}")).unwrap_or_default();
             format!("SHARE {} as {group} window {}{known}", name(&stream), show_pair(window))
         }
-        SHARE_TRACKED => format!("{}, tracked", show_frame(SHARE, payload, name)),
         JOBS => {
             let (first, count, batch) = super::read_items(payload);
             let deliveries = u32::from_be_bytes(batch[..4].try_into().unwrap());
@@ -81,6 +85,10 @@ pub(super) fn show_frame(kind: u8, payload: &Bytes, name: impl Fn(&StreamId) -> 
             let (notice, job): (u8, u64) = wire::decode(payload).unwrap();
             format!("{} {job}", ["START", "RELEASE", "RESUME", "LATE ACK"][usize::from(notice)])
         }
+        ORDER => match wire::decode::<(u8, u64)>(payload) {
+            Ok((0, job)) => format!("PROCEED {job}"),
+            _ => "RECALL".into(),
+        },
         kind => panic!("no kind {kind}"),
     }
 }

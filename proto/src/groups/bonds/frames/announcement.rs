@@ -3,14 +3,12 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::log_extent::LogExtent,
     ids::PeerId,
     raft::{FailureDomain, Lineage, Position, ReplicaId, StorageId},
-    wire::{self, DecodeError},
 };
 
 /// Identifies the current run of a member's process and storage.
@@ -49,11 +47,10 @@ pub(in crate::groups) struct Announcement {
     pub(in crate::groups) parent: Option<Lineage>,
     /// True if the member has left the group and sends nothing more.
     pub(in crate::groups) left: bool,
-    #[serde(skip)]
     pub(in crate::groups) details: Details,
 }
 
-/// The part of an announcement that is encoded after the other fields.
+/// The part of an announcement that ranks the member, or matters only in a split brain or a handover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::groups) struct Details {
     /// True if the member's cluster has lost a split brain.
@@ -84,26 +81,6 @@ impl Announcement {
     /// Returns `true` if the member has persistent storage. Only such members have a boot number.
     pub(in crate::groups) const fn is_durable(&self) -> bool {
         self.life.boot > 0
-    }
-
-    pub(in crate::groups) fn encode(&self) -> Bytes {
-        wire::encode(&(self, &self.details))
-    }
-
-    /// Infers the details if they are missing. A node of 0.1.7 omits them if it loses the peer's
-    /// record during the handshake.
-    pub(in crate::groups) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (base, rest) = wire::decode_first::<Self>(bytes)?;
-        let details = if rest.is_empty() {
-            Details {
-                is_stopped: base.holds && base.established && base.commands == 0,
-                is_reader_copy: !base.can_vote && !base.holds,
-                ..Details::default()
-            }
-        } else {
-            wire::decode(rest)?
-        };
-        Ok(Self { details, ..base })
     }
 }
 

@@ -413,7 +413,7 @@ fn grp_08_the_largest_frames_fit() {
     round_trip(&said(Message::Append(append)), u32::MAX);
     let outcome = Outcome::Conflict { at: LogIndex(NUMBER_MAX - 1), hint: last };
     round_trip(&said(Message::Ack(Ack { term, round: u64::MAX, outcome })), u32::MAX);
-    let sealed = [&[1; PROOF][..], &largest_announcement().encode()].concat();
+    let sealed = [&[1; PROOF][..], &wire::encode(&largest_announcement())].concat();
     assert!(sealed.len() <= limit(Class::Bond, true, ANNOUNCE).unwrap_or(0) as usize);
     let open = Open { group: digest, class: Class::Snapshot, serial: u64::MAX };
     let mut length = 0;
@@ -450,11 +450,12 @@ fn largest_announcement() -> Announcement {
 }
 
 #[test]
-fn grp_138_an_announcement_is_decoded_with_or_without_its_details() {
+fn grp_138_an_announcement_ends_with_its_details() {
     let mine = largest_announcement();
-    assert_eq!(Announcement::decode(&mine.encode()), Ok(mine.clone()));
-    let without = Announcement::decode(&wire::encode(&mine));
-    assert_eq!(without, Ok(Announcement { details: Details::default(), ..mine }));
+    let (bytes, details) = (wire::encode(&mine), wire::encode(&mine.details));
+    assert_eq!(wire::decode(&bytes), Ok(mine));
+    let without = bytes.strip_suffix(&details[..]).expect("the details come last");
+    assert!(wire::decode::<Announcement>(without).is_err());
 }
 
 /// A channel takes the frames of its class and direction, and no others.

@@ -75,7 +75,7 @@ fn grp_02_a_proof_is_of_no_use_for_another_group() {
     harness.sides[1].bonds = Bonds::new(&twin);
     harness.sides[1].act(|bonds, cx| bonds.announce(announcement(2, None), cx));
     // Rewrite the `OPEN` frame to name the other group.
-    let at = open.len() - announcement(1, None).encode().len() - frames::PROOF;
+    let at = open.len() - wire::encode(&announcement(1, None)).len() - frames::PROOF;
     let before = wire::encode(&Open { group: config().id, class: Class::Bond, serial: 1 }).len();
     assert_eq!(at, wire::HEADER_LEN + before);
     let forged = Open { group: twin.id, class: Class::Bond, serial: 1 };

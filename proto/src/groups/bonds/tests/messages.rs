@@ -368,7 +368,7 @@ fn grp_09_request_channels_have_a_bounded_send_queue() {
 
 /// Returns the number of bytes written to the acceptor's main channel so far.
 fn announced(harness: &Harness) -> u64 {
-    let sealed = frames::PROOF + announcement(2, Some(7)).encode().len();
+    let sealed = frames::PROOF + wire::encode(&announcement(2, Some(7))).len();
     let heartbeat = wire::encode(&(config().timing.heartbeat_interval.as_nanos() as u64)).len();
     assert!(harness.is_up());
     (2 * wire::HEADER_LEN + sealed + heartbeat) as u64
