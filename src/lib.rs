@@ -85,9 +85,6 @@ pub mod driver {
         Config, Error, Launch, Network, NetworkBuilder, NetworkOn, Runtime, Transport, book, quic,
         runtime, start, storage, transport,
     };
-    // The operator's commands are built on the driver, so only this crate can give them this path.
-    #[doc(hidden)]
-    pub use mosaik_operator::internal as operator;
 }
 /// The protocol cores without I/O.
 pub use mosaik_proto as proto;

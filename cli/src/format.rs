@@ -1,6 +1,6 @@
 //! Fits text into the terminal, and re-exports the formats that all commands share.
 
-pub(crate) use mosaik::driver::operator::format::{
+pub(crate) use mosaik_operator::internal::format::{
     amount, bytes, clean, is_terminal_control, list, long_list, millis, printable, short,
 };
 use ratatui_core::text::Span;

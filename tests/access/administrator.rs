@@ -5,14 +5,12 @@ use std::{future::ready, io, time::Duration};
 use futures::future::BoxFuture;
 use mosaik::{
     backup::Progress,
-    driver::{
-        Network,
-        operator::{
-            Console,
-            remote::{Error, Remote},
-        },
-    },
+    driver::Network,
     proto::{streams::Predicate, time::Instant},
+};
+use mosaik_operator::internal::{
+    Console,
+    remote::{Error, Remote},
 };
 use mosaik_sim::level2::Host;
 

@@ -14,12 +14,12 @@ use std::{
 use futures::{Stream, StreamExt as _, future::select, stream};
 use mosaik::{
     collections::{Map, eventual},
-    driver::operator::remote::{self, Administrators},
     functions::{CallError, Caller},
     groups::{ApplyContext, Image, SnapshotMachine, StateMachine},
     *,
 };
 use mosaik_json::Document;
+use mosaik_operator::internal::remote::{self, Administrators};
 use mosaik_sim::level2::Host;
 
 use super::{

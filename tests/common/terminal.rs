@@ -5,9 +5,9 @@ use std::{sync::Mutex, time::Duration};
 use futures::future::BoxFuture;
 use mosaik::{
     backup::Progress,
-    driver::operator::Console,
     proto::{Digest, time::Instant},
 };
+use mosaik_operator::internal::Console;
 use mosaik_sim::level2::Host;
 
 /// A terminal whose user confirms every plan.

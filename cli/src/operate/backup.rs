@@ -9,10 +9,10 @@ use clap::Args;
 use mosaik::{
     PeerId,
     backup::{Manifest, RestoreOptions},
-    driver::operator::{
-        self, Console as _, Failure,
-        remote::{self, Remote},
-    },
+};
+use mosaik_operator::internal::{
+    self as operator, Console as _, Failure,
+    remote::{self, Remote},
 };
 
 use super::{

@@ -1,7 +1,7 @@
 //! `mosaik compact`.
 
 use clap::Args;
-use mosaik::driver::operator;
+use mosaik_operator::internal as operator;
 
 use super::{
     console::{Terminal, block_on},

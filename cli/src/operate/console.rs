@@ -13,7 +13,8 @@ use std::{
 
 use clap::Args;
 use futures::{FutureExt, future::BoxFuture};
-use mosaik::{backup::Progress, driver::operator::Console, proto::Digest};
+use mosaik::{backup::Progress, proto::Digest};
+use mosaik_operator::internal::Console;
 use tokio::runtime::Runtime;
 
 use crate::{format, output, process};

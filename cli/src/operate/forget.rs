@@ -1,7 +1,7 @@
 //! `mosaik forget`.
 
 use clap::Args;
-use mosaik::driver::operator;
+use mosaik_operator::internal as operator;
 
 use super::{
     console::{Consent, block_on},

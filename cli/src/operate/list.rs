@@ -8,11 +8,11 @@ use std::{
 use clap::{Args, ValueEnum};
 use mosaik::{
     PeerId,
-    driver::operator::{
-        self, Failure, Listing,
-        format::{join, state, title},
-    },
     groups::control::{Condition, GroupState, MemberState},
+};
+use mosaik_operator::internal::{
+    self as operator, Failure, Listing,
+    format::{join, state, title},
 };
 use serde_json::{Value, json};
 

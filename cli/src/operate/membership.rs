@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use mosaik::driver::operator;
+use mosaik_operator::internal as operator;
 
 use super::{
     console::{Consent, Terminal, block_on},

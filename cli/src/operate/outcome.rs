@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use mosaik::driver::operator::Failure;
+use mosaik_operator::internal::Failure;
 
 use crate::process::{Outcome, PROBLEM};
 

@@ -3,14 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Arg, Args};
-use mosaik::{
-    PeerId,
-    driver::operator::{
-        self,
-        remote::{Error, FUNCTION, Remote},
-    },
-    json::internal::members_are_limited,
-    proto::streams::Predicate,
+use mosaik::{PeerId, json::internal::members_are_limited, proto::streams::Predicate};
+use mosaik_operator::internal::{
+    self as operator,
+    remote::{Error, FUNCTION, Remote},
 };
 
 use super::{

@@ -7,7 +7,8 @@ use std::{
     path::PathBuf,
 };
 
-use mosaik::{Digest, driver::operator::Failure};
+use mosaik::Digest;
+use mosaik_operator::internal::Failure;
 
 use crate::process::Fallible;
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use mosaik::driver::operator;
+use mosaik_operator::internal as operator;
 
 use super::console::{Terminal, block_on};
 use crate::{

@@ -3,10 +3,10 @@
 use futures::StreamExt;
 use mosaik::{
     collections::{Counter, Map, Store},
-    driver::operator::remote,
     json::{Administration, AdministrationError, Api, Audience, ErrorKind, Kind, ServeError},
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations, Zone},
 };
+use mosaik_operator::internal::remote;
 
 use crate::{
     administration::{self, Terminal},

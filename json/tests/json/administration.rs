@@ -16,13 +16,13 @@ use mosaik::{
     Bytes, GroupId,
     backup::Progress,
     collections::Map,
-    driver::operator::{
-        Console, Goal,
-        remote::{BACKUPS, Error, IDLE, Remote},
-    },
     json::{Administration, Audience},
     proto::streams::Predicate,
     tickets::{Hs256, Jwt, JwtTicketBuilder, Revocation, Revocations},
+};
+use mosaik_operator::internal::{
+    Console, Goal,
+    remote::{BACKUPS, Error, IDLE, Remote},
 };
 use mosaik_sim::{
     Action, CheckError, Cluster, Fault, HostId, Role, Workload,

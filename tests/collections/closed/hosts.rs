@@ -3,14 +3,9 @@
 use std::{path::Path, sync::mpsc, time::Duration};
 
 use mosaik::{
-    backup::RestoreOptions,
-    collections::Map,
-    driver::{
-        Network,
-        operator::{self, Console, Failure, Goal, Target},
-    },
-    groups::control::GroupState,
+    backup::RestoreOptions, collections::Map, driver::Network, groups::control::GroupState,
 };
+use mosaik_operator::internal::{self as operator, Console, Failure, Goal, Target};
 use mosaik_sim::{Cluster, HostId, Role};
 
 use crate::common::{

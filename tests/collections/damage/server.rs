@@ -5,14 +5,8 @@ use std::{
     time::Duration,
 };
 
-use mosaik::{
-    collections::Map,
-    driver::{
-        Network,
-        operator::{self, Target},
-    },
-    proto::host::fs,
-};
+use mosaik::{collections::Map, driver::Network, proto::host::fs};
+use mosaik_operator::internal::{self as operator, Target};
 use mosaik_sim::{Cluster, HostId, Role};
 
 use crate::common::{simulated_nodes::modelled, terminal::Terminal};

@@ -48,7 +48,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mosaik-driver-*",
             "mosaik-macros",
             "mosaik-collections",
-            "mosaik-operator",
             "mosaik-json",
             "mosaik-tickets",
             "mosaik-tee",
@@ -56,7 +55,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "mosaik-cli",
-        &["mosaik", "mosaik-os", "mosaik-proto", "mosaik-sim", "mosaik-tickets", "mosaik-tee"],
+        &[
+            "mosaik",
+            "mosaik-operator",
+            "mosaik-os",
+            "mosaik-proto",
+            "mosaik-sim",
+            "mosaik-tickets",
+            "mosaik-tee",
+        ],
     ),
     ("mosaik-testkit", &["mosaik-proto"]),
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
@@ -141,6 +148,9 @@ const NEUTRAL: [&str; 8] = [
 /// The packages in the images of `deploy/`, which must not contain the simulator.
 const DEPLOYED: [&str; 2] = ["kv", "mosaik-cli"];
 
+/// Packages that a program with the default features has no use for.
+const CLI_ONLY: [&str; 2] = ["mosaik-operator", "encoding_rs"];
+
 /// The smol adapter. It may use tokio's locks through quinn, but not tokio's runtime or mio.
 const SMOL: &str = "mosaik-driver-smol";
 
@@ -162,6 +172,7 @@ pub(crate) fn deps(root: &Path) -> Vec<Finding> {
     for package in DEPLOYED {
         found.extend(below(root, package, &["--no-default-features"], &["mosaik-sim"], &[]));
     }
+    found.extend(below(root, "mosaik", &[], &CLI_ONLY, &[]));
     // A program with its own loop gets no runtime.
     found.extend(below(root, "mosaik", &["--no-default-features"], &RUNTIMES, &SHELTERS));
     if graph.iter().any(|package| package.name == SMOL) {
