@@ -1,49 +1,18 @@
-//! The one place where the bytes of a file, of standard input or of a request become text.
+//! Turns the bytes of a file or of a request into text.
 //!
 //! Text is UTF-8, or UTF-16 with a byte-order mark, which Windows PowerShell writes. The mark is
 //! removed. Malformed input is an error and is never replaced, because it may be a key or a user's data.
 
 use std::{error::Error, fmt};
 
-use encoding_rs::{Decoder, DecoderResult, UTF_8};
-
 /// Decodes a whole input.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    let mut text = String::new();
-    TextDecoder::default().decode(bytes, true, &mut text).map(|()| text)
-}
-
-/// Decodes an input that arrives in chunks, which may end inside a character.
-pub struct TextDecoder(Decoder);
-
-impl TextDecoder {
-    /// Appends the text of a chunk. On an error, it appends the text before the malformed bytes.
-    pub fn decode(
-        &mut self,
-        chunk: &[u8],
-        is_last: bool,
-        text: &mut String,
-    ) -> Result<(), NotText> {
-        text.reserve(
-            self.0.max_utf8_buffer_length_without_replacement(chunk.len()).ok_or(NotText)?,
-        );
-        match self.0.decode_to_string_without_replacement(chunk, text, is_last) {
-            (DecoderResult::InputEmpty, _) => Ok(()),
-            _ => Err(NotText),
-        }
-    }
-}
-
-impl Default for TextDecoder {
-    fn default() -> Self {
-        Self(UTF_8.new_decoder())
-    }
-}
-
-impl fmt::Debug for TextDecoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TextDecoder").field(&self.0.encoding()).finish()
-    }
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(str::to_owned),
+    };
+    text.ok_or(NotText)
 }
 
 /// The error returned for malformed text.
@@ -63,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_selects_the_encoding_wherever_chunks_end() {
+    fn the_mark_selects_the_encoding() {
         let text = "é\r\n\u{feff}🍐\u{fffd}";
         let marked = format!("\u{feff}{text}");
         let wide =
@@ -72,12 +41,6 @@ mod tests {
             [text.into(), marked.clone().into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)]
         {
             assert_eq!(decode(&bytes).as_deref(), Ok(text));
-            let mut decoder = TextDecoder::default();
-            let mut decoded = String::new();
-            for byte in bytes {
-                decoder.decode(&[byte], false, &mut decoded).unwrap();
-            }
-            assert_eq!(decoded, text);
         }
     }
 

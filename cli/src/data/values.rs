@@ -13,7 +13,7 @@ use std::{
 use mosaik::json::internal::{LoneSurrogate, MAX_BATCH_BYTES, MAX_REQUEST_BYTES};
 use serde::de::IgnoredAny;
 
-use crate::input::text::{NotText, TextDecoder};
+use crate::input::text::NotText;
 
 /// The limit for nested arrays and objects, which is that of `serde_json`.
 const MAX_DEPTH: usize = 128;
@@ -233,19 +233,25 @@ fn syntax_error(error: &serde_json::Error, start: u64) -> String {
     }
 }
 
-/// Sends the input as UTF-8 chunks, each as soon as it arrives.
+/// Sends the input as UTF-8 chunks, each as soon as it arrives. A byte-order mark selects UTF-16, and
+/// a chunk may end inside a character.
 fn read_chunks(input: impl Read, chunks: &SyncSender<Chunk>) -> io::Result<()> {
     let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
-    let mut decoder = TextDecoder::default();
+    let mut decoder = encoding_rs::UTF_8.new_decoder();
     loop {
         let length = input.fill_buf()?.len();
-        let mut text = String::new();
-        let decoded = decoder.decode(input.buffer(), length == 0, &mut text);
+        let room = decoder.max_utf8_buffer_length_without_replacement(length);
+        let mut text = String::with_capacity(room.expect("a chunk is small"));
+        let (result, _) =
+            decoder.decode_to_string_without_replacement(input.buffer(), &mut text, length == 0);
         input.consume(length);
         // The text before a malformed byte is sent too, so that the error names the right line.
         let is_received = chunks.send(Chunk::Text(text.into_bytes())).is_ok();
-        if decoded.is_err() || length == 0 || !is_received {
-            return decoded.map_err(|error| io::Error::other(format!("the input is {error}")));
+        if result != encoding_rs::DecoderResult::InputEmpty {
+            return Err(io::Error::other(format!("the input is {NotText}")));
+        }
+        if length == 0 || !is_received {
+            return Ok(());
         }
     }
 }
@@ -261,6 +267,20 @@ mod tests {
             all.push((value.line, value.text.trim().to_owned()));
         }
         Ok(all)
+    }
+
+    #[test]
+    fn chunks_of_any_encoding_may_end_inside_a_character() {
+        let marked = "\u{feff}\"é🍐\"";
+        let wide =
+            |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(bytes));
+        for bytes in [marked.into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
+            for at in 1..bytes.len() {
+                let [head, tail] =
+                    [&bytes[..at], &bytes[at..]].map(|it| io::Cursor::new(it.to_vec()));
+                assert_eq!(read(head.chain(tail)), Ok(vec![(1, "\"é🍐\"".into())]));
+            }
+        }
     }
 
     #[test]
