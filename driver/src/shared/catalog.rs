@@ -11,11 +11,10 @@ use std::{
 use mosaik_proto::{
     NetworkId, PeerId,
     discovery::{Change, Config, News, PeerEntry, PeerEntryVersion, Refused, SignedPeerEntry},
-    internal::{discovery::EntryRules, sorted::SortedMap},
+    internal::{Tree, discovery::EntryRules, sorted::SortedMap},
     limits,
     time::{Instant, UnixMillis},
 };
-use rpds::RedBlackTreeMapSync;
 
 use super::catalog_event::Event;
 use crate::{
@@ -39,10 +38,10 @@ struct KnownPeer {
 #[derive(Clone, Debug)]
 pub struct Catalog {
     local: SignedPeerEntry,
-    signed: RedBlackTreeMapSync<PeerId, KnownPeer>,
-    unsigned: RedBlackTreeMapSync<PeerId, PeerEntry>,
+    signed: Tree<PeerId, KnownPeer>,
+    unsigned: Tree<PeerId, PeerEntry>,
     /// The round-trip time of each connected peer.
-    rtts: RedBlackTreeMapSync<PeerId, Duration>,
+    rtts: Tree<PeerId, Duration>,
     /// Signed entries that were last updated before this time are hidden.
     hidden_before: Option<Instant>,
     max_rtt: Option<Duration>,
@@ -133,7 +132,7 @@ impl Catalog {
     /// Returns the number of other peers, including unsigned entries.
     #[must_use]
     pub fn peers_count(&self) -> usize {
-        self.signed_peers_count() + self.unsigned.size()
+        self.signed_peers_count() + self.unsigned.len()
     }
 
     /// Returns the number of other peers that have a signed entry.
@@ -192,9 +191,9 @@ impl CatalogMirror {
     ) -> Self {
         let catalog = Catalog {
             local,
-            signed: RedBlackTreeMapSync::new_sync(),
-            unsigned: RedBlackTreeMapSync::new_sync(),
-            rtts: RedBlackTreeMapSync::new_sync(),
+            signed: Tree::default(),
+            unsigned: Tree::default(),
+            rtts: Tree::default(),
             hidden_before: None,
             max_rtt: config.max_rtt,
         };
@@ -226,11 +225,9 @@ impl CatalogMirror {
     pub(crate) fn set_rtt(&self, peer: &PeerId, rtt: Option<Duration>) {
         let rtts = &mut lock(&self.state).catalog.rtts;
         match rtt {
-            Some(rtt) => rtts.insert_mut(*peer, rtt),
-            None => {
-                rtts.remove_mut(peer);
-            }
-        }
+            Some(rtt) => rtts.insert(*peer, rtt),
+            None => rtts.remove(peer),
+        };
     }
 
     /// Sets the clock offset in milliseconds that is used to validate the timestamps of entries.
@@ -260,8 +257,8 @@ impl CatalogMirror {
             rules.check(entry, entry.payload_len(), check_newer).is_ok()
         };
         self.write_if(newer, |State { catalog, .. }| {
-            catalog.unsigned.remove_mut(&peer);
-            catalog.signed.insert_mut(peer, KnownPeer { entry: entry.clone(), since: now.mono });
+            catalog.unsigned.remove(&peer);
+            catalog.signed.insert(peer, KnownPeer { entry: entry.clone(), since: now.mono });
         })
     }
 
@@ -269,20 +266,20 @@ impl CatalogMirror {
     pub(crate) fn insert(&self, entry: &PeerEntry) -> bool {
         let free = |state: &State| !state.catalog.signed.contains_key(&entry.id());
         self.write_if(free, |State { catalog, .. }| {
-            catalog.unsigned.insert_mut(entry.id(), entry.clone());
+            catalog.unsigned.insert(entry.id(), entry.clone());
         })
     }
 
     pub(crate) fn remove(&self, peer: &PeerId) -> bool {
         let there = |state: &State| state.catalog.unsigned.contains_key(peer);
         self.write_if(there, |State { catalog, .. }| {
-            catalog.unsigned.remove_mut(peer);
+            catalog.unsigned.remove(peer);
         })
     }
 
     pub(crate) fn clear_unsigned(&self) -> bool {
         let any = |state: &State| !state.catalog.unsigned.is_empty();
-        self.write_if(any, |state| state.catalog.unsigned = RedBlackTreeMapSync::new_sync())
+        self.write_if(any, |state| state.catalog.unsigned = Tree::default())
     }
 
     /// Applies a change from the discovery core, updates the metrics and emits the event.
@@ -323,7 +320,7 @@ impl CatalogMirror {
             Change::Entry { entry, since, .. } => {
                 departed_versions.remove(&entry.id());
                 let known = KnownPeer { entry: entry.clone(), since: *since };
-                catalog.signed.insert_mut(entry.id(), known);
+                catalog.signed.insert(entry.id(), known);
             }
             Change::Gone { peer, .. } => {
                 if let Some(known) = catalog.signed.get(peer) {
@@ -332,16 +329,16 @@ impl CatalogMirror {
                         departed_versions.pop_first();
                     }
                 }
-                catalog.signed.remove_mut(peer);
+                catalog.signed.remove(peer);
             }
             Change::Unsigned(entry) => {
-                catalog.unsigned.insert_mut(entry.id(), entry.clone());
+                catalog.unsigned.insert(entry.id(), entry.clone());
             }
             Change::UnsignedGone(peer) => {
-                catalog.unsigned.remove_mut(peer);
+                catalog.unsigned.remove(peer);
             }
         });
-        lock(&self.state).catalog.signed.size()
+        lock(&self.state).catalog.signed.len()
     }
 
     fn write(&self, change: impl FnOnce(&mut State)) {

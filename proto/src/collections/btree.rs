@@ -82,7 +82,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Returns true if the tree contains `key`.
-    pub(super) fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
@@ -148,6 +148,11 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     /// All keys with their values, in order.
     pub(crate) fn iter(&self) -> Range<'_, K, V> {
         self.between(0, self.len)
+    }
+
+    /// All values, in the order of their keys.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
     }
 
     /// The keys between two bounds with their values, in order.
