@@ -60,102 +60,97 @@ const TRACE: usize = 11;
 /// sent only to peers that advertise its feature. Bits are never reused.
 #[doc(alias("capabilities", "features"))]
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Abilities(u128);
+pub struct Abilities(Bits);
+
+bitflags::bitflags! {
+    /// The bits on the wire. This type is private, because it would publish all of its flags.
+    #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+    struct Bits: u128 {
+        const BASELINE = 0x0001_003b_96b4_2500_b296_feff;
+        const SPANS = 1 << 32;
+        const RESTORED = 1 << 33;
+        const DATA_DIR = 1 << 34;
+        const REACH = 1 << 8;
+        const DELETION = 1 << 24;
+        const KNOWN_DATA = 1 << 30 | 1 << 61;
+        const HAS_COMMANDS = 1 << 62;
+        const REFUSED_LOG = 1 << 66;
+        const FOUNDED = 1 << 70;
+        const FORGOT_STORES = 1 << 71;
+    }
+}
 
 impl Abilities {
     /// The 40 features of release 0.2.0 that need nothing from a driver, and that every connected
     /// peer has (LINK-49). A node of that release tests some of them singly, so none may be dropped.
-    pub const BASELINE: Self = Self(0x0001_003b_96b4_2500_b296_feff);
+    pub const BASELINE: Self = Self(Bits::BASELINE);
 
     /// The protocol features that this version supports with any driver.
     pub const OURS: Self = Self::BASELINE;
 
     /// Accepts tracing spans with items, calls and commands (TRC-01). Not part of
     /// [`OURS`](Self::OURS): only a driver with tracing enabled advertises it.
-    pub const SPANS: Self = Self(1 << 32);
+    pub const SPANS: Self = Self(Bits::SPANS);
 
     /// The node's data directory was restored from a backup, which may lack groups that existed
     /// (STORE-72). Only the driver of such a node advertises it.
-    pub(crate) const RESTORED: Self = Self(1 << 33);
+    pub(crate) const RESTORED: Self = Self(Bits::RESTORED);
 
     /// The node has a data directory, so it may store groups that a backup of another lacks (STORE-94).
     /// Only the driver of such a node advertises it.
-    pub(crate) const DATA_DIR: Self = Self(1 << 34);
+    pub(crate) const DATA_DIR: Self = Self(Bits::DATA_DIR);
 
     /// No features.
-    pub const NONE: Self = Self(0);
+    pub const NONE: Self = Self(Bits::empty());
 
     /// Supports hole punching and relays (REACH-07). This depends on the transport, so the driver
     /// adds it to [`OURS`](Self::OURS).
-    pub const REACH: Self = Self(1 << 8);
+    pub const REACH: Self = Self(Bits::REACH);
 
     /// Deletes groups and the collections of a store, and accepts tombstones (GRP-114). This needs
     /// support from the driver, which adds it to [`OURS`](Self::OURS).
-    pub const DELETION: Self = Self(1 << 24);
+    pub const DELETION: Self = Self(Bits::DELETION);
 
     /// The node's record shows whether it has a data directory, and which data it has and knows of
     /// (GRP-90, GRP-164, GRP-166). Only the built-in driver keeps such a record. Release 0.2.0 reads
     /// both bits.
-    pub(crate) const KNOWN_DATA: Self = Self(1 << 30 | 1 << 61);
+    pub(crate) const KNOWN_DATA: Self = Self(Bits::KNOWN_DATA);
 
     /// The node has stored commands of some group, in memory or on disk (GRP-164).
-    pub(crate) const HAS_COMMANDS: Self = Self(1 << 62);
+    pub(crate) const HAS_COMMANDS: Self = Self(Bits::HAS_COMMANDS);
 
     /// The node has refused to open a log whose commands it would misread (GRP-88).
-    pub(crate) const REFUSED_LOG: Self = Self(1 << 66);
+    pub(crate) const REFUSED_LOG: Self = Self(Bits::REFUSED_LOG);
 
     /// The node knows that its network was founded, and which stores the seeds knew of (DISC-82).
-    pub(crate) const FOUNDED: Self = Self(1 << 70);
+    pub(crate) const FOUNDED: Self = Self(Bits::FOUNDED);
 
     /// An operator has set stores aside on this node, so its record withdraws those that it lacks (GRP-167).
-    pub(crate) const FORGOT_STORES: Self = Self(1 << 71);
-
-    const NAMED: &[(&str, Self)] = &[
-        ("BASELINE", Self::BASELINE),
-        ("REACH", Self::REACH),
-        ("SPANS", Self::SPANS),
-        ("RESTORED", Self::RESTORED),
-        ("DATA_DIR", Self::DATA_DIR),
-        ("DELETION", Self::DELETION),
-        ("KNOWN_DATA", Self::KNOWN_DATA),
-        ("HAS_COMMANDS", Self::HAS_COMMANDS),
-        ("REFUSED_LOG", Self::REFUSED_LOG),
-        ("FOUNDED", Self::FOUNDED),
-        ("FORGOT_STORES", Self::FORGOT_STORES),
-    ];
+    pub(crate) const FORGOT_STORES: Self = Self(Bits::FORGOT_STORES);
 
     /// Returns true if all features in `others` are set.
     #[must_use]
     pub const fn has(self, others: Self) -> bool {
-        self.0 & others.0 == others.0
+        self.0.contains(others.0)
     }
 
     /// Returns the union of both feature sets.
     #[must_use]
     pub const fn and(self, others: Self) -> Self {
-        Self(self.0 | others.0)
+        Self(self.0.union(others.0))
     }
 
     /// Returns these features without those in `others`.
     #[must_use]
     pub const fn without(self, others: Self) -> Self {
-        Self(self.0 & !others.0)
+        Self(self.0.difference(others.0))
     }
 }
 
 /// Prints known features by name and unknown ones as hexadecimal bits.
 impl fmt::Debug for Abilities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut list = f.debug_list();
-        let mut unknown = *self;
-        for (name, ability) in Self::NAMED.iter().filter(|(_, ability)| self.has(*ability)) {
-            list.entry(&format_args!("{name}"));
-            unknown = unknown.without(*ability);
-        }
-        if unknown != Self::NONE {
-            list.entry(&format_args!("{:#x}", unknown.0));
-        }
-        list.finish()
+        bitflags::parser::to_writer(&self.0, f)
     }
 }
 
@@ -189,13 +184,13 @@ impl Functions {
     /// Returns the protocol features listed in the extensions.
     pub(super) fn abilities(&self) -> Abilities {
         self.of_kind(ABILITIES).fold(Abilities::NONE, |all, content| {
-            all.and(Abilities(u128::from_le_bytes(padded(&content[..16]))))
+            all.and(Abilities(Bits::from_bits_retain(u128::from_le_bytes(padded(&content[..16])))))
         })
     }
 
     /// Replaces the extension that lists protocol features, omitting it if there are none.
     pub(super) fn set_abilities(&mut self, abilities: Abilities) {
-        let bytes = (abilities != Abilities::NONE).then(|| abilities.0.to_le_bytes());
+        let bytes = (abilities != Abilities::NONE).then(|| abilities.0.bits().to_le_bytes());
         self.set_kind(ABILITIES, bytes.iter().map(|bytes| padded(bytes)));
     }
 
@@ -520,7 +515,7 @@ mod tests {
     /// Unknown feature bits and extension kinds from a later version are preserved.
     #[test]
     fn disc_09_unknown_abilities_and_kinds_are_kept() {
-        let later = Abilities(1 << 127).and(Abilities::BASELINE);
+        let later = Abilities(Bits::from_bits_retain(1 << 127)).and(Abilities::BASELINE);
         let mut functions = Functions::default();
         functions.set_abilities(later);
         functions.notes.insert(note(200, [7; CONTENT]));
@@ -529,7 +524,7 @@ mod tests {
         assert!(read.served.is_empty());
         assert_eq!(read.abilities(), later);
         assert!(read.abilities().has(Abilities::BASELINE) && !Abilities::OURS.has(later));
-        assert_eq!(format!("{later:?}"), format!("[BASELINE, {:#x}]", 1u128 << 127));
+        assert_eq!(format!("{later:?}"), format!("BASELINE | {:#x}", 1u128 << 127));
     }
 
     /// Streams that overflow the record's list, including those with numeric ids, are still
@@ -584,16 +579,15 @@ mod tests {
     fn disc_09_the_built_in_driver_advertises_the_bits_of_release_0_2_0() {
         let single = [17, 18, 20, 23, 25, 29, 31, 40, 42, 45, 50, 52, 53, 55, 57, 58, 60, 64, 65];
         let bits = (0..=7).chain(9..=15).chain(single).chain(67..=69).chain([28, 63, 80]);
-        assert_eq!(Abilities::BASELINE.0, bits.map(|bit| 1u128 << bit).sum::<u128>());
+        assert_eq!(Abilities::BASELINE.0.bits(), bits.map(|bit| 1u128 << bit).sum::<u128>());
         let of_driver = crate::internal::abilities::BUILT_IN.without(Abilities::BASELINE);
-        assert_eq!(of_driver.0, 1 << 24 | 1 << 30 | 1 << 61);
+        assert_eq!(of_driver.0.bits(), 1 << 24 | 1 << 30 | 1 << 61);
     }
 
     #[test]
     fn every_ability_has_a_bit_of_its_own() {
-        let bits: u32 = Abilities::NAMED.iter().map(|(_, ability)| ability.0.count_ones()).sum();
-        let all =
-            Abilities::NAMED.iter().fold(Abilities::NONE, |all, (_, ability)| all.and(*ability));
-        assert_eq!(bits, all.0.count_ones());
+        let flags = <Bits as bitflags::Flags>::FLAGS.iter();
+        let bits: u32 = flags.map(|flag| flag.value().bits().count_ones()).sum();
+        assert_eq!(bits, Bits::all().bits().count_ones());
     }
 }

@@ -153,7 +153,7 @@ impl Channel {
             probe_room: None,
             has: Vector::default(),
             persisted: Vector::default(),
-            flags: Flags::NONE,
+            flags: Flags::empty(),
             memory: None,
             transfer: None,
             pull: None,
@@ -197,11 +197,11 @@ impl Channel {
     }
 
     pub(super) const fn says(&self, flag: Flags) -> bool {
-        self.flags.has(flag)
+        self.flags.contains(flag)
     }
 
     pub(super) fn was_told(&self, flag: Flags) -> bool {
-        self.sent_flags.is_some_and(|flags| flags.has(flag))
+        self.sent_flags.is_some_and(|flags| flags.contains(flag))
     }
 
     /// EVT-22: returns true if the peer is not closing, and will not rely on this replica when it does.
@@ -210,11 +210,11 @@ impl Channel {
     }
 
     /// Sends this replica's flags if they have changed. They precede its first announcement.
-    pub(super) fn send_flags(&mut self, flags: Flags, cx: &mut Cx<'_>) {
-        let flags = flags.with(Flags::SAW_LEAVING, self.says(Flags::LEAVING));
+    pub(super) fn send_flags(&mut self, mut flags: Flags, cx: &mut Cx<'_>) {
+        flags.set(Flags::SAW_LEAVING, self.says(Flags::LEAVING));
         let can_send = self.is_open() && self.sender.has_room();
         if can_send && self.sent_flags.replace(flags) != Some(flags) {
-            self.sender.send(frames::FLAGS, wire::encode(&flags), cx);
+            self.sender.send(frames::FLAGS, wire::encode(&flags.bits()), cx);
         }
     }
 
@@ -314,7 +314,7 @@ impl Channel {
                     }
                 }
                 (Phase::Vector | Phase::Ready, frames::FLAGS) => {
-                    let flags = wire::decode(payload).map_err(violation)?;
+                    let flags = Flags::from_bits_retain(wire::decode(payload).map_err(violation)?);
                     self.flags = flags;
                     self.sender.on_flags(flags);
                 }

@@ -312,17 +312,17 @@ impl Collection {
 
     /// Sends on each channel what is due and has room.
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let flags = Flags::REFRESHES
-            .with(Flags::DURABLE, self.config.durable)
-            .with(Flags::JOINED, self.join.has_ended() && !self.behind.is_behind())
-            .with(Flags::LIMITED, self.memory.is_some())
-            .with(Flags::BEHIND, self.behind.is_behind())
-            .with(Flags::LEAVING, self.close_by.is_some());
+        let mut flags = Flags::REFRESHES;
+        flags.set(Flags::DURABLE, self.config.durable);
+        flags.set(Flags::JOINED, self.join.has_ended() && !self.behind.is_behind());
+        flags.set(Flags::LIMITED, self.memory.is_some());
+        flags.set(Flags::BEHIND, self.behind.is_behind());
+        flags.set(Flags::LEAVING, self.close_by.is_some());
         let memory = self.announced_memory();
         let Replica { state, tail, store, .. } = &mut self.replica;
         for channel in self.channels.values_mut() {
             channel.forget_seen(state.content().seen());
-            let flags = flags.with(Flags::NEEDED, !channel.ours && self.join.needs(&channel.peer));
+            flags.set(Flags::NEEDED, !channel.ours && self.join.needs(&channel.peer));
             channel.send_flags(flags, cx);
             channel.send_memory(memory, cx);
             channel.sync(store.as_ref(), self.durable_wanted > 0, cx);

@@ -18,7 +18,7 @@
 //! | 61 `REFRESH` | both | nothing: asks for `REFRESHED` |
 //! | 62 `REFRESHED` | both | nothing: the sender has announced all that it had when `REFRESH` arrived |
 //!
-//! Kind 60 goes only to a peer whose flags ask for it, and 61 only to one whose flags offer it.
+//! Kind 60 goes only to a peer whose flags ask for it.
 
 use alloc::vec::Vec;
 
@@ -95,35 +95,26 @@ pub(super) struct Backlog {
     pub(super) is_in_tail: bool,
 }
 
-/// The payload of `FLAGS`. Unknown bits are ignored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Flags(u8);
-
-impl Flags {
-    pub(super) const NONE: Self = Self(0);
-    /// The sender has storage.
-    pub(super) const DURABLE: Self = Self(1);
-    /// The sender has completed a join (EVT-23).
-    pub(super) const JOINED: Self = Self(2);
-    /// The sender is closing.
-    pub(super) const LEAVING: Self = Self(4);
-    /// The sender knows that the receiver is closing, and so will not rely on it (EVT-22).
-    pub(super) const SAW_LEAVING: Self = Self(8);
-    /// The sender has a memory limit, and wants a `BACKLOG` before each catch-up.
-    pub(super) const LIMITED: Self = Self(16);
-    /// The sender lacks writes that did not fit in its memory, and wants a `BACKLOG` after each change.
-    pub(super) const BEHIND: Self = Self(32);
-    /// Always set, so it shows that the sender's flags have arrived, after which it gets `REFRESH` (EVT-23).
-    pub(super) const REFRESHES: Self = Self(64);
-    /// The sender's join needs this channel, so the receiver does not close it as a spare one.
-    pub(super) const NEEDED: Self = Self(128);
-
-    pub(super) const fn has(self, flag: Self) -> bool {
-        self.0 & flag.0 != 0
-    }
-
-    pub(super) const fn with(self, flag: Self, on: bool) -> Self {
-        if on { Self(self.0 | flag.0) } else { self }
+bitflags::bitflags! {
+    /// The payload of `FLAGS`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) struct Flags: u8 {
+        /// The sender has storage.
+        const DURABLE = 1;
+        /// The sender has completed a join (EVT-23).
+        const JOINED = 2;
+        /// The sender is closing.
+        const LEAVING = 4;
+        /// The sender knows that the receiver is closing, and so will not rely on it (EVT-22).
+        const SAW_LEAVING = 8;
+        /// The sender has a memory limit, and wants a `BACKLOG` before each catch-up.
+        const LIMITED = 16;
+        /// The sender lacks writes that did not fit in its memory, and wants a `BACKLOG` after each change.
+        const BEHIND = 32;
+        /// Always set, so it shows that the sender's flags have arrived, after which it gets `REFRESH` (EVT-23).
+        const REFRESHES = 64;
+        /// The sender's join needs this channel, so the receiver does not close it as a spare one.
+        const NEEDED = 128;
     }
 }
 

@@ -86,7 +86,7 @@ impl Sender {
             catch_up: None,
             turnover: 0,
             is_limited: false,
-            flags: Flags::NONE,
+            flags: Flags::empty(),
             reported: None,
             report_from: Instant::ZERO,
             report_at: None,
@@ -177,7 +177,7 @@ impl Sender {
     /// MEM-15: tells a peer that is behind what it lacks, if that has changed.
     pub(super) fn report_backlog(&mut self, state: &State, tail: &Tail, cx: &mut Cx<'_>) {
         self.report_at = None;
-        if !self.flags.has(Flags::BEHIND) || self.is_answering() || !self.has_room() {
+        if !self.flags.contains(Flags::BEHIND) || self.is_answering() || !self.has_room() {
             return;
         }
         let vectors = Some([state.content().seen().fingerprint(), self.theirs.fingerprint()]);
@@ -233,7 +233,7 @@ impl Sender {
         let is_first = !core::mem::replace(&mut self.has_answered, true);
         let is_long = || is_first && tail.has_long_batch(&self.theirs);
         // MEM-16: a peer that is behind asks for a catch-up if it has the room for one.
-        if is_new || self.staged.is_some() || !self.flags.has(Flags::BEHIND) && is_long() {
+        if is_new || self.staged.is_some() || !self.flags.contains(Flags::BEHIND) && is_long() {
             self.start_catch_up(state, tail);
         }
         self.answering.replace(tail.end()).is_none()
@@ -251,7 +251,7 @@ impl Sender {
                 if !self.announce(state.content(), cx) {
                     return;
                 }
-                if self.flags.has(Flags::LIMITED) {
+                if self.flags.contains(Flags::LIMITED) {
                     self.send_backlog(state, tail, cx);
                 }
                 self.send(frames::CATCH_UP, wire::encode(&resumed), cx);
@@ -336,7 +336,7 @@ impl Sender {
             self.counters.catch_ups += 1;
             let (mut known, staged) = (self.theirs.clone(), self.staged.take());
             staged.iter().flat_map(Vector::iter).for_each(|dot| known.raise(dot));
-            let parts = if self.is_limited || self.flags.has(Flags::LIMITED) {
+            let parts = if self.is_limited || self.flags.contains(Flags::LIMITED) {
                 state.removals_and_additions_since(known)
             } else {
                 state.parts_since(known)

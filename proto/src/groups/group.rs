@@ -350,7 +350,10 @@ impl Group {
             rounds += 1;
         }
         // A release build continues, and handles the remaining flags in its next step.
-        debug_assert!(!self.member.changes.has(Changes::BONDS | Changes::CLUSTER), "INV-GRP-4");
+        debug_assert!(
+            !self.member.changes.intersects(Changes::BONDS | Changes::CLUSTER),
+            "INV-GRP-4"
+        );
         self.log_tail.report(&self.member, &self.log_on_disk, &self.reclaim, cx);
         // The rounds have fixed the outcomes and the role, so each is reported once.
         let (commands, _, mut step) = self.member.parts(cx);
@@ -399,7 +402,7 @@ impl Group {
         } else {
             self.review(cx);
         }
-        self.member.changes.has(Changes::BONDS | Changes::CLUSTER)
+        self.member.changes.intersects(Changes::BONDS | Changes::CLUSTER)
     }
 
     /// Handles what has happened on the bonds.
@@ -473,7 +476,7 @@ impl Group {
 
     /// Publishes the status, and then advances the checks, which depend on it.
     fn publish(&mut self, cx: &mut Cx<'_>) {
-        let has_changed = self.member.changes.has(Changes::STATUS);
+        let has_changed = self.member.changes.intersects(Changes::STATUS);
         self.readiness.publish(&mut self.member, &mut self.reclaim, cx);
         if has_changed {
             self.rooms.on_members_changed();

@@ -83,7 +83,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// All dependencies of proto. Those that are not optional work without an operating system.
-const PROTO_USES: [&str; 14] = [
+const PROTO_USES: [&str; 15] = [
+    "bitflags",
     "blake3",
     "bytes",
     "chrono",

@@ -93,7 +93,7 @@ impl Collection {
         tracing::debug!(%peer, collection = %Title(cx.id), ?flags, "connected to a member of an eventual collection");
         if let Some(member) = self.members.get_mut(&peer) {
             member.refusal = None;
-            member.durable = Some(flags.is_some_and(|flags| flags.has(Flags::DURABLE)));
+            member.durable = Some(flags.is_some_and(|flags| flags.contains(Flags::DURABLE)));
         }
         self.join.add(peer);
         self.review_soon(cx);
