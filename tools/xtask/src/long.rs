@@ -55,7 +55,7 @@ enum Check {
     Search(fn(&Run<'_>) -> Vec<Finding>),
 }
 
-const RECORD_PATH: &str = "tools/xtask/long-record.txt";
+const RECORD_PATH: &str = "target/long-record.txt";
 /// The parts with tests that skip themselves in other processes, and then exit as if they passed.
 const MAY_SKIP_TESTS: [&str; 2] = ["tests", "stress"];
 /// Separates the seeds of a search's second turn from those of its first.

@@ -127,7 +127,7 @@ cargo xtask long [--minutes N] [--seed N] [PART]...
                  `fuzz` and `sweeps` use the time that is left. 0 only shows the recorded results
   --seed N       the first seed, to repeat a run from its start; by default a random one, which is printed
 
-The results are recorded in tools/xtask/long-record.txt. Commit it to continue in another clone.
+The results are recorded in target/long-record.txt.
 
 Parts; all by default. `cargo xtask PART` is short for `cargo xtask long PART`:
 {parts}

@@ -1,4 +1,4 @@
-//! The results of earlier runs, in a file that git carries between clones.
+//! The results of earlier runs, from which a run with a time budget continues.
 
 use std::{
     collections::BTreeSet,
@@ -36,6 +36,7 @@ impl Record {
     pub(super) fn add(root: &Path, entry: Entry) -> Result<(), Finding> {
         let path = root.join(RECORD_PATH);
         let unwritable = |error| Finding::new(RECORD_PATH, format!("cannot be written: {error}"));
+        fs::create_dir_all(root.join("target")).map_err(unwritable)?;
         // The lock is a separate file, because each write replaces the record.
         let lock = File::create(path.with_extension("lock")).map_err(unwritable)?;
         lock.lock().map_err(unwritable)?;
@@ -78,12 +79,6 @@ impl Record {
                     Entry::parse(line).ok_or_else(|| Finding::at(RECORD_PATH, number, what))?,
                 );
             }
-        }
-        // A merge leaves the lines of both sides.
-        entries.sort_by_key(|entry| entry.time);
-        // An entry from a machine whose clock is ahead must not stay the newest.
-        for entry in &mut entries {
-            entry.time = entry.time.min(now());
         }
         Ok(Self(entries))
     }
