@@ -64,6 +64,7 @@
 //! | `dht` | discovery through the Mainline DHT |
 //! | `upnp` | port mapping by UPnP |
 //! | `tdx`, `libtdx-attest` | Intel TDX attestation, optionally through Intel's library |
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 #[doc(hidden)]
 pub mod __private;

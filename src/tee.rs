@@ -200,7 +200,8 @@ impl fmt::Debug for NetworkTdxOps {
 }
 
 fn now() -> UnixMillis {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now =
+        mosaik_os::internal::fs::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     UnixMillis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 

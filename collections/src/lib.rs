@@ -22,6 +22,7 @@
 //! standalone collection whose types a peer has refused stays unavailable until it is opened again.
 //! For data without a recorded schema, appended enum variants are recognized for up to 128 earlier
 //! versions of the types.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod any_map;
 mod batch;

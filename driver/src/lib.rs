@@ -38,6 +38,7 @@
 //! | [`embed`] | the runtime and socket for programs with their own loop |
 //! | `internal` | what only the other mosaik crates use |
 #![deny(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod backup;
 mod bootstrap;

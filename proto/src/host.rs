@@ -3,7 +3,7 @@
 //! These include `NetworkId::random()`, `Expiration::in_1h()` and
 //! `SecretKey::load_or_create(path)`. They are meant for applications. Cores cannot call them,
 //! because `mosaik-proto` on its own is built without this module, and `cargo xtask nostd` builds it
-//! for a target without an operating system.
+//! for a target without an operating system. Add a new function to the list in `clippy.toml`.
 //!
 //! They are methods of this crate's types, so they must be defined here. The files and the clock are
 //! those of `mosaik-os`.
@@ -17,6 +17,7 @@ pub use mosaik_os::internal::{fs, process, simulation};
 
 use crate::{crypto::SecretKey, groups::GroupKey, ids::Digest, tickets::Expiration};
 
+#[expect(clippy::disallowed_methods, reason = "this is the one source of entropy")]
 impl Digest {
     /// Returns a random id from the operating system's random number generator.
     ///
@@ -33,6 +34,7 @@ impl Digest {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
 impl SecretKey {
     /// Generates a random secret key.
     ///
@@ -44,6 +46,7 @@ impl SecretKey {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
 impl GroupKey {
     /// Generates a random group key.
     ///
@@ -55,6 +58,7 @@ impl GroupKey {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
 impl Expiration {
     /// Returns an expiration `duration` from now. A negative duration gives one in the past.
     #[must_use]

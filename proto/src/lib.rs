@@ -36,6 +36,7 @@
 //! `docs/internals/hosting-groups.md` and `proto/examples/durable_group`.
 #![no_std]
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods, clippy::disallowed_types)]
 
 extern crate alloc;
 

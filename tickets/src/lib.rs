@@ -17,6 +17,7 @@
 //! not use or install its process-wide crypto provider.
 //!
 //! The key decides the algorithm, never the token.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod claims;
 mod clock;

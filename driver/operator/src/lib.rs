@@ -5,6 +5,7 @@
 //! takes time, entropy and confirmations from a `Console`, and prints to it. File access blocks
 //! the task that runs the command, unless it runs in the node for a `remote` administrator.
 #![forbid(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod backups;
 mod blocked_nodes;

@@ -3,6 +3,7 @@
 //! Each script records the actions of one node and compares them with a file in
 //! `driver/src/conformance/transcripts`. Set `REWRITE=1` to regenerate the files, then review the
 //! diff.
+#![allow(clippy::disallowed_methods, reason = "the golden files are real")]
 
 use std::{fs, path::Path, sync::Arc};
 

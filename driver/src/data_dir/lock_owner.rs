@@ -12,6 +12,7 @@
 //!
 //! A file lock shows that its holder is alive but not which process it is, and some file systems
 //! have no locks. PIDs are reused, so the file also records the process's start time.
+#![allow(clippy::disallowed_methods, reason = "this describes the real machine")]
 
 use std::{fmt, io, path::Path};
 

@@ -1,4 +1,5 @@
 //! Runs work for a bounded time when the process returns from `main` or calls `exit`.
+#![allow(clippy::disallowed_methods, reason = "only real nodes run this")]
 
 use std::{
     sync::{

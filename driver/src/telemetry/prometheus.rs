@@ -4,6 +4,7 @@
 //! installs it, and it outlives all networks. It uses plain HTTP without authentication, so bind it
 //! to an address that only your scraper can reach. `/health` returns whether the nodes' event
 //! loops run, `/ready` their readiness, and every other path the metrics.
+#![allow(clippy::disallowed_methods, reason = "only real nodes run this")]
 
 mod histogram;
 pub(crate) mod probes;

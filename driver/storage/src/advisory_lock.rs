@@ -1,6 +1,7 @@
 //! File locks that do not keep other processes from reading and writing the file.
 //!
 //! Those of `std` are advisory on Unix, but mandatory on Windows.
+#![allow(clippy::disallowed_types, reason = "this is the code for real files")]
 
 use std::{
     fs::{File, TryLockError},

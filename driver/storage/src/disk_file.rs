@@ -1,4 +1,5 @@
 //! [`DiskFile`] for the files of a data directory, and for those of the standard library.
+#![allow(clippy::disallowed_types, reason = "this is the code for real files")]
 
 use std::io;
 

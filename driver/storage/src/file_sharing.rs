@@ -1,4 +1,5 @@
 //! Asks the system whether a file can be reached other than through one handle.
+#![allow(clippy::disallowed_types, reason = "this is the code for real files")]
 
 use std::fs::File;
 

@@ -49,6 +49,7 @@
 //! 11. `memory_limit.rs`: the memory of a node, which limits writes as its disks do.
 //! 12. `blocking.rs`: the threads on which stores work.
 #![deny(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod active_segment;
 mod advisory_lock;

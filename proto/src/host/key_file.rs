@@ -35,6 +35,7 @@ impl SecretKey {
     ///
     /// # Panics
     /// Panics if the operating system cannot provide entropy.
+    #[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
     pub fn load_or_create(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref();
         match Self::load(path) {
@@ -105,6 +106,7 @@ fn parse(content: &[u8]) -> Result<SecretKey, String> {
 
 /// Generates a key and saves it at `path`. If another process wins the race, returns that key
 /// instead.
+#[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
 fn create(path: &Path) -> io::Result<SecretKey> {
     let key = SecretKey::generate();
     let folder = folder(path);
@@ -146,6 +148,7 @@ fn folder(path: &Path) -> &Path {
 }
 
 /// Returns a unique temporary path in the same directory.
+#[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
 fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().map(OsString::from).unwrap_or_default();
     name.push(format!(".{:.16}.new", format!("{}", Digest::random())));
@@ -172,6 +175,7 @@ fn warn_of_readers(path: &Path, file: &File) {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "these tests use real files and threads")]
 mod tests {
     use std::{env, fs, thread};
 

@@ -34,6 +34,7 @@ impl Digest {
         Self::named_by(Box::new(|| id.into()))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the host's functions build on each other")]
     fn named_by(convert: Box<dyn FnOnce() -> Self + '_>) -> (Self, Option<String>) {
         let (id, names) = Self::with_names(convert);
         (id, names.into_iter().rfind(|name| Self::hash(name.as_bytes()) == id))

@@ -10,7 +10,6 @@ mod markdown;
 mod metric_help;
 mod module_order;
 mod spec_coverage;
-mod system_bypasses;
 mod tables;
 mod unused_files;
 
@@ -85,7 +84,6 @@ pub(crate) fn tidy(tree: &Tree) -> Vec<Finding> {
     found.extend(module_order::check(&rust));
     found.extend(forbidden_imports::check(&rust));
     found.extend(forbidden_code::check(tree, &rust));
-    found.extend(system_bypasses::check(&rust));
     found.extend(doc_examples::check(&rust));
     found.extend(metric_help::check(&rust));
     found.extend(markdown::check(tree));

@@ -42,6 +42,7 @@
 //! The directory's contents are untrusted. A scan reads at most [`FILES_MAX`] files and
 //! [`file::SIZE_MAX`] bytes of each, and skips malformed records. This also bounds the memory of
 //! subscriptions.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "only real nodes run this")]
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,5 @@
 //! Finds the host's default IPv4 route, without sending any packet.
+#![allow(clippy::disallowed_methods, reason = "only real nodes run this")]
 
 use std::{
     env, fs,

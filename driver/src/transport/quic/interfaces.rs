@@ -1,4 +1,5 @@
 //! Lists the IP addresses of this host's network interfaces in order of preference.
+#![allow(clippy::disallowed_methods, reason = "this describes the real machine")]
 
 use std::{io, net::IpAddr};
 

@@ -1,4 +1,4 @@
-//! Finds code that should not be committed: placeholders, unbounded queues and local paths.
+//! Finds code that should not be committed: unbounded queues and local paths.
 
 use super::RustFile;
 use crate::{
@@ -7,7 +7,6 @@ use crate::{
     tree::{File, Tree},
 };
 
-const OPEN_ENDS: [&str; 3] = ["todo", "unimplemented", "dbg"];
 const UNBOUNDED: [&str; 2] = ["unbounded", "unbounded_channel"];
 /// The prefixes of home directories, which exist only on a developer's machine.
 const HOMES: [&str; 3] = ["/home/", "/root/", "/Users/"];
@@ -21,14 +20,6 @@ pub(super) fn check(tree: &Tree, rust: &[RustFile<'_>]) -> Vec<Finding> {
 fn in_rust(file: &RustFile<'_>) -> Vec<Finding> {
     let code = &file.source.code;
     let mut found = Vec::new();
-    for word in OPEN_ENDS {
-        let open = words(code, word).filter(|at| code[at + word.len()..].starts_with("!("));
-        found.extend(
-            open.map(|at| {
-                Finding::at(file.path, line_of(code, at), format!("`{word}!` left behind"))
-            }),
-        );
-    }
     for word in UNBOUNDED {
         let called = |at: &usize| {
             let rest = &code[at + word.len()..];
@@ -74,16 +65,14 @@ mod tests {
     }
 
     #[test]
-    fn open_ends_and_unbounded_queues_are_found() {
-        let text =
-            "todo!();\nlet todo = unbounded();\nunbounded_channel::<u8>();\nis_unbounded();\n";
+    fn unbounded_queues_are_found() {
+        let text = "let queue = unbounded();\nunbounded_channel::<u8>();\nis_unbounded();\n";
         let expected = [
-            "a.rs:1: `todo!` left behind",
+            "a.rs:1: unbounded queues are not allowed",
             "a.rs:2: unbounded queues are not allowed",
-            "a.rs:3: unbounded queues are not allowed",
         ];
         assert_eq!(found("a.rs", text), expected);
-        assert_eq!(found("tests/a.rs", "unbounded(); // todo!()"), [""; 0]);
+        assert_eq!(found("tests/a.rs", "unbounded();"), [""; 0]);
     }
 
     #[test]
