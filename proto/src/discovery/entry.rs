@@ -245,10 +245,16 @@ impl PeerEntry {
         self.0.functions.abilities()
     }
 
-    /// True if the node is known to lack a data directory. A custom driver does not say.
+    /// True if the record says whether its node has a data directory, and lists a tag for each store.
+    /// That of a custom driver does not. Nor does that of a refused release, which can still arrive by
+    /// gossip or from a file, and whose node may hold data.
+    pub(crate) fn describes_storage(&self) -> bool {
+        self.abilities().has(Abilities::BASELINE.and(Abilities::KNOWN_DATA))
+    }
+
+    /// True if the node is known to lack a data directory.
     pub(crate) fn is_diskless(&self) -> bool {
-        let abilities = self.abilities();
-        abilities.has(Abilities::KNOWN_DATA) && !abilities.has(Abilities::DATA_DIR)
+        self.describes_storage() && !self.abilities().has(Abilities::DATA_DIR)
     }
 
     /// Returns the peer's streams whose id derives from an item type, each with that type's

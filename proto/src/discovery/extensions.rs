@@ -584,6 +584,21 @@ mod tests {
         assert_eq!(of_driver.0.bits(), 1 << 24 | 1 << 30 | 1 << 61);
     }
 
+    /// A bootstrap waits for a peer whose record may hide a disk.
+    #[test]
+    fn grp_56_only_a_current_built_in_node_is_known_to_be_diskless() {
+        let built_in = crate::internal::abilities::BUILT_IN;
+        let of_0_1_7 = built_in.without(Abilities(Bits::from_bits_retain(1 << 63 | 1 << 80)));
+        let with_disk = built_in.and(Abilities::DATA_DIR);
+        let key = SecretKey::from_bytes(&[7; 32]);
+        let mut local = LocalEntry::new(NetworkId::from("n"), key, UnixMillis(5));
+        let found = [built_in, with_disk, Abilities::OURS, of_0_1_7].map(|abilities| {
+            local.edit(UnixMillis(6), |entry| entry.set_abilities(abilities)).unwrap();
+            (local.signed().describes_storage(), local.signed().is_diskless())
+        });
+        assert_eq!(found, [(true, true), (true, false), (false, false), (false, false)]);
+    }
+
     #[test]
     fn every_ability_has_a_bit_of_its_own() {
         let flags = <Bits as bitflags::Flags>::FLAGS.iter();

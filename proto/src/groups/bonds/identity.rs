@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::key::{GroupKey, Prover};
 use crate::{
-    discovery::{Abilities, PeerEntry, StoredGroup, known_data::StoreTag},
+    discovery::{PeerEntry, StoredGroup, known_data::StoreTag},
     groups::{GroupConfig, Tombstone, context::Cx},
     ids::{GroupId, PeerId, UniqueId},
     raft::Lineage,
@@ -74,7 +74,7 @@ impl Identity {
         // A tag stands for all groups of a key, so the record has to name the group too.
         let has_tag = |tag| self.tags.contains(&tag);
         if self.names_store(entry) {
-            !entry.abilities().has(Abilities::KNOWN_DATA)
+            !entry.describes_storage()
                 || entry.kept_stores().any(|tag| has_tag(tag) || tag == StoreTag::UNLISTED)
         } else {
             self.common(entry).is_some() && entry.kept_stores().any(has_tag)
