@@ -1,4 +1,4 @@
-//! A data directory and its backup with queues after `enable_sessions`, standalone and in a `Store`.
+//! A data directory and its backup with gated queues (QUE-23), standalone and in a `Store`.
 //!
 //! ```text
 //! sessions write          built at the released commit: writes it into this directory
@@ -59,9 +59,8 @@ impl Case {
     /// Sends each gated command (QUE-23), and leaves a running job.
     async fn write(&self) -> Result {
         let queue = &self.queue;
-        match &self.store {
-            Some(store) => write_store(store).await?,
-            None => queue.enable_sessions().await?,
+        if let Some(store) = &self.store {
+            write_store(store).await?;
         }
         queue.push_many(["postponed", "declined", "running"].map(job)).await?;
         IS_DECLINING.store(true, Relaxed);
@@ -84,7 +83,7 @@ impl Case {
 
     async fn check(&self) -> Result {
         let queue = &self.queue;
-        assert!(queue.has_sessions() && queue.is_paused());
+        assert!(queue.is_paused());
         // The stored worker is lost, and its limit of crashes makes the job a dead letter.
         while queue.stats().running > 0 {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -120,7 +119,6 @@ impl Case {
 /// Leaves the floor of a deleted queue's ids, a lock with a session timeout, and a `Cbor` value in
 /// its text form.
 async fn write_store(store: &Store) -> Result {
-    store.enable_sessions().await?;
     let deleted = store.queue::<Task>("recreated").await?;
     deleted.push_many((0..BATCH).map(|_| job(""))).await?;
     deleted.delete().await?;
@@ -131,7 +129,7 @@ async fn write_store(store: &Store) -> Result {
 
 async fn check_store(store: &Store) -> Result {
     let recreated = store.queue::<Task>("recreated").await?;
-    assert!(recreated.has_sessions() && recreated.is_empty());
+    assert!(recreated.is_empty());
     assert!(recreated.push(job("")).await?.0 > BATCH);
     assert_eq!(store.cell::<Cbor<Tagged>>("cell").read(), Some(Cbor(HOST)));
     Ok(store.lock("lock").lock().await?.unlock().await?)

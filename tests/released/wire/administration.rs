@@ -6,10 +6,10 @@ use futures::{FutureExt, future::BoxFuture};
 use mosaik::{
     Network,
     backup::Progress,
-    driver::operator::{Console, Goal, remote::Remote},
     json::{Administration, Audience},
     proto::streams::Predicate,
 };
+use mosaik_operator::internal::{Console, Goal, remote::Remote};
 
 use crate::{Failure, MEMBERS, TIMEOUT, setup::key};
 

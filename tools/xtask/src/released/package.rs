@@ -42,6 +42,7 @@ fn manifest(root: &Path, source: &Path, program: &str) -> Result<String, Finding
     manifest +=
         &format!("\n[dependencies]\nmosaik = {{ path = {path:?}, features = [\"json\"] }}\n");
     manifest += &format!("mosaik-driver-tokio.path = {:?}\n", path.join("driver-tokio"));
+    manifest += &format!("mosaik-operator.path = {:?}\n", path.join("driver/operator"));
     // A recorder sees only what is reported through its own version of this crate.
     let released = read(&path.join("Cargo.toml"))?;
     manifest.extend(released.split_inclusive('\n').filter(|line| line.starts_with("metrics = ")));
