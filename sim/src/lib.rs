@@ -104,7 +104,6 @@ pub mod checkers;
 mod clock;
 mod cluster;
 pub mod collections;
-pub mod disk;
 mod executor;
 mod failure;
 mod fault_triggers;
@@ -126,6 +125,8 @@ mod swarm;
 mod timeline;
 mod trace;
 mod world;
+
+pub use mosaik_group_host::disk;
 
 pub use self::{
     clock::{Clock, EPOCH},

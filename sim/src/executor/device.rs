@@ -2,9 +2,8 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use mosaik_group_host::Hangs;
 use mosaik_proto::time::Instant;
-
-use crate::slowdown::Hangs;
 
 #[derive(Debug, Default)]
 pub(super) struct Device {

@@ -28,9 +28,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mosaik-json", &["mosaik-proto", "mosaik-driver", "mosaik-collections", "mosaik-operator"]),
     ("mosaik-tickets", &["mosaik-os", "mosaik-proto"]),
     ("mosaik-tee", &["mosaik-proto"]),
+    ("mosaik-group-host", &["mosaik-proto"]),
     (
         "mosaik-sim",
         &[
+            "mosaik-group-host",
             "mosaik-proto",
             "mosaik-driver",
             "mosaik-macros",

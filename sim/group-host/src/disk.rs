@@ -58,7 +58,7 @@ pub use self::{
     contents::Contents,
     events::{Busy, DiskError, Loaded, Report, Task},
 };
-use crate::slowdown::Hangs;
+use crate::Hangs;
 
 /// The latency and completion order of a working disk.
 #[derive(Clone, Copy, Debug)]
@@ -124,7 +124,7 @@ pub struct Disk {
     /// The disk's behaviour, which may be changed at any time.
     pub habits: Habits,
     /// The bytes of the log that the member keeps in memory, if not all.
-    pub(crate) memory_tail: Option<u64>,
+    pub memory_tail: Option<u64>,
     hangs: Hangs,
     tally: Tally,
     is_open: bool,
