@@ -270,8 +270,8 @@ pub enum InstallFault {
 #[derive(Clone, Debug)]
 pub enum Output {
     // --- storage ---
-    /// Persist a write and report [`Input::Persisted`]. An empty write tests whether storage has
-    /// recovered.
+    /// Persist a write and report [`Input::Persisted`]. An empty write syncs the earlier outputs,
+    /// or tests whether storage has recovered.
     Persist {
         /// The id of the write.
         ticket: Ticket,

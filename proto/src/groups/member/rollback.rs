@@ -47,8 +47,10 @@ impl LocalMember {
     }
 
     /// Stores whether this member is a copy, because the driver detects that only once.
-    pub(super) fn store_copy_mark(&self, cx: &mut Cx<'_>) {
+    pub(super) fn store_copy_mark(&mut self, cx: &mut Cx<'_>) {
         self.output(self.cluster.copy_mark().encode(), cx);
+        // A mark is durable only with the next write, and a copy that may not vote makes none.
+        self.sync_store(cx);
     }
 
     /// Handles a member that announces a boot number which was used before.

@@ -11,7 +11,7 @@ use crate::{
     raft::{self, Kind, Lineage, LogIndex, Stored, Ticket, Write},
 };
 
-/// The id of the empty write that tests whether storage has recovered. Raft's write ids start at 1.
+/// The id of the empty write that syncs the storage, or tests it. Raft's write ids start at 1.
 const STORAGE_PROBE: Ticket = Ticket(0);
 
 impl LocalMember {
@@ -136,6 +136,11 @@ impl LocalMember {
     /// delayed, so leadership is transferred.
     fn await_store(&mut self, cx: &mut Cx<'_>) {
         self.raft(raft::Input::Transfer(None), cx);
+        self.sync_store(cx);
+    }
+
+    /// Makes all earlier outputs to the storage durable, with an empty write.
+    pub(super) fn sync_store(&mut self, cx: &mut Cx<'_>) {
         self.faults.on_probe_issued();
         self.output(Output::Persist { ticket: STORAGE_PROBE, write: Write::default().into() }, cx);
     }
