@@ -5,13 +5,14 @@ mod group;
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
+use mosaik_group_host::GroupHost;
 use mosaik_proto::{
     NetworkId, PeerId,
     crypto::SecretKey,
     discovery::{self, CommandError, EndpointAddr, LocalEntry, PeerEntryVersion},
-    groups::{CommitPoint, OperatorError},
+    groups::OperatorError,
     ids::{ChannelId, ConsumerId, GroupId, ProducerId, RequestId, StreamId, SubscriptionId, Tag},
-    internal::{abilities, invariants::Pace, known_data, sorted::SortedMap},
+    internal::{invariants::Pace, sorted::SortedMap},
     node::{Event, NodeCore},
     raft::StorageId,
     streams::{Owner, State},
@@ -20,13 +21,11 @@ use mosaik_proto::{
 
 pub(crate) use self::apps::{ConsumerApp, ProducerApp};
 pub use self::apps::{ConsumerSpec, ProducerSpec};
-pub(crate) use self::group::{
-    ClientOp, Command, GroupApp, Job, Machine, StoredSnapshot, Waiting, fault,
-};
+pub(crate) use self::group::{ClientOp, Command, GroupApp, Registers, Waiting};
 pub use self::group::{GroupSpec, Op};
 use crate::{
     clock::Clock,
-    disk::{Contents, Disk},
+    disk::Contents,
     hostile::Hostile,
     net::{HostId, Process},
 };
@@ -44,8 +43,6 @@ pub struct NodeSpec {
     pub clock: Clock,
     /// Tags in the node's entry.
     pub tags: Vec<Tag>,
-    /// True if the node updates its entry once it knows that the network was founded (DISC-82).
-    pub reports_founding: bool,
     /// The discovery configuration. The `bootstrap` hosts are added to it.
     pub discovery: discovery::Config,
 }
@@ -60,7 +57,6 @@ impl NodeSpec {
             bootstrap: Vec::new(),
             clock: Clock::default(),
             tags: Vec::new(),
-            reports_founding: false,
             discovery: discovery::Config::default(),
         }
     }
@@ -86,6 +82,8 @@ pub(crate) struct Running {
     /// The node's deadline as the world knows it, and the number of the timer armed for it.
     pub(crate) armed: Option<Instant>,
     pub(crate) timer: u64,
+    /// The time for which a wake-up of the group host is queued.
+    pub(crate) group_host_armed: Option<Instant>,
     /// The time of the last timeout and how often it fired in a row, to detect busy loops.
     pub(crate) spins: (Instant, u32),
     /// The time until which the event loop is paused. Events are queued in `inbox` meanwhile.
@@ -110,11 +108,8 @@ pub(crate) struct Host {
     pub(crate) producers: Vec<ProducerSpec>,
     pub(crate) consumers: Vec<ConsumerSpec>,
     pub(crate) groups: Vec<GroupSpec>,
-    /// The stores of the host's groups: they outlive processes.
-    pub(crate) disks: SortedMap<GroupId, Disk>,
-    /// The last commit point of each group. It also outlives a wiped or restored store, so that the
-    /// core has to validate it (GRP-64).
-    pub(crate) commit_points: SortedMap<GroupId, CommitPoint>,
+    /// The driver of those groups, with their stores. It outlives processes.
+    pub(crate) group_host: GroupHost<Registers>,
     /// Earlier copies of stores, which a fault may restore.
     pub(crate) copies: SortedMap<GroupId, Option<Contents>>,
     /// The replica ids of stores that were restored from an earlier copy.
@@ -141,8 +136,7 @@ impl Host {
             producers: Vec::new(),
             consumers: Vec::new(),
             groups: Vec::new(),
-            disks: SortedMap::new(),
-            commit_points: SortedMap::new(),
+            group_host: GroupHost::default(),
             copies: SortedMap::new(),
             rolled_back: SortedMap::new(),
             dies_at_write: None,
@@ -172,9 +166,7 @@ impl Host {
         let edited = entry.edit(wall, |draft| {
             draft.addrs().insert(self.addr);
             draft.tags().extend(self.spec.tags.iter().copied());
-            if self.spec.reports_founding {
-                known_data::set_flag(draft, abilities::KNOWN_DATA);
-            }
+            self.group_host.advertise(draft);
         });
         assert!(edited.is_ok(), "the entry of {} is within the limits", self.id);
         entry
@@ -202,6 +194,7 @@ impl Running {
             drained: SortedMap::new(),
             armed: None,
             timer: 0,
+            group_host_armed: None,
             spins: (Instant::ZERO, 0),
             frozen_until: Instant::ZERO,
             inbox: Vec::new(),

@@ -15,6 +15,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::{EndpointAddr, LocalEntry, PeerEntry, PeerEntryVersion},
     ids::{ChannelId, LinkId, Side, StreamId},
+    internal::abilities,
     internal::sorted::SortedMap,
     node::{Action, Event},
     rng::Rng,
@@ -93,6 +94,7 @@ impl Hostile {
         let edited = entry.edit(wall, |draft| {
             draft.addrs().extend(address.addrs.iter().copied());
             draft.streams().extend(spec.streams.iter().copied());
+            draft.set_abilities(abilities::BUILT_IN);
         });
         assert!(edited.is_ok(), "the entry is within the limits");
         Self {

@@ -59,6 +59,7 @@
 //! | [`Fault`] | the faults that can be injected into hosts and network paths |
 //! | [`Swarm`] | selects the kinds of faults for a seed and schedules them |
 //! | [`checkers`] | invariants, checked against events and actions at every step or after faults end |
+//! | [`mosaik_group_host`] | the driver of a host's groups: storage, state machines and the node's record |
 //! | [`disk`] | a simulated log store that can be slow, fail, be corrupted or be rolled back |
 //! | [`linearize`] | a linearizability checker |
 //! | [`soak`] | soak tests that kill and partition real processes |

@@ -17,11 +17,11 @@ use mosaik_proto::{
     core::Core as _,
     crypto::SecretKey,
     discovery::Draft,
-    groups::{NodeOutput, Output::Barrier},
+    groups::NodeOutput,
     ids::{ConsumerId, GroupId, ProducerId, RequestId, StreamId},
-    internal::{abilities, invariants::Invariants, known_data, sorted::SortedMap},
+    internal::{invariants::Invariants, sorted::SortedMap},
     limits,
-    node::{Action, Event, Output},
+    node::{Event, Output},
     rng::Rng,
     time::Instant,
 };
@@ -34,7 +34,7 @@ use crate::{
     checkers::{Checkers, signals::Signals},
     failure::Failure,
     fault_triggers::Traps,
-    host::{ConsumerSpec, Host, Job, NodeSpec, ProducerSpec, Running},
+    host::{ConsumerSpec, Host, NodeSpec, ProducerSpec, Running},
     net::{self, Effect, HostId, Net, Packet, Process},
     queue::Queue,
     trace::Trace,
@@ -68,8 +68,7 @@ enum Task {
     Thaw(Process),
     Produce(Process, ProducerId),
     Consume(Process, ConsumerId),
-    Disk(Process, GroupId),
-    Machine(Process, GroupId),
+    GroupHost(Process),
     Clients(Process, GroupId),
     Status(Process, GroupId),
     /// A successful reply, which is checked after the step that made it.
@@ -258,8 +257,7 @@ impl World {
             Task::Thaw(process) => self.on_thaw(process),
             Task::Produce(process, producer) => self.on_produce(process, producer),
             Task::Consume(process, consumer) => self.on_consume(process, consumer),
-            Task::Disk(process, group) => self.on_disk(process, group),
-            Task::Machine(process, group) => self.on_machine(process, group),
+            Task::GroupHost(process) => self.wake_group_host(process),
             Task::Clients(process, group) => self.on_clients(process, group),
             Task::Status(process, group) => self.watch_status(process, group),
             Task::Confirmed(process, group, reply) => self.check_redundant(process, group, reply),
@@ -367,7 +365,6 @@ impl World {
             _ => None,
         });
         self.checkers.groups.step(process, actions);
-        let mut barriers = Vec::new();
         for output in out.drain() {
             if let Output::Eventual { report, .. } = output {
                 self.on_replica_report(process, report);
@@ -376,11 +373,12 @@ impl World {
             if let Output::KeepAlive { link, mode } = output {
                 self.net.set_keep_alive(self.now, process.host, link, mode);
             }
-            if let Output::Groups(NodeOutput::RepeatSearch) = output {
-                self.end_search(process);
-            }
-            if let Output::Groups(NodeOutput::Founded) = output {
-                self.edit(process.host, |draft| known_data::set_flag(draft, abilities::FOUNDED));
+            if let Output::Groups(output) = output {
+                if output == NodeOutput::RepeatSearch {
+                    self.end_search(process);
+                }
+                self.hosts[process.host.0].group_host.node_output(output);
+                continue;
             }
             let Output::Action(action) = output else { continue };
             self.trace.action(self.now, process.host, &action);
@@ -388,19 +386,14 @@ impl World {
             self.note_last_announcement(process, &action);
             let checked = self.checkers.action(self.now, process, &action);
             self.check(checked);
-            if let Action::Group { group, output: Barrier(barrier) } = action {
-                barriers.push((group, barrier));
-            }
             self.execute(process, action);
             if self.running(process).is_none() {
                 // The process died in the middle of the step.
                 break;
             }
         }
-        // A barrier follows the jobs of its step, although the core puts it first.
-        for (group, barrier) in barriers {
-            self.enqueue(process, group, Job::Barrier(barrier));
-        }
+        self.hosts[process.host.0].group_host.end_step(self.now);
+        self.run_group_host(process);
         self.out = out;
         self.arm(process);
         self.net.flush(self.now);

@@ -22,7 +22,7 @@
 //! | fault | call |
 //! |---|---|
 //! | latency and stalls | [`Habits`] |
-//! | no response for a period | [`Disk::hang`] |
+//! | no response for a period | [`Disk::hang`], [`Disk::is_hung`] |
 //! | completions reported out of order | [`Habits::shuffled`] |
 //! | process crash or power loss | [`Disk::crash`] |
 //! | disk full or I/O errors, until repaired | [`Disk::fail`], [`Disk::mend`] |
@@ -123,8 +123,8 @@ pub struct Disk {
     rng: Rng,
     /// The disk's behaviour, which may be changed at any time.
     pub habits: Habits,
-    /// The bytes of the log that the member keeps in memory, if not all.
-    pub memory_tail: Option<u64>,
+    /// While this is true the disk has no [`deadline`](Self::deadline), so it completes nothing.
+    pub is_hung: bool,
     hangs: Hangs,
     tally: Tally,
     is_open: bool,
@@ -156,7 +156,7 @@ impl Disk {
         Self {
             rng,
             habits,
-            memory_tail: None,
+            is_hung: false,
             hangs: Hangs::default(),
             tally: Tally::default(),
             is_open: false,
@@ -223,7 +223,7 @@ impl Disk {
     pub fn deadline(&self) -> Option<Instant> {
         let work = self.work.as_ref().map(|(at, _)| *at);
         let report = self.reports.first_key_value().map(|((at, _), _)| *at);
-        [work, report].into_iter().flatten().min()
+        [work, report].into_iter().flatten().min().filter(|_| !self.is_hung)
     }
 
     /// Completes the operations that are due and appends their reports to `out`.
@@ -317,6 +317,12 @@ impl Disk {
     #[must_use]
     pub const fn is_sound(&self) -> bool {
         self.broken.is_none() && self.flipped.is_none() && !self.deleted
+    }
+
+    /// Returns true if a start would list the store. One that cannot be read may have commands.
+    pub(crate) fn has_commands(&self) -> bool {
+        let synced = self.synced.as_ref().filter(|_| !self.deleted);
+        synced.is_some_and(|synced| self.flipped == Some(Part::Log) || synced.has_commands())
     }
 
     /// The contents that survive a crash; `None` if there is no store.

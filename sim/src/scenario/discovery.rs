@@ -7,7 +7,6 @@ use mosaik_proto::{Digest, time::Instant};
 use super::{generator, specs};
 use crate::{
     failure::Failure,
-    host::NodeSpec,
     net::{self, HostId},
     world::{Fault, Options, World},
 };
@@ -111,7 +110,7 @@ impl Discovery {
         let mut world = World::new(self.seed, Options { net, trace: self.trace });
         let mut rng = generator(self.seed);
         for spec in specs(HostId(0), &mut rng, self.nodes.max(1), SPREAD, TAGS) {
-            world.add_node(NodeSpec { reports_founding: true, ..spec });
+            world.add_node(spec);
         }
         world
     }

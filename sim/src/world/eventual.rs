@@ -65,6 +65,7 @@ enum Stored {
 impl World {
     /// Gives a host that has not started a replica of the world's eventual collection.
     pub fn add_replica(&mut self, host: HostId, config: Config) {
+        self.hosts[host.0].group_host.has_directory |= config.durable;
         let (rng, disk) = (self.rng.fork(&format!("replica {host}")), Image::default());
         let (pending, unconfirmed) = (Vec::new(), Vec::new());
         let replica = Replica { config, rng, disk, pending, unconfirmed, replacement: None };

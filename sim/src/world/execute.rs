@@ -13,10 +13,7 @@ use mosaik_proto::{
 };
 
 use super::{Task, World};
-use crate::{
-    disk::Disk,
-    net::{HostId, Process},
-};
+use crate::net::{HostId, Process};
 
 /// The latency of the simulated address source.
 const BOOK_DELAY: Duration = Duration::from_millis(50);
@@ -136,7 +133,7 @@ impl World {
         let host = &mut self.hosts[process.host.0];
         let network = host.spec.network;
         host.running = None;
-        host.disks.values_mut().filter(|disk| disk.is_open()).for_each(Disk::close);
+        host.group_host.stop();
         if let Some(listed) = self.book.listed.get_mut(&network) {
             listed.remove(&process.host);
         }

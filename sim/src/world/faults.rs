@@ -6,7 +6,7 @@ use mosaik_proto::{node::Event, time::Instant};
 
 use super::{Task, World};
 use crate::{
-    disk::{Disk, DiskError, Habits, Part},
+    disk::{DiskError, Habits, Part},
     net::HostId,
     slowdown::Slowdown,
 };
@@ -123,7 +123,9 @@ impl World {
         self.trace.note(self.now, format_args!("{slowdown:?} at {host} in {period:?}"));
         match slowdown {
             Slowdown::HungDisk => {
-                self.hosts[host.0].disks.values_mut().for_each(|disk| disk.hang(period.clone()));
+                for member in &mut self.hosts[host.0].group_host.members {
+                    member.disk.hang(period.clone());
+                }
             }
             Slowdown::SlowLink(rate) => self.net.slow_links.add(host, rate, period),
         }
@@ -150,7 +152,7 @@ impl World {
         let this = &mut self.hosts[host.0];
         let process = this.process();
         if this.running.take().is_some() {
-            this.disks.values_mut().filter(|disk| disk.is_open()).for_each(Disk::crash);
+            this.group_host.crash();
             this.dies_at_write = None;
             self.net.die(self.now, host);
             crate::Timeline::with(|timeline| timeline.ended(self.now, host));

@@ -1,28 +1,27 @@
-//! Drives groups with simulated disks, state machines and clients.
+//! Runs the [`GroupHost`](mosaik_group_host::GroupHost)s of a world, and their clients.
 
 mod clients;
 mod faults;
-mod log_reads;
-mod machine;
 mod queries;
 mod signals;
 
 pub use self::clients::Answer;
 
-use bytes::{Bytes, BytesMut};
+use std::mem::take;
+
+use mosaik_group_host::{Effect, Job, Machine as _, Member, Pace};
 use mosaik_proto::{
-    groups::{Input, OperatorError, Output, SnapshotHead, StorageInput},
+    groups::{Input, OperatorError, Output},
     ids::{GroupId, RequestId},
-    limits,
     node::Event,
-    raft::LogIndex,
+    raft::Lineage,
 };
 
 use super::{Fault, Task, World};
 use crate::{
-    disk::{Disk, Report, Task as DiskTask},
+    disk::Disk,
     failure::Failure,
-    host::{GroupApp, GroupSpec, Job, StoredSnapshot, fault},
+    host::{GroupApp, GroupSpec, Registers},
     net::{HostId, Process},
 };
 
@@ -30,12 +29,19 @@ impl World {
     /// Makes a host join a group, now and after every restart. Its store survives restarts.
     pub fn add_group(&mut self, host: HostId, spec: GroupSpec) {
         let group = spec.config.id;
-        let rng = self.rng.fork(&format!("disk {host} {group}"));
-        let disk = Disk::new(rng, spec.disk);
-        self.hosts[host.0].disks.insert(group, disk);
+        let disk = Disk::new(self.rng.fork(&format!("disk {host} {group}")), spec.disk);
+        let rng = self.rng.fork(&format!("machine {host} {group}"));
+        self.hosts[host.0].group_host.add(spec.config.clone(), disk, rng);
         self.hosts[host.0].groups.push(spec.clone());
         if self.hosts[host.0].running.is_some() {
             self.join_group(host, spec);
+        }
+    }
+
+    /// Makes a durable member keep only `bytes` of its log in memory, from its next start.
+    pub fn set_memory_tail(&mut self, host: HostId, group: GroupId, bytes: u64) {
+        if let Some(member) = self.hosts[host.0].group_host.member_mut(group) {
+            member.memory_tail = Some(bytes);
         }
     }
 
@@ -65,15 +71,12 @@ impl World {
             return;
         }
         let rng = self.rng.fork(&format!("group {id} {group} {handle}"));
-        running.groups.insert(group, GroupApp::new(spec.clone(), &rng));
-        if spec.config.durable
-            && let Some(disk) = host.disks.get_mut(&group)
-        {
-            disk.open(self.now);
+        if let Some(member) = host.group_host.member_mut(group) {
+            member.pace = Pace { effort: spec.apply, ..Pace::default() };
         }
-        self.announce_groups(id);
-        self.feed_group(process, group, Input::Join(Box::new(spec.config)));
-        self.arm_disk(process, group);
+        running.groups.insert(group, GroupApp::new(spec, &rng));
+        host.group_host.join(self.now, group);
+        self.run_group_host(process);
         self.queue.push(self.now, Task::Clients(process, group));
         self.queue.push(self.now, Task::Status(process, group));
     }
@@ -112,17 +115,10 @@ impl World {
         self.running(process)?.groups.get_mut(&group)
     }
 
-    pub(super) fn announce_groups(&mut self, id: HostId) {
-        let Some(running) = &self.hosts[id.0].running else { return };
-        if running.leaving {
-            // The host has signed its leave message, which a newer entry would override.
-            return;
-        }
-        let groups: Vec<_> = running.groups.keys().copied().collect();
-        self.edit(id, |draft| {
-            draft.groups().clear();
-            draft.groups().extend(groups);
-        });
+    /// Returns the store and state machine of a group, if the process is running and is a member.
+    fn member_mut(&mut self, process: Process, group: GroupId) -> Option<&mut Member<Registers>> {
+        self.group(process, group)?;
+        self.hosts[process.host.0].group_host.member_mut(group)
     }
 
     /// Queues an input after all events already scheduled for now, so that steps never nest.
@@ -135,71 +131,26 @@ impl World {
 
     /// Carries out an output of a group.
     pub(super) fn execute_group(&mut self, process: Process, group: GroupId, output: Output) {
-        let Some(app) = self.group(process, group) else { return };
-        match output {
-            Output::Persist { ticket, write } => {
-                self.persist(process, group, DiskTask::Write(ticket, *write));
+        let is_status = matches!(output, Output::Status(_));
+        let mut dies = None;
+        match &output {
+            Output::Persist { .. } => dies = self.dies_at_write(process),
+            Output::ReadFailed(read) => self.read_failed(process, group, *read),
+            Output::Reply { request, result } => {
+                self.on_reply(process, group, *request, result.clone());
             }
-            Output::RememberBoot { replica, boot } => {
-                self.submit(process, group, DiskTask::RememberBoot(replica, boot));
-            }
-            Output::Wipe => {
-                app.taken = None;
-                self.submit(process, group, DiskTask::Wipe);
-            }
-            Output::Compact(position) if app.spec.config.durable => {
-                self.submit(process, group, DiskTask::Compact(position));
-            }
-            Output::Apply(applying) => {
-                let of = self.checkers.groups.lineage((process, group)).unwrap_or_default();
-                self.enqueue(process, group, Job::Apply(of, applying));
-            }
-            Output::Outcome { first, count, outcome } => {
-                let of = self.checkers.groups.lineage((process, group));
-                self.enqueue(process, group, Job::Outcome { of, first, count, outcome });
-            }
-            Output::ReadReady(read) => {
-                let of = self.checkers.groups.lineage((process, group));
-                self.enqueue(process, group, Job::Read(of, read));
-            }
-            Output::ReadFailed(read) => self.read_failed(process, group, read),
-            Output::TakeSnapshot { snapshot, head } => {
-                self.enqueue(process, group, Job::TakeSnapshot(snapshot, head));
-            }
-            Output::Install { snapshot, head: _, bytes, digest } => {
-                self.enqueue(process, group, Job::Install { snapshot, bytes, digest });
-            }
-            Output::TakeDigest(at) => self.enqueue(process, group, Job::Digest(at)),
-            Output::Reset => self.enqueue(process, group, Job::Reset),
-            Output::ReadChunk { read, last, chunk } => {
-                let data = read_chunk(app.taken.as_ref(), last, chunk);
-                self.feed_group(process, group, Input::Chunk { read, data });
-            }
-            Output::FetchBegin { snapshot, bytes: _ } => {
-                app.fetched = Some((*snapshot, BytesMut::new()));
-            }
-            Output::FetchChunk(bytes) => self.keep_chunk(process, group, &bytes),
-            Output::FetchCancel => app.fetched = None,
-            Output::Window { commands, bytes } => {
-                (app.window.commands, app.window.bytes) = (commands, bytes);
-            }
-            Output::Reply { request, result } => self.on_reply(process, group, request, result),
-            Output::Status(status) => {
-                app.status = Some(*status);
-                self.check_status(process, group);
-            }
-            Output::Closed => self.group_closed(process, group),
-            Output::Storage(output) => self.on_storage_output(process, group, &output),
-            // The world queues a barrier at the end of the step.
-            Output::Barrier(_)
-            | Output::Machine(_)
-            | Output::Limits(_)
-            | Output::Deletion(_)
-            | Output::Admin(_)
-            | Output::Compact(_)
-            | Output::Taken { .. }
-            | Output::LogPosition(_)
-            | Output::Notice(_) => {}
+            _ => {}
+        }
+        if dies != Some(true) {
+            let lineage = self.checkers.groups.lineage((process, group));
+            self.hosts[process.host.0].group_host.output(self.now, group, lineage, output);
+            self.run_group_host(process);
+        }
+        if is_status {
+            self.check_status(process, group);
+        }
+        if dies.is_some() {
+            self.inject(Fault::Crash(process.host));
         }
     }
 
@@ -217,24 +168,6 @@ impl World {
         running.group_replies.insert(request, result);
     }
 
-    fn keep_chunk(&mut self, process: Process, group: GroupId, bytes: &[u8]) {
-        let Some(app) = self.group(process, group) else { return };
-        if let Some((_, fetched)) = &mut app.fetched {
-            fetched.extend_from_slice(bytes);
-        }
-        self.feed_group(process, group, Input::ChunkKept);
-    }
-
-    fn persist(&mut self, process: Process, group: GroupId, write: DiskTask) {
-        let dies = self.dies_at_write(process);
-        if dies != Some(true) {
-            self.submit(process, group, write);
-        }
-        if dies.is_some() {
-            self.inject(Fault::Crash(process.host));
-        }
-    }
-
     /// Counts a write of a process. If it is the one at which the process dies, says whether that
     /// is before the write.
     fn dies_at_write(&mut self, process: Process) -> Option<bool> {
@@ -249,107 +182,90 @@ impl World {
         Some(before)
     }
 
-    fn group_closed(&mut self, process: Process, group: GroupId) {
-        let host = &mut self.hosts[process.host.0];
-        let left = host.running.as_mut().and_then(|running| running.groups.remove(&group));
-        if let Some(disk) = host.disks.get_mut(&group).filter(|disk| disk.is_open()) {
-            disk.close();
+    // --- what the host has done ------------------------------------------------------------
+
+    pub(super) fn wake_group_host(&mut self, process: Process) {
+        let now = self.now;
+        let Some(running) = self.running(process) else { return };
+        running.group_host_armed.take_if(|at| *at <= now);
+        self.run_group_host(process);
+    }
+
+    /// Handles the effects that are due, and schedules a wake-up for the next.
+    pub(super) fn run_group_host(&mut self, process: Process) {
+        if self.running(process).is_none() {
+            return;
         }
-        self.announce_groups(process.host);
+        while let Some(effect) = self.hosts[process.host.0].group_host.poll(self.now) {
+            match effect {
+                Effect::Input(group, input) => self.feed_group(process, group, input),
+                Effect::Node(input) => {
+                    self.queue.push(self.now, Task::Feed(process, Event::Groups(input)));
+                }
+                Effect::Record => self.advertise(process),
+                Effect::Done(group, lineage, job) => self.on_job(process, group, lineage, &job),
+                Effect::Closed(group) => self.group_closed(process, group),
+                Effect::Violation(what) => {
+                    self.fail(Failure::safety(format_args!("{}: {what}", process.host)));
+                }
+            }
+        }
+        let Some(due) = self.hosts[process.host.0].group_host.deadline() else { return };
+        let Some(running) = self.running(process) else { return };
+        if running.group_host_armed.is_none_or(|armed| due < armed) {
+            running.group_host_armed = Some(due);
+            self.queue.push(due.max(self.now), Task::GroupHost(process));
+        }
+    }
+
+    fn advertise(&mut self, process: Process) {
+        // A host that is leaving has signed its leave message, which a newer entry would override.
+        if self.running(process).is_some_and(|running| !running.leaving) {
+            let group_host = take(&mut self.hosts[process.host.0].group_host);
+            self.edit(process.host, |draft| group_host.advertise(draft));
+            self.hosts[process.host.0].group_host = group_host;
+        }
+    }
+
+    fn on_job(&mut self, process: Process, group: GroupId, of: Option<Lineage>, job: &Job) {
+        match *job {
+            Job::Apply(_) => self.check_machine(process, group, of.unwrap_or_default()),
+            Job::Install { ref snapshot, .. } => {
+                self.check_machine(process, group, snapshot.lineage);
+            }
+            Job::Outcome { first, count, outcome } => {
+                for number in 0..u64::from(count) {
+                    self.outcome((process, group), of, (first, number), outcome);
+                }
+            }
+            Job::ReadReady(read) => self.read_ready(process, group, of, read),
+            Job::TakeSnapshot { .. } | Job::TakeDigest(_) | Job::Barrier(_) | Job::Reset => {}
+        }
+    }
+
+    /// Shows the new states of a machine to the checkers, and their results to the clients.
+    fn check_machine(&mut self, process: Process, group: GroupId, of: Lineage) {
+        let Some(member) = self.member_mut(process, group) else { return };
+        let unseen = take(&mut member.machine.unseen);
+        // A snapshot or a void batch advances the index without a command.
+        if unseen.is_empty() && !member.applied.is_zero() {
+            let (at, digest) = (member.applied, member.machine.digest());
+            let checked = self.checkers.groups.machine(of, at, digest);
+            self.check(checked);
+        }
+        for applied in unseen {
+            let checked = self.checkers.groups.machine(of, applied.at, applied.digest);
+            self.check(checked);
+            if let Some(app) = self.group(process, group) {
+                app.clients.applied(applied.command, applied.changed);
+            }
+        }
+    }
+
+    fn group_closed(&mut self, process: Process, group: GroupId) {
+        let left = self.running(process).and_then(|running| running.groups.remove(&group));
         if let Some(app) = left.filter(|app| app.again) {
             self.join_group(process.host, app.spec);
         }
     }
-
-    // --- the disk --------------------------------------------------------------------------
-
-    pub(super) fn submit(&mut self, process: Process, group: GroupId, task: DiskTask) {
-        let Some(disk) = self.hosts[process.host.0].disks.get_mut(&group) else { return };
-        if !disk.is_open() {
-            return;
-        }
-        if let Err(busy) = disk.submit(self.now, task) {
-            let what = format_args!("{}: {busy}", process.host);
-            return self.fail(Failure::safety(what));
-        }
-        self.arm_disk(process, group);
-    }
-
-    fn arm_disk(&mut self, process: Process, group: GroupId) {
-        let disk = self.hosts[process.host.0].disks.get(&group);
-        if let Some(at) = disk.and_then(Disk::deadline) {
-            self.queue.push(at.max(self.now), Task::Disk(process, group));
-        }
-    }
-
-    pub(super) fn on_disk(&mut self, process: Process, group: GroupId) {
-        let host = &mut self.hosts[process.host.0];
-        if host.boots != process.boot {
-            return;
-        }
-        let Some(disk) = host.disks.get_mut(&group) else { return };
-        if disk.deadline().is_none_or(|at| at > self.now) {
-            return;
-        }
-        let mut reports = Vec::new();
-        disk.advance(self.now, &mut reports);
-        for report in reports {
-            self.on_report(process, group, report);
-        }
-        self.arm_disk(process, group);
-    }
-
-    fn on_report(&mut self, process: Process, group: GroupId, report: Report) {
-        let Some(app) = self.group(process, group) else { return };
-        let input = match report {
-            Report::Loaded(Ok(loaded)) => {
-                let mut stored = loaded.stored;
-                app.taken = loaded
-                    .snapshot
-                    .map(|bytes| StoredSnapshot { snapshot: stored.base.clone(), bytes });
-                // A machine whose store was wiped has been reset, or is about to be.
-                if let Some(machine) = app.taken.as_ref().and_then(StoredSnapshot::machine) {
-                    app.machine = machine;
-                }
-                let snapshot = app.taken.as_ref().map(|taken| SnapshotHead {
-                    head: taken.head(),
-                    bytes: taken.bytes.len() as u64,
-                    digest: taken.digest(),
-                });
-                self.unload(process, group, &mut stored);
-                let storage_id = loaded.storage_id;
-                let boot = loaded.boot;
-                let boots = loaded.boots;
-                let loaded =
-                    mosaik_proto::groups::Loaded { storage_id, boot, boots, stored, snapshot };
-                self.feed_group(process, group, Input::Loaded(Box::new(loaded)));
-                return self.restore_commit_point(process, group);
-            }
-            Report::Loaded(Err(error)) | Report::Failed(error) => Input::StoreFailed(fault(error)),
-            Report::Persisted(ticket) => Input::Persisted(ticket),
-            Report::PersistFailed(_, error) | Report::Compacted(Err(error)) => {
-                Input::StoreFailed(fault(error))
-            }
-            Report::Staged(result) => {
-                return self.on_staged(process, group, result.map_err(|error| error.to_string()));
-            }
-            Report::Compacted(Ok(_)) | Report::Snapshot(_) => return,
-        };
-        self.feed_group(process, group, input);
-    }
-
-    fn restore_commit_point(&mut self, process: Process, group: GroupId) {
-        let host = &self.hosts[process.host.0];
-        if let Some(&point) = host.commit_points.get(&group) {
-            self.feed_group(process, group, StorageInput::Committed(point));
-        }
-    }
-}
-
-/// A chunk of the snapshot that ends at an entry.
-fn read_chunk(taken: Option<&StoredSnapshot>, last: LogIndex, chunk: u64) -> Option<Bytes> {
-    let taken = taken.filter(|taken| taken.snapshot.last.index == last)?;
-    let from = usize::try_from(chunk).ok()?.checked_mul(limits::SNAPSHOT_CHUNK)?;
-    let to = taken.bytes.len().min(from + limits::SNAPSHOT_CHUNK);
-    (from < to).then(|| taken.bytes.slice(from..to))
 }

@@ -33,6 +33,7 @@ impl World {
         host.boots += 1;
         host.clock.start(self.now);
         let process = host.process();
+        host.group_host.start();
         let entry = host.first_entry(self.now);
         let mut discovery = host.spec.discovery.clone();
         discovery.bootstrap.extend(bootstrap);

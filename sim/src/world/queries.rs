@@ -7,7 +7,7 @@ use std::{
 
 use mosaik_proto::{
     Digest, PeerId,
-    discovery::{CommandError, EndpointAddr, PeerEntryVersion},
+    discovery::{CommandError, EndpointAddr, PeerEntryVersion, SignedPeerEntry},
     ids::{ConsumerId, RequestId, StreamId},
     streams::{Owner, State},
     time::Instant,
@@ -86,10 +86,16 @@ impl World {
         self.hosts[host.0].boots
     }
 
+    /// A host's own entry, if it runs.
+    #[must_use]
+    pub fn entry(&self, host: HostId) -> Option<&SignedPeerEntry> {
+        Some(self.hosts[host.0].running.as_ref()?.entry.signed())
+    }
+
     /// The version of a host's own entry, if it runs.
     #[must_use]
     pub fn version(&self, host: HostId) -> Option<PeerEntryVersion> {
-        Some(self.hosts[host.0].running.as_ref()?.entry.signed().update_version())
+        Some(self.entry(host)?.update_version())
     }
 
     /// The peers that a host sees, with their versions, as its node published them.

@@ -69,7 +69,7 @@ fn a_client_of_a_large_network_reports_the_founding_only_to_a_seed_that_lacks_th
     let reports = |world: &mut World, is_own_seed: bool| {
         let mut bootstrap = vec![HostId(0)];
         bootstrap.extend(is_own_seed.then(|| HostId(world.hosts().count())));
-        let spec = NodeSpec { bootstrap, reports_founding: true, ..NodeSpec::new(network()) };
+        let spec = NodeSpec { bootstrap, ..NodeSpec::new(network()) };
         let host = world.add_node(spec);
         world.run_for(secs(5)).unwrap();
         let updates = |host| world.version(host).unwrap().counter;

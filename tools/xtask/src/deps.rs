@@ -69,7 +69,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("mosaik-testkit", &["mosaik-proto"]),
     ("mosaik-fixtures", &["mosaik-proto", "mosaik-driver", "mosaik-driver-tokio"]),
-    ("mosaik-fuzz-harness", &["mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
+    ("mosaik-fuzz-harness", &["mosaik-group-host", "mosaik-proto", "mosaik-tee", "mosaik-tickets"]),
     ("mosaik-features", &["mosaik-proto", "mosaik-driver"]),
     ("mosaik-tests", &[]),
     ("mosaik-quick-tests", &[]),

@@ -103,6 +103,10 @@ impl Contents {
         Stored { hard: self.hard, base: self.base.clone(), runs }
     }
 
+    pub(super) fn has_commands(&self) -> bool {
+        self.base.commands > 0 || self.stored().runs.iter().any(|run| run.commands() > 0)
+    }
+
     /// Returns the entries in `from..=to` that fit in `bytes`, and at least one if it is stored.
     pub(super) fn read(&self, from: LogIndex, to: LogIndex, bytes: u64) -> Vec<Run> {
         self.log.slice(from, to, bytes as usize)

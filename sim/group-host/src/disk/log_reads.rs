@@ -10,7 +10,7 @@ use super::{Disk, DiskError, Part};
 impl Disk {
     /// Removes the payloads of old commands from what was just loaded, and returns their weights.
     /// From now on, compaction deletes only [released](Self::release) entries.
-    pub fn unload(&mut self, stored: &mut Stored, tail: u64) -> Vec<u64> {
+    pub(crate) fn unload(&mut self, stored: &mut Stored, tail: u64) -> Vec<u64> {
         let base = stored.base.last;
         self.release(base.index);
         let mut log = Log::behind(base, 0);
@@ -21,7 +21,7 @@ impl Disk {
     }
 
     /// Lets the store delete the entries up to `through` once a snapshot covers them.
-    pub fn release(&mut self, through: LogIndex) {
+    pub(crate) fn release(&mut self, through: LogIndex) {
         if let Some(synced) = &mut self.synced {
             synced.release(through);
         }
@@ -29,7 +29,7 @@ impl Disk {
 
     /// Reads durable entries, and returns when the read completes. There are no entries if the store
     /// does not have the first.
-    pub fn read_log(
+    pub(crate) fn read_log(
         &mut self,
         now: Instant,
         from: LogIndex,

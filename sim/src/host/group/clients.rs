@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mosaik_proto::{rng::Rng, time::Instant};
 
-use super::{Command, GroupSpec, Op};
+use super::{GroupSpec, Op};
 use crate::{checkers::groups::Asked, linearize::RegisterRet};
 
 /// The next operation of a client.
@@ -115,9 +115,8 @@ impl Clients {
     }
 
     /// Notes that the machine of this node applied a command, of whichever client.
-    pub(crate) fn applied(&mut self, command: Option<Command>, changed: bool) {
-        let Some(command) = command else { return };
-        if let Some(waiting) = self.writes.values_mut().find(|one| one.command == command.id) {
+    pub(crate) fn applied(&mut self, command: u64, changed: bool) {
+        if let Some(waiting) = self.writes.values_mut().find(|one| one.command == command) {
             waiting.answer = Some(changed);
         }
     }

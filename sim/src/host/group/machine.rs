@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mosaik_proto::{Digest, groups::Index, limits, wire};
+use mosaik_group_host::Machine;
+use mosaik_proto::{Digest, groups::Index, wire};
 
 /// An operation of a client on a register, besides reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,88 +48,66 @@ impl Command {
 
 /// The test state machine. Replicas that applied the same commands are byte-for-byte equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Machine {
-    registers: BTreeMap<u8, u64>,
-    /// The last command applied, void ones included.
-    applied: u64,
+pub(crate) struct Registers {
+    values: BTreeMap<u8, u64>,
     /// A hash over all applied commands, in their order.
     chain: [u8; 32],
     /// The ids of the applied commands.
     ids: BTreeSet<u64>,
+    /// The commands of the last batch, until the world has shown them to clients and checkers.
+    pub(crate) unseen: Vec<Applied>,
 }
 
-impl Machine {
-    /// Applies the command at index `at`. Returns whether it changed a register.
-    ///
-    /// # Errors
-    /// Fails if `at` is not the next index, or if the command was already applied.
-    pub(crate) fn apply(&mut self, at: Index, bytes: &[u8]) -> Result<bool, String> {
-        self.step(at, bytes)?;
-        let command = Command::decode(bytes).ok_or_else(|| format!("no command at {at}"))?;
-        if !self.ids.insert(command.id) {
-            return Err(format!("command {} is applied a second time, at {at}", command.id));
-        }
-        let register = self.registers.get(&command.key).copied();
-        Ok(match command.op {
-            Op::Put(value) => {
-                self.registers.insert(command.key, value);
-                true
-            }
-            Op::Cas(expected, value) if register == expected => {
-                self.registers.insert(command.key, value);
-                true
-            }
-            Op::Cas(..) => false,
-        })
-    }
+/// The result of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Applied {
+    pub(crate) at: Index,
+    pub(crate) command: u64,
+    /// True if the command changed its register.
+    pub(crate) changed: bool,
+    /// The digest of the state after the command.
+    pub(crate) digest: Digest,
+}
 
-    /// Advances past an index that holds no command.
-    ///
-    /// # Errors
-    /// Fails if `at` is not the next index.
-    pub(crate) fn skip(&mut self, at: Index) -> Result<(), String> {
-        // GRP-94: a gap arrives as one void command at its end.
-        if at.0 >= self.applied + limits::GAP_MIN {
-            self.applied = at.0 - 1;
-        }
-        self.step(at, b"void")
-    }
-
-    fn step(&mut self, at: Index, bytes: &[u8]) -> Result<(), String> {
-        if at.0 != self.applied + 1 {
-            return Err(format!("index {at} was applied out of order, after {}", self.applied));
-        }
-        self.applied = at.0;
-        let chain = Digest::from_bytes(self.chain).derive(at.0.to_be_bytes()).derive(bytes);
-        self.chain = *chain.as_bytes();
-        Ok(())
-    }
-
+impl Registers {
     pub(crate) fn read(&self, key: u8) -> Option<u64> {
-        self.registers.get(&key).copied()
-    }
-
-    /// The last command that was applied.
-    pub(crate) const fn applied(&self) -> Index {
-        Index(self.applied)
+        self.values.get(&key).copied()
     }
 
     pub(crate) fn has(&self, command: u64) -> bool {
         self.ids.contains(&command)
     }
+}
 
-    /// A digest of everything that was applied.
-    pub(crate) const fn digest(&self) -> Digest {
+impl Machine for Registers {
+    fn apply(&mut self, at: Index, bytes: &[u8]) -> Result<(), String> {
+        let command = Command::decode(bytes).ok_or_else(|| format!("no command at {at}"))?;
+        if !self.ids.insert(command.id) {
+            return Err(format!("command {} is applied a second time, at {at}", command.id));
+        }
+        let (changed, value) = match command.op {
+            Op::Put(value) => (true, value),
+            Op::Cas(expected, value) => (self.read(command.key) == expected, value),
+        };
+        if changed {
+            self.values.insert(command.key, value);
+        }
+        let digest = self.digest().derive(at.0.to_be_bytes()).derive(bytes);
+        self.chain = *digest.as_bytes();
+        self.unseen.push(Applied { at, command: command.id, changed, digest });
+        Ok(())
+    }
+
+    fn encode(&self) -> Bytes {
+        wire::encode(&(&self.values, self.chain, &self.ids))
+    }
+
+    fn restore(&mut self, state: &[u8]) -> Option<()> {
+        ((self.values, self.chain, self.ids), _) = wire::decode_first(state).ok()?;
+        Some(())
+    }
+
+    fn digest(&self) -> Digest {
         Digest::from_bytes(self.chain)
-    }
-
-    pub(crate) fn encode(&self) -> Bytes {
-        wire::encode(&(&self.registers, self.applied, self.chain, &self.ids))
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        // Ballast may follow the state.
-        let ((registers, applied, chain, ids), _) = wire::decode_first(bytes).ok()?;
-        Some(Self { registers, applied, chain, ids })
     }
 }

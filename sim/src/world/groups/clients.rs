@@ -84,8 +84,9 @@ impl World {
         (key, op): (u8, Op),
     ) -> Option<Bytes> {
         let (now, command) = (self.now, self.fresh());
-        let app = self.running(process)?.groups.get_mut(&group)?;
-        let room = app.used.commands < app.window.commands && app.used.bytes < app.window.bytes;
+        let window = self.member_mut(process, group)?.window;
+        let app = self.group(process, group)?;
+        let room = app.used.commands < window.commands && app.used.bytes < window.bytes;
         if !room {
             app.clients.rest(client, now);
             return None;
@@ -158,10 +159,10 @@ impl World {
             );
             return self.fail(Failure::safety(what));
         };
-        let (value, applied) = (app.machine.read(waiting.key), app.machine.applied());
-        self.told(&waiting, Answer::Value(value));
-        let Some(app) = self.group(process, group) else { return };
         app.clients.rest(waiting.client, now);
+        let Some(member) = self.member_mut(process, group) else { return };
+        let (value, applied) = (member.machine.read(waiting.key), member.applied);
+        self.told(&waiting, Answer::Value(value));
         self.checkers.groups.read(true);
         if let Some(of) = of {
             let answer = RegisterRet::Value(value);

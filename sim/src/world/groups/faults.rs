@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mosaik_group_host::{Member, Pace};
 use mosaik_proto::groups::Input;
 
 use super::super::{DiskFault, World};
@@ -10,12 +11,15 @@ use crate::{disk::Habits, net::HostId};
 impl World {
     pub(in crate::world) fn disk_fault(&mut self, id: HostId, fault: DiskFault) {
         let host = &mut self.hosts[id.0];
-        for (group, disk) in &mut host.disks {
+        if matches!(fault, DiskFault::Delete) {
+            host.group_host.delete_directory();
+        }
+        for Member { config, disk, .. } in &mut host.group_host.members {
+            let group = &config.id;
             match fault {
                 DiskFault::Fail(error) => disk.fail(error),
                 DiskFault::Mend => disk.mend(),
                 DiskFault::Flip(part) => disk.flip(part),
-                DiskFault::Delete => disk.delete(),
                 DiskFault::Copy => drop(host.copies.insert(*group, disk.copy())),
                 DiskFault::Restore if !disk.is_open() => {
                     let Some(copy) = host.copies.get(group) else { continue };
@@ -23,17 +27,15 @@ impl World {
                     let storage_id = copy.as_ref().map(|copy| (*group, copy.storage_id()));
                     host.rolled_back.extend(storage_id);
                 }
-                DiskFault::Restore => {}
+                DiskFault::Restore | DiskFault::Delete => {}
                 DiskFault::Habits(habits) => disk.habits = habits,
             }
         }
     }
 
     pub(in crate::world) fn slow_machine(&mut self, id: HostId, time: Duration) {
-        let until = self.now + time;
-        let running = self.hosts[id.0].running.as_mut();
-        for app in running.into_iter().flat_map(|running| running.groups.values_mut()) {
-            app.paused_until = until;
+        for member in &mut self.hosts[id.0].group_host.members {
+            member.pace.paused_until = self.now + time;
         }
     }
 
@@ -49,7 +51,10 @@ impl World {
     pub(crate) fn inflate(&mut self, ballast: usize, padding: u64) {
         let running = self.hosts.iter_mut().filter_map(|host| host.running.as_mut());
         for app in running.flat_map(|running| running.groups.values_mut()) {
-            (app.ballast, app.spec.padding) = (ballast, padding);
+            app.spec.padding = padding;
+        }
+        for member in self.hosts.iter_mut().flat_map(|host| &mut host.group_host.members) {
+            member.ballast = ballast;
         }
     }
 
@@ -57,12 +62,12 @@ impl World {
     pub(in crate::world) fn calm_groups(&mut self, id: HostId) {
         let host = &mut self.hosts[id.0];
         host.dies_at_write = None;
-        for disk in host.disks.values_mut() {
-            disk.mend();
-            disk.habits = Habits::default();
+        for member in &mut host.group_host.members {
+            member.disk.mend();
+            member.disk.habits = Habits::default();
+            member.pace = Pace::default();
         }
         for app in host.running.iter_mut().flat_map(|running| running.groups.values_mut()) {
-            app.paused_until = self.now;
             app.spec.apply = (Duration::ZERO, Duration::ZERO);
         }
         // Processes that are yet to start have quick machines as well.

@@ -1,5 +1,6 @@
 //! Views of groups, for scenarios and tests.
 
+use mosaik_group_host::Member;
 use mosaik_proto::{
     groups::{Index, OperatorError, Status},
     ids::{GroupId, RequestId},
@@ -7,11 +8,19 @@ use mosaik_proto::{
 };
 
 use super::{super::World, Answer};
-use crate::{disk::Contents, host::GroupApp, net::HostId};
+use crate::{
+    disk::Contents,
+    host::{GroupApp, Registers},
+    net::HostId,
+};
 
 impl World {
     fn part(&self, host: HostId, group: GroupId) -> Option<&GroupApp> {
         self.hosts[host.0].running.as_ref()?.groups.get(&group)
+    }
+
+    fn member(&self, host: HostId, group: GroupId) -> Option<&Member<Registers>> {
+        self.part(host, group).and(self.hosts[host.0].group_host.member(group))
     }
 
     /// True if a host takes part in a group at present, and is not about to leave it.
@@ -36,7 +45,7 @@ impl World {
     /// Returns the replica id and lineage in a host's store, if the store is readable.
     #[must_use]
     pub fn group_stored(&self, host: HostId, group: GroupId) -> Option<(StorageId, Lineage)> {
-        let disk = self.hosts[host.0].disks.get(&group)?;
+        let disk = &self.hosts[host.0].group_host.member(group)?.disk;
         let contents = disk.copy().filter(|_| disk.is_sound())?;
         Some((contents.storage_id(), contents.lineage()))
     }
@@ -44,7 +53,7 @@ impl World {
     /// The contents of a host's store that survive a crash.
     #[must_use]
     pub fn group_store(&self, host: HostId, group: GroupId) -> Option<Contents> {
-        self.hosts[host.0].disks.get(&group)?.copy()
+        self.hosts[host.0].group_host.member(group)?.disk.copy()
     }
 
     /// The last copy of a host's store.
@@ -69,25 +78,25 @@ impl World {
     /// The last status that a member published.
     #[must_use]
     pub fn group_status(&self, host: HostId, group: GroupId) -> Option<&Status> {
-        self.part(host, group)?.status.as_ref()
+        self.member(host, group)?.status.as_ref()
     }
 
     /// The last command that the machine of a member applied.
     #[must_use]
     pub fn group_applied(&self, host: HostId, group: GroupId) -> Option<Index> {
-        Some(self.part(host, group)?.machine.applied())
+        Some(self.member(host, group)?.applied)
     }
 
     /// The value of a register at a member.
     #[must_use]
     pub fn group_register(&self, host: HostId, group: GroupId, key: u8) -> Option<u64> {
-        self.part(host, group)?.machine.read(key)
+        self.member(host, group)?.machine.read(key)
     }
 
     /// Returns true if a member's state machine has applied the command with this id.
     #[must_use]
     pub fn group_has(&self, host: HostId, group: GroupId, command: u64) -> bool {
-        self.part(host, group).is_some_and(|app| app.machine.has(command))
+        self.member(host, group).is_some_and(|member| member.machine.has(command))
     }
 
     /// The outcome of an operator's request, once there is one.
@@ -126,22 +135,22 @@ impl World {
     /// # Errors
     /// Returns the first condition that does not hold.
     pub fn group_serves(&self, group: GroupId) -> Result<(), String> {
-        let mut first: Option<(HostId, &GroupApp, &Status)> = None;
+        let mut first: Option<(HostId, &Member<Registers>, &Status)> = None;
         for host in self.hosts() {
-            let Some(app) = self.part(host, group) else { continue };
-            let status = app.status.as_ref().ok_or_else(|| format!("{host} has no status"))?;
+            let Some(member) = self.member(host, group) else { continue };
+            let status = member.status.as_ref().ok_or_else(|| format!("{host} has no status"))?;
             if !status.online {
                 return Err(format!("{host} is not online: {:?}", status.blocked));
             }
             let Some((other, than, said)) = first else {
-                first = Some((host, app, status));
+                first = Some((host, member, status));
                 continue;
             };
             if (status.lineage, status.leader) != (said.lineage, said.leader) {
                 return Err(format!("{host} follows another leader than {other}"));
             }
-            if app.machine != than.machine {
-                let (here, there) = (app.machine.applied(), than.machine.applied());
+            if member.applied != than.applied || member.machine != than.machine {
+                let (here, there) = (member.applied, than.applied);
                 return Err(format!("{host} has applied {here}, {other} {there}"));
             }
         }
@@ -155,11 +164,11 @@ impl World {
     pub fn nothing_is_lost(&self, group: GroupId) -> Result<u64, String> {
         let mut kept = 0;
         for host in self.hosts() {
-            let Some(app) = self.part(host, group) else { continue };
-            let lineage = app.status.as_ref().and_then(|status| status.lineage);
+            let Some(member) = self.member(host, group) else { continue };
+            let lineage = member.status.as_ref().and_then(|status| status.lineage);
             let Some(lineage) = lineage else { continue };
             for (command, at) in self.checkers.groups.in_force(lineage) {
-                if !app.machine.has(command) {
+                if !member.machine.has(command) {
                     return Err(format!("{host} does not have command {command} of {at}"));
                 }
                 kept += 1;

@@ -8,7 +8,10 @@ use mosaik_proto::{
 };
 
 use super::super::{Task, World};
-use crate::net::{HostId, Process};
+use crate::{
+    host::Host,
+    net::{HostId, Process},
+};
 
 /// The time between two checks of a status that has not changed.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -35,15 +38,15 @@ impl World {
     }
 
     pub(super) fn check_status(&mut self, process: Process, group: GroupId) {
-        let Some(running) = &self.hosts[process.host.0].running else { return };
-        // A process that thaws at this moment has not handled its timeouts yet.
-        let Some(app) = running.groups.get(&group).filter(|_| running.frozen_until < self.now)
-        else {
+        let Host { running: Some(running), group_host, .. } = &self.hosts[process.host.0] else {
             return;
         };
-        let Some(status) = &app.status else { return };
+        // A process that thaws at this moment has not handled its timeouts yet.
+        let is_awake = running.groups.contains_key(&group) && running.frozen_until < self.now;
+        let Some(member) = group_host.member(group).filter(|_| is_awake) else { return };
+        let Some(status) = &member.status else { return };
         let (id, cut) = ((process.host, group), |a, b| self.net.cut_since(a, b));
-        let checked = self.signals.status(self.now, id, status, app.machine.applied(), &cut);
+        let checked = self.signals.status(self.now, id, status, member.applied, &cut);
         self.check(checked.map_err(|what| format!("{}: {what}", process.host)));
     }
 
