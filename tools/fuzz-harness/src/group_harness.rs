@@ -1,17 +1,21 @@
-//! The core of groups alone, in one group of three, with a host that plays its part correctly. The
+//! The core of groups alone, in one group of three, on a [`GroupHost`]. The
 //! two other members know the secret of the group, and may send anything.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use mosaik_group_host::{
+    Effect, GroupHost, Job,
+    disk::{Disk, Habits},
+};
 use mosaik_proto::{
     Core as _, Digest, Outbox, PeerId,
     crypto::SecretKey,
     discovery::{Catalog, LocalEntry},
-    groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, InstallFault, Output},
+    groups::{CoreInput, CoreOutput, Env, GroupConfig, GroupsCore, Input, Output},
     ids::{ChannelId, LinkId, Side},
-    internal::FrameReader,
+    internal::{FrameReader, abilities},
     limits,
     links::{DownReason, Path, Paths},
     raft::LogIndex,
@@ -50,20 +54,23 @@ pub(crate) struct GroupWorld {
     paths: Paths,
     pub(crate) me: PeerId,
     pub(crate) peers: [PeerId; 2],
+    entry: LocalEntry,
     entries: [LocalEntry; 2],
     pub(crate) channels: BTreeMap<ChannelId, Channel>,
     /// The lineage and storage id of the node's last announcement.
     pub(crate) mine: (Option<[u8; 16]>, [u8; 16]),
     ids: u64,
     joined: bool,
-    // --- the host ---
+    host: GroupHost<()>,
+    /// The batches that the host has applied and the core does not know of, with their sizes.
     applying: VecDeque<(LogIndex, usize)>,
-    applied: LogIndex,
-    window: (u64, u64),
+    /// The last entry of the last batch.
+    dispatched: LogIndex,
     executed: (u64, u64),
     /// Commands without an outcome.
     open: BTreeSet<u64>,
     reads: BTreeSet<u64>,
+    /// The number of chunks that the host has stored and the core does not know of.
     chunks: usize,
 }
 
@@ -79,6 +86,7 @@ fn member(seed: u8) -> LocalEntry {
     let mut entry = LocalEntry::new(network(), key, UnixMillis(WALL));
     let edited = entry.edit(UnixMillis(WALL), |draft| {
         draft.groups().insert(config(true).id);
+        draft.set_abilities(abilities::BUILT_IN);
     });
     assert_eq!(edited, Ok(true));
     entry
@@ -98,19 +106,24 @@ impl GroupWorld {
             paths: Paths::default(),
             me,
             peers: [small.id(), large.id()],
+            entry: mine,
             entries: [small, large],
             channels: BTreeMap::new(),
             mine: (None, [0; 16]),
             ids: 0,
             joined: false,
+            host: GroupHost::default(),
             applying: VecDeque::new(),
-            applied: LogIndex(0),
-            window: (0, 0),
+            dispatched: LogIndex(0),
             executed: (0, 0),
             open: BTreeSet::new(),
             reads: BTreeSet::new(),
             chunks: 0,
         };
+        let rng = Rng::new([2; 32]);
+        world.host.add(config(true), Disk::new(rng.fork("disk"), Habits::default()), rng);
+        world.host.members[0].smallest_gap = 1;
+        world.host.start();
         world.join();
         world.meet(0);
         world.meet(1);
@@ -126,8 +139,8 @@ impl GroupWorld {
     pub(crate) fn join(&mut self) {
         if !self.joined {
             self.joined = true;
-            (self.window, self.executed, self.applied) = ((0, 0), (0, 0), LogIndex(0));
-            self.input(Input::Join(Box::new(config(true))));
+            self.host.join(self.now.mono, config(true).id);
+            self.run_host();
         }
     }
 
@@ -204,12 +217,11 @@ impl GroupWorld {
         self.step(CoreInput::Timeout);
     }
 
-    // --- the host --------------------------------------------------------------------------
+    // --- clients, and the timing of the host ----------------------------------------------
 
-    /// The machine applies the oldest commands that it was handed.
+    /// Reports the oldest batch as applied.
     pub(crate) fn apply(&mut self) {
         if let Some((through, _)) = self.applying.pop_front() {
-            self.applied = through;
             self.input(Input::Applied(through));
         }
     }
@@ -218,7 +230,8 @@ impl GroupWorld {
         let data = super::frame_generator::batch(count, size);
         let (first, bytes) = self.executed;
         let after = (first + u64::from(count), bytes + data.len() as u64);
-        if self.joined && after.0 <= self.window.0 && after.1 <= self.window.1 {
+        let window = self.host.members[0].window;
+        if self.joined && after.0 <= window.commands && after.1 <= window.bytes {
             self.executed = after;
             self.open.extend(first..after.0);
             self.input(Input::Execute { first, count, data: data.into() });
@@ -240,56 +253,60 @@ impl GroupWorld {
         }
     }
 
-    fn output(&mut self, output: Output, answers: &mut Vec<Input>) {
-        match output {
-            Output::Apply(applying) => {
-                let last = self.applying.back().map_or(self.applied, |(through, _)| *through);
+    /// Handles the effects of the host. The fuzzer's input decides when the core hears of applied
+    /// commands and stored chunks.
+    fn run_host(&mut self) {
+        while let Some(effect) = self.host.poll(self.now.mono) {
+            match effect {
+                Effect::Input(_, Input::Applied(_)) => {}
+                Effect::Input(_, Input::ChunkKept) => {
+                    self.chunks += 1;
+                    assert!(self.chunks <= limits::FETCH_ASKS + 1, "no more than the window");
+                }
+                Effect::Input(group, input) => self.handle(CoreInput::Input { group, input }),
+                Effect::Node(input) => self.handle(CoreInput::Node(input)),
+                Effect::Record => {
+                    let edited = self.entry.edit(self.now.wall, |draft| self.host.advertise(draft));
+                    assert!(edited.is_ok(), "peers cannot fill the node's record");
+                    self.catalog.set(self.entry.signed().clone());
+                    self.handle(CoreInput::PeerChanged(self.me));
+                }
+                Effect::Done(_, _, job) => self.on_job(&job),
+                Effect::Closed(_) => {
+                    assert!(self.joined, "closed once");
+                    (self.joined, self.executed, self.chunks) = (false, (0, 0), 0);
+                    self.reads.clear();
+                    self.open.clear();
+                    self.on_job(&Job::Reset);
+                }
+                Effect::Violation(what) => panic!("{what}"),
+            }
+        }
+    }
+
+    fn on_job(&mut self, job: &Job) {
+        match *job {
+            Job::Apply(ref applying) => {
+                let last = core::mem::replace(&mut self.dispatched, applying.through());
                 assert!(applying.entry > last, "{:?} behind {last:?}", applying.entry);
                 self.applying.push_back((applying.through(), applying.data.len()));
                 let waiting: usize = self.applying.iter().map(|(_, bytes)| bytes).sum();
                 assert!(waiting <= limits::APPLY_BYTES + FRAME as usize, "{waiting} bytes wait");
             }
-            Output::Reset | Output::Closed => {
+            Job::Reset => {
                 self.applying.clear();
-                self.applied = LogIndex(0);
-                if matches!(output, Output::Closed) {
-                    assert!(self.joined, "closed once");
-                    self.joined = false;
-                    self.reads.clear();
-                    self.open.clear();
-                    self.chunks = 0;
-                }
+                self.dispatched = LogIndex(0);
             }
-            Output::Outcome { first, count, .. } => {
+            Job::Outcome { first, count, .. } => {
                 for number in first..first + u64::from(count) {
                     assert!(self.open.remove(&number), "{number} has one outcome");
                 }
             }
-            Output::Window { commands, bytes } => {
-                assert!(commands >= self.window.0 && bytes >= self.window.1, "it only grows");
-                self.window = (commands, bytes);
-            }
-            Output::ReadReady(read) | Output::ReadFailed(read) => {
-                assert!(self.reads.remove(&read), "a read ends once");
-            }
-            Output::TakeSnapshot { snapshot, .. } => {
-                answers.push(Input::SnapshotFailed(snapshot.last.index));
-            }
-            Output::Barrier(barrier) => answers.push(Input::BarrierReached(barrier)),
-            Output::ReadChunk { read, .. } => answers.push(Input::Chunk { read, data: None }),
-            Output::FetchBegin { .. } | Output::FetchCancel => self.chunks = 0,
-            Output::FetchChunk(_) => {
-                self.chunks += 1;
-                assert!(self.chunks <= limits::FETCH_ASKS + 1, "no more than the window");
-            }
-            Output::Install { snapshot, .. } => {
-                let (last, why) = (snapshot.last.index, InstallFault::Digest);
-                answers.push(Input::InstallFailed { last, why });
-            }
-            Output::Persist { .. } | Output::Wipe | Output::RememberBoot { .. } => {
-                panic!("it has no store")
-            }
-            _ => {}
+            Job::ReadReady(read) => assert!(self.reads.remove(&read), "a read ends once"),
+            Job::TakeSnapshot { .. }
+            | Job::Install { .. }
+            | Job::TakeDigest(_)
+            | Job::Barrier(_) => {}
         }
     }
 
@@ -299,30 +316,27 @@ impl GroupWorld {
     pub(crate) fn step(&mut self, event: CoreInput) {
         let due = matches!(event, CoreInput::Timeout);
         self.handle(event);
+        self.run_host();
         let mut spins = 0;
         while due && self.groups.deadline().is_some_and(|at| at <= self.now.mono) {
             spins += 1;
             assert!(spins < SPINS, "a timeout makes progress");
             self.handle(CoreInput::Timeout);
+            self.run_host();
         }
     }
 
     fn handle(&mut self, event: CoreInput) {
-        let mut events = vec![event];
-        while let Some(event) = events.pop() {
-            let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
-            self.groups.handle(env, event, &mut self.out);
-            assert!(self.out.len() < ACTIONS, "a step does bounded work: {}", self.out.len());
-            let mut answers = Vec::new();
-            for action in self.out.drain().collect::<Vec<_>>() {
-                self.act(action, &mut answers);
-            }
-            let group = config(true).id;
-            events.extend(answers.into_iter().rev().map(|input| CoreInput::Input { group, input }));
+        let env = Env { now: self.now, catalog: &self.catalog, paths: &self.paths };
+        self.groups.handle(env, event, &mut self.out);
+        assert!(self.out.len() < ACTIONS, "a step does bounded work: {}", self.out.len());
+        for action in self.out.drain().collect::<Vec<_>>() {
+            self.act(action);
         }
+        self.host.end_step(self.now.mono);
     }
 
-    fn act(&mut self, action: CoreOutput, answers: &mut Vec<Input>) {
+    fn act(&mut self, action: CoreOutput) {
         match action {
             CoreOutput::Open { link, channel } => {
                 let up = |at: &usize| {
@@ -359,8 +373,21 @@ impl GroupWorld {
             CoreOutput::Close { channel, .. } => {
                 assert!(self.channels.remove(&channel).is_some(), "{channel:?} ends once");
             }
-            CoreOutput::Output { output, .. } => self.output(output, answers),
-            _ => {}
+            CoreOutput::Output { group, output } => {
+                match output {
+                    Output::ReadFailed(read) => {
+                        assert!(self.reads.remove(&read), "a read ends once")
+                    }
+                    Output::FetchBegin { .. } | Output::FetchCancel => self.chunks = 0,
+                    _ => {}
+                }
+                self.host.output(self.now.mono, group, None, output);
+            }
+            CoreOutput::Node(output) => self.host.node_output(output),
+            CoreOutput::Want(_)
+            | CoreOutput::Unwant(_)
+            | CoreOutput::Count(_)
+            | CoreOutput::Left => {}
         }
     }
 }

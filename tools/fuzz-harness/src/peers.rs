@@ -8,6 +8,7 @@ use mosaik_proto::{
     crypto::SecretKey,
     discovery::{EndpointAddr, LocalEntry, SignedPeerEntry, Tombstone},
     ids::{StreamId, Tag, TicketClass},
+    internal::abilities,
     tickets::Ticket,
     time::UnixMillis,
 };
@@ -44,13 +45,21 @@ pub(crate) fn stream() -> StreamId {
 
 /// The editable entry of the node under test.
 pub(crate) fn me() -> LocalEntry {
-    LocalEntry::new(network(), peer(ME).key.clone(), UnixMillis(WALL))
+    built_in(network(), &peer(ME).key, WALL)
+}
+
+/// Returns the first entry of a node on the built-in driver.
+fn built_in(network: NetworkId, key: &SecretKey, wall: u64) -> LocalEntry {
+    let mut entry = LocalEntry::new(network, key.clone(), UnixMillis(wall));
+    let edited = entry.edit(UnixMillis(wall), |draft| draft.set_abilities(abilities::BUILT_IN));
+    assert_eq!(edited, Ok(true));
+    entry
 }
 
 impl Peer {
     fn new(at: usize) -> Self {
         let key = SecretKey::from_bytes(&[at as u8 + 1; 32]);
-        let mut local = LocalEntry::new(network(), key.clone(), UnixMillis(WALL));
+        let mut local = built_in(network(), &key, WALL);
         let mut entries = vec![local.signed().clone()];
         let edited = local.edit(UnixMillis(WALL), |draft| {
             draft.streams().insert(stream());
@@ -71,9 +80,8 @@ impl Peer {
             (NetworkId::from("other"), WALL),
             (network(), u64::MAX >> 1),
         ];
-        entries.extend(others.map(|(network, wall)| {
-            LocalEntry::new(network, key.clone(), UnixMillis(wall)).signed().clone()
-        }));
+        entries
+            .extend(others.map(|(network, wall)| built_in(network, &key, wall).signed().clone()));
         assert_eq!(entries.len(), VERSIONS);
         Self { id: key.public(), key, entries, tombstones }
     }
