@@ -213,8 +213,8 @@ fn grp_17_a_recovery_may_outlast_the_election_timeout() {
     cluster.disk_delay = (3 * SECOND, 3 * SECOND);
     let (request, gone) = (RequestId(1), BTreeSet::from([peer(1), peer(2)]));
     cluster.input(0, Input::Recover { request, gone });
-    // The snapshot is written first, and then the new log.
-    cluster.until("a reply", 8 * SECOND, |c| c.replies(0) == [(request, Ok(()))]);
+    // The snapshot is written first, in three operations, and then the new log.
+    cluster.until("a reply", 14 * SECOND, |c| c.replies(0) == [(request, Ok(()))]);
 }
 
 #[test]
