@@ -236,6 +236,13 @@ fn sole_durable_voter_crashes_between_persist_and_send_of_first_change() {
         cluster.start(leader);
         cluster.until("a leader again", 20 * SECOND, Cluster::is_formed);
         let at = cluster.leader().unwrap();
+        // GRP-91: the voter has advertised a store with a command, and then lost that command. Its
+        // peers cannot tell this from a lost disk.
+        cluster.run(SECOND);
+        if matches!(cluster.hosts[at].status().blocked, Some(Blocked::AwaitingStores { .. })) {
+            assert!(!known, "seed {seed}");
+            cluster.input(at, Input::Recover { request: RequestId(1), gone: [].into() });
+        }
         let next = cluster.execute(at);
         cluster.until("it serves", 10 * SECOND, |cluster| {
             cluster.committed(at, next) && cluster.is_settled()
