@@ -1,117 +1,40 @@
-//! A simulated cluster of group cores, with their links, disks, state machines and clients.
+//! A simulated cluster of group cores, with their links, hosts and clients.
 
+mod host;
 mod links;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
 use bytes::Bytes;
+use mosaik_group_host::{Effect, disk::Contents};
 use mosaik_proto::{
     Core, Digest, Outbox, PeerId,
-    discovery::{Catalog, LocalEntry, SignedPeerEntry},
+    discovery::{Catalog, SignedPeerEntry},
     groups::{
-        CoreInput, CoreOutput, Counter, Cursor, Env, GroupConfig, GroupsCore, Input, MemberOptions,
-        NodeInput, NodeOutput, Notice, OperatorError, Outcome, Output, ProcessId, Status,
+        CoreInput, CoreOutput, Counter, Env, GroupConfig, Input, MemberOptions, NodeInput,
+        OperatorError, StoreFault,
     },
     ids::{ChannelId, GroupId, RequestId, Side},
     limits,
-    links::{DownReason, Path, Paths},
-    raft::{Lineage, Role},
+    links::{DownReason, Path},
     rng::Rng,
     streams::item,
     time::Instant,
 };
 use mosaik_testkit::{
     net::{End, Network, Queues, pair, pairs, random_delay, written},
-    peers::{WALL, clock, edited, id, local, network},
+    peers::{clock, id, network},
     seeds,
 };
 
-use crate::{
-    disk::{Contents, Disk},
-    invariants::Invariants,
-    state_machine::{Done, Machine},
-};
+pub(crate) use self::host::Host;
+use crate::invariants::Invariants;
 
 /// A test command, identified by its sequence number in the cluster.
 pub(crate) type Command = u64;
-
-/// A simulated node: its core while it runs, and the state that survives a crash.
-pub(crate) struct Host {
-    pub(crate) groups: Option<GroupsCore>,
-    pub(crate) config: GroupConfig,
-    /// The group's legacy id, if this host knows it.
-    pub(crate) former: Option<GroupId>,
-    /// The id of the host's next run, if its driver can prove the end of others.
-    pub(crate) process: Option<ProcessId>,
-    pub(crate) disk: Disk,
-    pub(crate) machine: Machine,
-    later: VecDeque<(Instant, Input)>,
-    pub(crate) status: Option<Status>,
-    /// The number of status updates that the core has reported.
-    pub(crate) said: u64,
-    pub(crate) log: Cursor,
-    pub(crate) notices: Vec<Notice>,
-    pub(crate) closed: bool,
-    pub(crate) replies: Vec<Reply>,
-    /// True if the host leaves barriers to the test.
-    pub(crate) is_stuck: bool,
-    /// Those barriers and the nested outputs since the last start that no test has taken yet.
-    pub(crate) reports: Vec<Output>,
-    /// The outputs of all groups since the last start.
-    pub(crate) node_outputs: Vec<NodeOutput>,
-    /// The commands submitted since the last start, in order.
-    pub(crate) sent: Vec<Command>,
-    pub(crate) window: (u64, u64),
-    bytes: u64,
-    pub(crate) outcomes: BTreeMap<Command, Outcome>,
-    /// For each finished read, the number of commands passed to the state machine, or `None` if it
-    /// failed.
-    pub(crate) reads: BTreeMap<u64, Option<u64>>,
-    pub(crate) entry: LocalEntry,
-    catalog: Catalog,
-    paths: Paths,
-    lives: u64,
-}
-
-impl Host {
-    pub(crate) fn is_up(&self) -> bool {
-        self.groups.is_some()
-    }
-
-    /// Resets the volatile state when the host joins the group.
-    fn begin(&mut self) {
-        self.machine = Machine::default();
-        (self.status, self.closed, self.window, self.bytes) = (None, false, (0, 0), 0);
-        self.sent.clear();
-        self.replies.clear();
-    }
-
-    /// GRP-178, GRP-179: these hosts follow the contract, whatever the faults.
-    fn on_notice(&mut self, notice: Notice) {
-        let blames_host = matches!(
-            notice,
-            Notice::Unlisted | Notice::NotDurable | Notice::ReplicaIdReused | Notice::SeedReused
-        );
-        assert!(!blames_host, "a false notice: {notice}");
-        self.notices.push(notice);
-    }
-
-    pub(crate) fn status(&self) -> &Status {
-        self.status.as_ref().expect("a member says what it is")
-    }
-
-    pub(crate) fn leads(&self) -> bool {
-        let leads = || self.status.as_ref().is_some_and(|status| status.role == Role::Leader);
-        self.is_up() && !self.closed && leads()
-    }
-
-    pub(crate) fn lineage(&self) -> Option<Lineage> {
-        self.status.as_ref()?.lineage
-    }
-}
 
 /// The result of an operator request.
 pub(crate) type Reply = (RequestId, Result<(), OperatorError>);
@@ -188,33 +111,7 @@ impl Cluster {
     /// Creates a cluster of running hosts that are not connected yet.
     pub(crate) fn apart(seed: u64, hosts: usize, config: impl Fn(usize) -> GroupConfig) -> Self {
         let rng = seeds::rng(seed);
-        let host = |at: usize| Host {
-            groups: None,
-            config: config(at),
-            former: None,
-            process: None,
-            disk: Disk::new(rng.fork(&format!("disk {at}"))),
-            machine: Machine::default(),
-            later: VecDeque::new(),
-            status: None,
-            said: 0,
-            log: Cursor::default(),
-            notices: Vec::new(),
-            closed: false,
-            replies: Vec::new(),
-            is_stuck: false,
-            reports: Vec::new(),
-            node_outputs: Vec::new(),
-            sent: Vec::new(),
-            window: (0, 0),
-            bytes: 0,
-            outcomes: BTreeMap::new(),
-            reads: BTreeMap::new(),
-            entry: local(&name(at), network(), WALL),
-            catalog: Catalog::new(network(), peer(at)),
-            paths: Paths::default(),
-            lives: 0,
-        };
+        let host = |at| Host::new(at, config(at), &rng);
         let mut cluster = Self {
             now: Instant::from_millis(1),
             hosts: (0..hosts).map(host).collect(),
@@ -262,31 +159,18 @@ impl Cluster {
         let rng = self.rng.fork(&format!("life {at} {}", self.hosts[at].lives));
         let host = &mut self.hosts[at];
         assert!(!host.is_up());
-        host.lives += 1;
-        host.reports.clear();
-        host.node_outputs.clear();
-        host.groups = Some(GroupsCore::new(peer(at), rng));
-        host.begin();
-        host.catalog = Catalog::new(network(), peer(at));
-        host.paths = Paths::default();
-        let (id, former) = (host.config.id, host.former);
-        let entry = edited(&mut host.entry, |draft| {
-            draft.groups().clear();
-            draft.groups().extend([id].into_iter().chain(former));
-        });
-        let config = GroupConfig { alias: former, ..host.config.clone() };
-        let all: Vec<_> =
-            self.known_to(at).into_iter().map(|it| self.hosts[it].entry.signed().clone()).collect();
-        all.into_iter().for_each(|entry| self.hosts[at].catalog.set(entry));
-        self.know(at, &entry);
+        let saved = host.start(at, self.now, rng);
+        self.publish(at);
+        for other in self.known_to(at) {
+            if let Some(entry) = saved.signed(&peer(other)) {
+                self.hosts[at].catalog.set(entry.clone());
+                self.step_core(at, CoreInput::PeerChanged(peer(other)));
+            }
+        }
         if let Some(process) = self.hosts[at].process {
             self.learn(at, NodeInput::Process(process));
         }
-        self.input(at, Input::Join(Box::new(config.clone())));
-        self.send_options(at);
-        if config.durable {
-            self.load(at);
-        }
+        self.open(at);
         (0..self.hosts.len()).for_each(|other| self.link(at, other));
     }
 
@@ -311,10 +195,32 @@ impl Cluster {
         }
     }
 
-    /// Opens a host's storage, which reports its contents to the core after a delay.
-    fn load(&mut self, at: usize) {
-        let after = random_delay(&mut self.rng, self.disk_delay);
-        self.hosts[at].disk.open(self.now + after);
+    /// Updates a host's record, and sends it over the host's links. Others get it when they connect.
+    pub(crate) fn publish(&mut self, at: usize) {
+        self.hosts[at].advertise(self.now);
+        let entry = self.hosts[at].entry.signed().clone();
+        self.hosts[at].catalog.set(entry);
+        self.step_core(at, CoreInput::PeerChanged(peer(at)));
+        for other in 0..self.hosts.len() {
+            if other != at && self.net.link(at, other).is_some() {
+                self.send_record(at, other);
+            }
+        }
+    }
+
+    fn send_record(&mut self, of: usize, to: usize) {
+        let entry = self.hosts[of].entry.signed().clone();
+        if self.hosts[to].catalog.signed(&peer(of)) != Some(&entry) {
+            self.hosts[to].catalog.set(entry);
+            self.feed(to, CoreInput::PeerChanged(peer(of)));
+        }
+    }
+
+    fn open(&mut self, at: usize) {
+        self.set_delays(at);
+        self.hosts[at].join(self.now);
+        self.run_driver(at);
+        self.send_options(at);
     }
 
     /// Crashes a host, which loses its unfinished writes.
@@ -324,7 +230,7 @@ impl Cluster {
         self.wires.discard(|(to, _)| to == at);
         let host = &mut self.hosts[at];
         host.groups = None;
-        host.disk.crash(&mut self.rng);
+        host.driver.crash();
         if self.trace {
             eprintln!("{:?} {at} crashes", self.now);
         }
@@ -333,21 +239,27 @@ impl Cluster {
     /// Crashes a host, and restarts it from an earlier copy of its disk.
     pub(crate) fn restart_from(&mut self, at: usize, copy: Option<Contents>) {
         self.crash(at);
-        self.hosts[at].disk.put_back(copy);
+        self.hosts[at].disk.roll_back(copy);
         self.start(at);
     }
 
     /// Rejoins a member that has left the group.
     pub(crate) fn again(&mut self, at: usize) {
-        let host = &mut self.hosts[at];
-        assert!(host.closed);
-        host.begin();
-        let config = host.config.clone();
-        self.input(at, Input::Join(Box::new(config.clone())));
-        self.send_options(at);
-        if config.durable {
-            self.load(at);
-        }
+        assert!(self.hosts[at].closed);
+        self.open(at);
+    }
+
+    /// Erases the disk of a stopped host.
+    pub(crate) fn wipe(&mut self, at: usize) {
+        assert!(!self.hosts[at].is_up());
+        self.hosts[at].driver.delete_directory();
+    }
+
+    /// The host finds that its store is damaged, and sets the files aside.
+    pub(crate) fn damage(&mut self, at: usize) {
+        self.hosts[at].set_aside = Some(self.hosts[at].log.index());
+        let fault = StoreFault::Damaged("a block is not what it was".into());
+        self.input(at, Input::StoreFailed(fault));
     }
 
     // --- client operations -----------------------------------------------------------------
@@ -372,10 +284,9 @@ impl Cluster {
             self.hosts[at].sent.push(command);
         }
         self.next_command += u64::from(count);
-        let host = &mut self.hosts[at];
-        host.bytes += data.len() as u64;
+        let host = &self.hosts[at];
         let number = host.sent.len() as u64 - u64::from(count);
-        assert!(number < host.window.0, "within the window of {:?}", host.window);
+        assert!(number < host.window.commands, "within the window of {:?}", host.window);
         self.input(at, Input::Execute { first: number, count, data: data.into() });
         first
     }
@@ -390,8 +301,39 @@ impl Cluster {
 
     // --- simulation ------------------------------------------------------------------------
 
-    /// Runs one step of a host's core and executes the resulting actions.
+    /// Gives an event to a host's core, and then the answers that its driver has at once.
     pub(crate) fn feed(&mut self, at: usize, event: CoreInput) {
+        self.step_core(at, event);
+        self.run_driver(at);
+    }
+
+    fn run_driver(&mut self, at: usize) {
+        while let Some(effect) = self.hosts[at].driver.poll(self.now) {
+            match effect {
+                Effect::Input(group, input) => {
+                    if let Some(input) = self.hosts[at].tamper(input) {
+                        self.step_core(at, CoreInput::Input { group, input });
+                    }
+                }
+                Effect::Node(input) => self.step_core(at, input.into()),
+                Effect::Record => self.publish(at),
+                Effect::Done(_, _, job) => self.hosts[at].on_job(&job),
+                Effect::Closed(_) => self.hosts[at].closed = true,
+                Effect::Violation(what) => panic!("host {at}: {what}"),
+            }
+        }
+    }
+
+    fn set_delays(&mut self, at: usize) {
+        let host = &mut self.hosts[at];
+        let (least, most) = self.machine_delay;
+        host.pace.latency = (least + host.slow, most + host.slow);
+        host.disk.habits.delay = self.disk_delay;
+    }
+
+    /// Runs one step of a host's core and executes the resulting actions.
+    fn step_core(&mut self, at: usize, event: CoreInput) {
+        self.set_delays(at);
         if self.trace && !matches!(event, CoreInput::Data { .. } | CoreInput::Drained { .. }) {
             eprintln!("{:?} {at} < {event:?}", self.now);
         }
@@ -403,12 +345,13 @@ impl Cluster {
         for action in out.drain().collect::<Vec<_>>() {
             self.act(at, action);
         }
+        self.hosts[at].driver.end_step(self.now);
         self.invariants.check(at, &self.hosts);
         // Report drained bytes only after all of the step's actions.
         let enough = |(_, bytes): &(&End, &u32)| u64::from(**bytes) >= limits::DRAIN_REPORT;
         while let Some((&(at, channel), &bytes)) = self.drained.iter().find(enough) {
             self.drained.remove(&(at, channel));
-            self.feed(at, CoreInput::Drained { channel, bytes });
+            self.step_core(at, CoreInput::Drained { channel, bytes });
         }
     }
 
@@ -434,26 +377,18 @@ impl Cluster {
             }
             CoreOutput::Output { group: of, output } => {
                 assert_eq!(of, self.hosts[at].config.id);
-                // These draw no random delays, so that a new one does not change a seed's run.
-                match output {
-                    Output::Barrier(barrier) if !self.hosts[at].is_stuck => {
-                        self.soon(at, Input::BarrierReached(barrier))
-                    }
-                    Output::Barrier(_)
-                    | Output::Storage(_)
-                    | Output::Machine(_)
-                    | Output::Limits(_)
-                    | Output::Deletion(_)
-                    | Output::Admin(_) => self.hosts[at].reports.push(output),
-                    output => self.output(at, output),
-                }
+                self.hosts[at].observe(&output);
+                self.hosts[at].driver.output(self.now, of, None, output);
             }
             CoreOutput::Count(Counter::Violation(_)) => panic!("nobody here breaks the rules"),
             CoreOutput::Want(_)
             | CoreOutput::Unwant(_)
             | CoreOutput::Count(_)
             | CoreOutput::Left => {}
-            CoreOutput::Node(output) => self.hosts[at].node_outputs.push(output),
+            CoreOutput::Node(output) => {
+                self.hosts[at].node_outputs.push(output.clone());
+                self.hosts[at].driver.node_output(output);
+            }
         }
     }
 
@@ -485,88 +420,18 @@ impl Cluster {
         }
     }
 
-    fn output(&mut self, at: usize, output: Output) {
-        let disk = random_delay(&mut self.rng, self.disk_delay);
-        let work = random_delay(&mut self.rng, self.machine_delay);
-        let (disk, work) = (self.now + disk, self.now + work);
-        let host = &mut self.hosts[at];
-        match output {
-            Output::Persist { ticket, write } => host.disk.write(disk, ticket, *write),
-            Output::RememberBoot { replica, boot } => host.disk.remember(replica, boot),
-            Output::Wipe => host.disk.renew(disk),
-            Output::Apply(applying) => host.machine.apply(work, applying),
-            Output::Reset => host.machine.reset(),
-            Output::TakeDigest(entry) => host.machine.take_digest(work, entry),
-            Output::TakeSnapshot { snapshot, head } => {
-                host.machine.take_snapshot(work, *snapshot, head)
-            }
-            Output::Install { snapshot, bytes, digest, .. } => {
-                host.machine.install(work, *snapshot, bytes, digest);
-            }
-            Output::Compact(last) if host.config.durable => host.disk.compact(disk, last),
-            Output::ReadChunk { read, last, chunk } => {
-                let data = host.machine.chunk(last, chunk);
-                self.soon(at, Input::Chunk { read, data });
-            }
-            Output::FetchBegin { snapshot, .. } => {
-                host.machine.fetched = Some((*snapshot, Vec::new()));
-            }
-            Output::FetchChunk(chunk) => {
-                if let Some((_, fetched)) = &mut host.machine.fetched {
-                    fetched.extend(chunk);
-                }
-                self.soon(at, Input::ChunkKept);
-            }
-            Output::FetchCancel => host.machine.fetched = None,
-            Output::Outcome { first, count, outcome } => {
-                for at in 0..u64::from(count) {
-                    let command = host.sent[(first + at) as usize];
-                    let outcome = match outcome {
-                        Outcome::Committed { index } => {
-                            Outcome::Committed { index: (index.0 + at).into() }
-                        }
-                        other => other,
-                    };
-                    let before = host.outcomes.insert(command, outcome);
-                    assert_eq!(before, None, "{command} ends once");
-                }
-            }
-            Output::Status(status) => (host.status, host.said) = (Some(*status), host.said + 1),
-            Output::LogPosition(log) => host.log = log,
-            Output::Notice(notice) => host.on_notice(notice),
-            Output::Window { commands, bytes } => host.window = (commands, bytes),
-            Output::ReadReady(id) => {
-                host.reads.insert(id, Some(host.machine.handed()));
-            }
-            Output::ReadFailed(id) => {
-                host.reads.insert(id, None);
-            }
-            Output::Closed => host.closed = true,
-            Output::Reply { request, result } => host.replies.push((request, result)),
-            _ => {}
-        }
-    }
-
-    /// Queues an input that the core handles after the current step.
-    fn soon(&mut self, at: usize, input: Input) {
-        self.hosts[at].later.push_back((self.now, input));
-    }
-
     /// Runs the next event that is due before `end`. Returns false if there is none.
     pub(crate) fn step(&mut self, end: Instant) -> bool {
         let wires = self.wires.pending().map(|(at, to)| (at, 0, to));
         let nobody = ChannelId(0);
         let hosts = || self.hosts.iter().enumerate().filter(|(_, host)| host.is_up());
         let timers = hosts()
-            .filter_map(|(at, host)| Some((host.groups.as_ref()?.deadline()?, 3, (at, nobody))));
-        let disks = hosts().filter_map(|(at, host)| Some((host.disk.next()?, 1, (at, nobody))));
-        let jobs = hosts().filter_map(|(at, host)| Some((host.machine.next()?, 2, (at, nobody))));
-        let later = hosts().filter_map(|(at, h)| Some((h.later.front()?.0, 4, (at, nobody))));
-        let wires = wires.chain(later);
+            .filter_map(|(at, host)| Some((host.groups.as_ref()?.deadline()?, 2, (at, nobody))));
+        let drivers =
+            hosts().filter_map(|(at, host)| Some((host.driver.deadline()?, 1, (at, nobody))));
         let next = wires
             .chain(timers)
-            .chain(disks)
-            .chain(jobs)
+            .chain(drivers)
             .filter(|(.., who)| !self.paused.contains(&who.0))
             .min();
         let Some((at, what, who)) = next.filter(|(at, ..)| *at <= end) else { return false };
@@ -574,19 +439,7 @@ impl Cluster {
         let host = who.0;
         match what {
             0 => self.deliver(who),
-            1 => {
-                if let Some(input) = self.hosts[host].disk.work() {
-                    self.on_disk(host, input);
-                }
-            }
-            2 => match self.hosts[host].machine.work() {
-                Done::Said(input) => self.input(host, input),
-                Done::Whole(taken, install) => self.on_whole(host, taken, install),
-            },
-            4 => {
-                let input = self.hosts[host].later.pop_front().map(|(_, input)| input);
-                input.into_iter().for_each(|input| self.input(host, input));
-            }
+            1 => self.run_driver(host),
             _ => self.feed(host, CoreInput::Timeout),
         }
         true

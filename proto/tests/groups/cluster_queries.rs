@@ -20,13 +20,13 @@ impl Cluster {
     /// Returns true if a host's window has room for this many more commands.
     pub(crate) fn is_roomy(&self, at: usize, commands: u64) -> bool {
         let host = &self.hosts[at];
-        host.window.0 > host.sent.len() as u64 + commands
+        host.window.commands > host.sent.len() as u64 + commands
     }
 
     /// Returns true if a host is running and its window has room for commands.
     pub(crate) fn is_open(&self, at: usize) -> bool {
         let host = &self.hosts[at];
-        host.is_up() && !host.closed && host.window.0 > host.sent.len() as u64 + 8
+        host.is_up() && !host.closed && host.window.commands > host.sent.len() as u64 + 8
     }
 
     /// Returns the leader with the longest log.
@@ -158,8 +158,8 @@ impl Cluster {
 
     /// Changes the protocol features that a host advertises.
     pub(crate) fn set_abilities(&mut self, at: usize, abilities: Abilities) {
-        let entry = edited(&mut self.hosts[at].entry, |draft| draft.set_abilities(abilities));
-        self.know(at, &entry);
+        self.hosts[at].driver.abilities = abilities;
+        self.publish(at);
     }
 
     /// Publishes the IP addresses of a host.

@@ -1,17 +1,17 @@
 //! Tests the votes of members that know that their storage is a copy.
 
+use mosaik_group_host::disk::Contents;
 use mosaik_proto::groups::{Blocked, StorageInput};
 use mosaik_testkit::size;
 
 use crate::{
     SECOND,
     cluster::{Cluster, peer},
-    disk::Contents,
     restarts::{durable, formed, led, settles},
 };
 
 fn start_copy(cluster: &mut Cluster, at: usize, copy: Option<Contents>) {
-    cluster.hosts[at].disk.put_back(copy);
+    cluster.hosts[at].disk.roll_back(copy);
     cluster.start(at);
     cluster.input(at, StorageInput::Copied);
 }

@@ -4,6 +4,7 @@ use mosaik_proto::{
     discovery::{Abilities, StoredGroup},
     groups::{Blocked, DeletionInput, GroupConfig, GroupKey, OperatorError, Tombstone},
     ids::{RequestId, UniqueId},
+    internal::abilities::BUILT_IN,
     raft::Lineage,
     streams::Predicate,
 };
@@ -14,13 +15,7 @@ use crate::{
     cluster::{Cluster, config, group, peer},
 };
 
-const CURRENT: Abilities = Abilities::OURS.and(Abilities::DELETION);
-
 impl Cluster {
-    fn upgrade_all(&mut self) {
-        (0..self.hosts.len()).for_each(|at| self.set_abilities(at, CURRENT));
-    }
-
     fn deletion(&mut self, at: usize, input: DeletionInput) {
         self.input(at, input);
     }
@@ -39,7 +34,6 @@ impl Cluster {
 
 fn three(config: impl Fn(usize) -> GroupConfig) -> Cluster {
     let mut cluster = Cluster::elected(1, 3, config);
-    cluster.upgrade_all();
     cluster.commit(0);
     cluster.until("three voters", 5 * SECOND, Cluster::is_full);
     cluster
@@ -57,7 +51,7 @@ fn grp_114_deletion_is_refused_while_a_member_is_too_old() {
     assert_eq!(cluster.ask(0, DeletionInput::Delete), Err(OperatorError::Outdated(peer(2))));
     cluster.commit(0);
     cluster.start(2);
-    cluster.set_abilities(2, CURRENT);
+    cluster.set_abilities(2, BUILT_IN);
     cluster.until("the member is back", 5 * SECOND, Cluster::is_even);
     assert_eq!(cluster.ask(0, DeletionInput::Delete), Ok(()));
     cluster.until("all close", SECOND, |cluster| cluster.hosts.iter().all(|host| host.closed));
@@ -66,7 +60,6 @@ fn grp_114_deletion_is_refused_while_a_member_is_too_old() {
 #[test]
 fn grp_114_deletion_is_refused_in_a_split_brain() {
     let mut cluster = Cluster::rivals(1, 2, |_| GroupConfig { durable: true, ..config() });
-    cluster.upgrade_all();
     (0..2).for_each(|at| _ = cluster.commit(at));
     cluster.heal();
     cluster.run(5 * SECOND);
@@ -75,10 +68,16 @@ fn grp_114_deletion_is_refused_in_a_split_brain() {
     }
 }
 
-/// All records are older than the deletion, as in a zone.
+/// Returns members whose records stay older than a deletion, as in a zone.
+fn three_with_old_records() -> Cluster {
+    let mut cluster = three(|_| config());
+    cluster.hosts.iter_mut().for_each(|host| host.has_fixed_record = true);
+    cluster
+}
+
 #[test]
 fn grp_119_a_peer_with_an_old_record_is_awaited_briefly_if_it_is_connected() {
-    let mut cluster = three(|_| config());
+    let mut cluster = three_with_old_records();
     cluster.run(SECOND);
     assert_eq!(cluster.ask(0, DeletionInput::Delete), Ok(()));
     cluster.until("all close", SECOND, |cluster| cluster.hosts.iter().all(|host| host.closed));
@@ -92,7 +91,7 @@ fn grp_119_a_peer_with_an_old_record_is_awaited_briefly_if_it_is_connected() {
 #[test]
 fn grp_119_the_unnamed_store_of_a_peer_with_an_old_record_is_awaited_if_it_is_connected() {
     for is_connected in [true, false] {
-        let mut cluster = three(|_| config());
+        let mut cluster = three_with_old_records();
         let entry = edited(&mut cluster.hosts[1].entry, |draft| {
             draft.set_stored_groups(Some(StoredGroup::Unlisted));
         });
@@ -127,7 +126,6 @@ fn grp_118_a_claim_needs_the_key_the_lineage_and_an_admitted_sender() {
 
     let require = || Predicate::new(|info| info.id() != peer(1));
     let mut cluster = Cluster::apart(1, 2, |_| GroupConfig { require: require(), ..config() });
-    cluster.upgrade_all();
     cluster.heal();
     cluster.until("a leader", 10 * SECOND, |cluster| cluster.hosts[0].leads());
     let lineage = cluster.hosts[0].lineage().unwrap();

@@ -140,7 +140,7 @@ fn store_30_an_empty_member_joins_after_a_gap() {
     cluster.run(5 * SECOND);
     recover(&mut cluster, 0, &[1]);
     cluster.commit(0);
-    cluster.hosts[1].disk.put_back(None);
+    cluster.hosts[1].disk.roll_back(None);
     cluster.start(1);
     cluster.until("it has joined", 10 * SECOND, Cluster::is_converged);
 }

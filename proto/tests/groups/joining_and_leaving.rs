@@ -158,7 +158,8 @@ fn grp_01_three_that_change_ids_one_by_one_keep_one_history() {
             cluster.leave(at, 5 * SECOND);
             cluster.crash(at);
             let host = &mut cluster.hosts[at];
-            (host.config.id, host.former) = (Digest::from("as it is called now"), Some(former));
+            host.config.id = Digest::from("as it is called now");
+            host.config.alias = Some(former);
             // Use a different timing from the others, because it was part of the legacy id.
             host.config.timing.heartbeat_interval = Duration::from_millis(1_900);
             cluster.start(at);

@@ -114,11 +114,11 @@ fn grp_17_a_recovery_succeeds_only_once_a_crash_would_keep_it() {
     let (mut cluster, _) = formed(1, 2, |_| durable());
     cluster.crash(1);
     cluster.run(5 * SECOND);
-    cluster.hosts[0].disk.stand_still(true);
+    cluster.hosts[0].disk.is_hung = true;
     cluster.input(0, Input::Recover { request: REQUEST, gone: [peer(1)].into() });
     cluster.run(SECOND);
     assert_eq!(cluster.replies(0), []);
-    cluster.hosts[0].disk.stand_still(false);
+    cluster.hosts[0].disk.is_hung = false;
     cluster.until("a reply", SECOND, |c| c.replies(0) == [(REQUEST, Ok(()))]);
     cluster.crash(0);
     cluster.start(0);

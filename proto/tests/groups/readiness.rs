@@ -57,8 +57,8 @@ fn grp_71_a_member_that_needs_a_snapshot_is_online_only_with_the_log_after_it() 
             cluster.partition(&[late])
         }
         cluster.commit_many(leader, 70);
-        let all = cluster.hosts[leader].machine.handed();
-        let taken = cluster.hosts[leader].machine.taken.as_ref().unwrap().snapshot.commands;
+        let all = cluster.hosts[leader].dispatched().0;
+        let taken = cluster.hosts[leader].taken.as_ref().unwrap().snapshot.commands;
         assert!(taken < all, "the log continues after the snapshot");
         if restarts {
             cluster.start(late)
@@ -78,10 +78,10 @@ fn grp_71_a_member_whose_messages_queue_up_goes_offline() {
     for round in 1..=100 {
         cluster.queueing.insert(slow, 150 * round * MILLISECOND);
         cluster.commit(leader);
-        acknowledged.push((cluster.now, cluster.hosts[leader].machine.handed()));
+        acknowledged.push((cluster.now, cluster.hosts[leader].dispatched().0));
         cluster.run(200 * MILLISECOND);
         let old = acknowledged.iter().rfind(|(at, _)| cluster.now.since(*at) > 10 * SECOND);
-        let has = cluster.hosts[slow].machine.handed();
+        let has = cluster.hosts[slow].dispatched().0;
         assert!(!is_online(&cluster, slow) || old.is_none_or(|(_, index)| has >= *index));
     }
     assert_eq!(blocked(&cluster, slow), Some(Blocked::Lagging));
@@ -142,14 +142,14 @@ fn grp_72_a_member_whose_disk_hangs_is_offline_and_does_not_lead() {
     for leads in [false, true] {
         let (mut cluster, leader, follower, other) = three(3, durable);
         let hung = if leads { leader } else { follower };
-        cluster.hosts[hung].disk.stand_still(true);
+        cluster.hosts[hung].disk.is_hung = true;
         cluster.commit(other);
         cluster.until("offline", 5 * SECOND, |c| blocked(c, hung) == Some(Blocked::StoreStalled));
         cluster.until("the others know", 2 * SECOND, |c| {
             (0..3).all(|at| tolerates(c, at) == 0) && !c.hosts[hung].leads() && is_online(c, other)
         });
         cluster.commit(other);
-        cluster.hosts[hung].disk.stand_still(false);
+        cluster.hosts[hung].disk.is_hung = false;
         cluster.until("recovered", 2 * SECOND, |c| is_online(c, hung) && tolerates(c, other) == 1);
         let stored = |c: &Cluster| c.hosts[hung].status().durable == c.hosts[other].log.index();
         cluster.until("the status shows the late writes", SECOND, stored);
@@ -181,7 +181,7 @@ fn grp_72_a_voter_with_a_failed_disk_or_state_machine_is_not_counted() {
     let failed = Input::MachineFailed { at: Default::default(), what: "a panic".into() };
     for fault in [full, failed] {
         let (mut cluster, _, faulty, other) = three(4, durable);
-        cluster.hosts[faulty].disk.stand_still(matches!(fault, Input::StoreFailed(_)));
+        cluster.hosts[faulty].disk.is_hung = matches!(fault, Input::StoreFailed(_));
         cluster.input(faulty, fault);
         cluster.until("all know", SECOND, |c| (0..3).all(|at| tolerates(c, at) == 0));
         assert_eq!(check(&mut cluster, other), lacks(faulty));
@@ -193,9 +193,9 @@ fn grp_73_a_check_finds_faults_that_an_idle_group_does_not_show() {
     let (mut cluster, leader, faulty, other) = three(5, durable);
     for at in [leader, other] {
         assert_eq!(check(&mut cluster, at), Ok(()));
-        cluster.hosts[faulty].disk.stand_still(true);
+        cluster.hosts[faulty].disk.is_hung = true;
         assert_eq!(check(&mut cluster, at), lacks(faulty));
-        cluster.hosts[faulty].disk.stand_still(false);
+        cluster.hosts[faulty].disk.is_hung = false;
         assert_eq!(check(&mut cluster, at), Ok(()));
         // A killed process looks the same until its connection times out.
         cluster.paused.insert(faulty);

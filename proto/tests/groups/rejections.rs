@@ -172,15 +172,15 @@ fn raft_19_the_third_voter_is_not_given_up() {
 fn grp_38_a_machine_that_lags_answers_no_read() {
     let (mut cluster, leader) = led(6, 3, |_| config());
     let slow = (leader + 1) % 3;
-    cluster.hosts[slow].machine.slow = 60 * SECOND;
+    cluster.hosts[slow].slow = 60 * SECOND;
     let rounds = limits::APPLY_BYTES / (16_000 * 10) + 3;
     for _ in 0..rounds {
         let last = cluster.execute_many(leader, 16_000) + 15_999;
         cluster.until("it is committed", SECOND, |cluster| cluster.committed(leader, last));
     }
     cluster.run(SECOND);
-    let in_force = cluster.hosts[leader].machine.handed();
-    assert!(cluster.hosts[slow].machine.handed() < in_force, "it is not flooded");
+    let in_force = cluster.hosts[leader].dispatched().0;
+    assert!(cluster.hosts[slow].dispatched().0 < in_force, "it is not flooded");
     cluster.input(slow, Input::Read(1));
     cluster.input(leader, Input::Read(1));
     cluster.run(5 * SECOND);

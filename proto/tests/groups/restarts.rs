@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use mosaik_group_host::disk::Contents;
 use mosaik_proto::{
     groups::{Blocked, GroupConfig, Input, Notice, OperatorError, StoreFault},
     ids::RequestId,
@@ -467,13 +468,13 @@ fn grp_29_the_store_of_another_peer_is_left_alone() {
     let store = cluster.hosts[0].disk.copy();
     let mut other = Cluster::new(4, 2, |_| durable());
     other.crash(1);
-    other.hosts[1].disk.put_back(store.clone());
+    other.hosts[1].disk.roll_back(store.clone());
     other.start(1);
     other.until("it reports that", SECOND, |cluster| {
         let fault = StoreFault::Foreign(peer(0));
         cluster.hosts[1].status().blocked == Some(Blocked::StoreFailed(fault))
     });
-    let entries = |copy: Option<crate::disk::Contents>| copy.map(|copy| copy.entries());
+    let entries = |copy: Option<Contents>| copy.map(|it| (it.storage_id(), it.stored().runs.len()));
     assert_eq!(entries(other.hosts[1].disk.copy()), entries(store), "nothing was written");
     // With the original key, all data is available.
     cluster.start_all([0, 1]);

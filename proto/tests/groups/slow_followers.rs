@@ -54,16 +54,16 @@ fn outpace_a_follower(hosts: usize, config: &GroupConfig) -> bool {
     let slow = (leader + 1) % hosts;
     cluster.commit(leader);
     cluster.run(SECOND);
-    cluster.hosts[slow].machine.slow = 10 * SECOND;
+    cluster.hosts[slow].slow = 10 * SECOND;
     let padding = vec![0; COMMAND_BYTES];
     for _ in 0..FULL + 32 {
         let command = cluster.execute_padded(leader, 1, &padding);
         cluster.until("it is committed", 25 * SECOND, |c| c.committed(leader, command));
         let host = &cluster.hosts[slow];
-        let waiting = host.log.index().0.saturating_sub(host.machine.handed());
+        let waiting = host.log.index().0.saturating_sub(host.dispatched().0);
         assert!(waiting <= FULL + 4, "{waiting} commands wait");
     }
-    cluster.hosts[slow].machine.slow = SECOND / 100;
+    cluster.hosts[slow].slow = SECOND / 100;
     cluster.until("it has caught up", 60 * SECOND, Cluster::is_even);
     cluster.commit(slow);
     cluster.hosts[slow].machine.installed > 0

@@ -52,7 +52,7 @@ fn compacted(cluster: &mut Cluster, commands: usize) {
     });
     cluster.run(Duration::from_millis(100));
     for host in cluster.hosts.iter().filter(|host| host.is_up()) {
-        let taken = host.machine.taken.as_ref().map(|taken| taken.snapshot.commands);
+        let taken = host.taken.as_ref().map(|taken| taken.snapshot.commands);
         assert!(taken > Some(10), "a snapshot was taken\n{}", cluster.describe());
     }
 }
@@ -81,7 +81,7 @@ fn grp_41_what_is_compacted_survives_a_restart() {
     for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 3, &[], |_| durable());
         compacted(&mut cluster, 120);
-        assert!(cluster.hosts.iter().all(|host| host.disk.snapshot().is_some()));
+        assert!(cluster.hosts.iter().all(|host| host.disk.copy().unwrap().snapshot().is_some()));
         let before = cluster.hosts[0].machine.commands().to_vec();
         cluster.restart_all(0..3);
         catches_up(&mut cluster);
@@ -103,13 +103,13 @@ fn grp_43_a_new_member_gets_compacted_state() {
         let mut cluster = formed(seed, 4, &[3], |_| of());
         cluster.stop_autopilot();
         compacted(&mut cluster, 100);
-        cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
+        cluster.hosts.iter_mut().for_each(|host| host.ballast = 1_200_000);
         // The next snapshot is a large one.
         compacted(&mut cluster, 60);
         cluster.start(3);
         catches_up(&mut cluster);
         assert_eq!(cluster.hosts[3].machine.installed, 1, "one snapshot is enough");
-        let served = cluster.hosts.iter().filter(|host| host.machine.served > 0).count();
+        let served = cluster.hosts.iter().filter(|host| host.served > 0).count();
         shared += usize::from(served > 1);
         cluster.until("it votes", 5 * SECOND + PROBATION, Cluster::is_settled);
         // The new member can lead and serve requests.
@@ -123,7 +123,7 @@ fn grp_43_a_new_member_gets_compacted_state() {
 fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
     for seed in 0..size::count(5) {
         let mut cluster = formed(seed, 4, &[3], |_| small());
-        cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 6_000_000);
+        cluster.hosts.iter_mut().for_each(|host| host.ballast = 6_000_000);
         compacted(&mut cluster, 100);
         // The fetch takes several round trips, and the log grows enough for a new snapshot during
         // each.
@@ -147,12 +147,11 @@ fn grp_40_a_fetch_ends_though_the_log_grows_meanwhile() {
 fn a_source_that_dies_in_the_middle_is_replaced() {
     for seed in 0..size::count(20) {
         let mut cluster = formed(seed, 5, &[4], |_| small());
-        cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_500_000);
+        cluster.hosts.iter_mut().for_each(|host| host.ballast = 1_500_000);
         compacted(&mut cluster, 100);
         cluster.start(4);
-        let begun = |c: &Cluster| {
-            c.hosts[4].machine.fetched.as_ref().is_some_and(|(_, bytes)| !bytes.is_empty())
-        };
+        let begun =
+            |c: &Cluster| c.hosts[4].fetched.as_ref().is_some_and(|(_, bytes)| !bytes.is_empty());
         cluster.until("it fetches", 5 * SECOND, begun);
         let leader = cluster.leader().unwrap();
         let dies = if seed % 2 == 0 { leader } else { (leader + 1) % 4 };
@@ -173,11 +172,11 @@ fn who_fetches_still_votes() {
         let leader = cluster.leader().unwrap();
         let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.crash(late);
-        cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_500_000);
+        cluster.hosts.iter_mut().for_each(|host| host.ballast = 1_500_000);
         cluster.until("they continue", 5 * SECOND, |c| c.hosts[leader].leads());
         compacted(&mut cluster, 150);
         cluster.start(late);
-        cluster.until("it fetches", 5 * SECOND, |c| c.hosts[late].machine.fetched.is_some());
+        cluster.until("it fetches", 5 * SECOND, |c| c.hosts[late].fetched.is_some());
         cluster.crash(leader);
         cluster.until("the other leads", 10 * SECOND, |c| c.hosts[other].leads());
         cluster.until("they agree", 20 * SECOND, |c| c.is_even() && has_all(c));
@@ -190,10 +189,10 @@ fn who_fetches_still_votes() {
 fn grp_45_a_member_that_serves_wrong_bytes_is_not_believed() {
     for seed in 0..size::count(10) {
         let mut cluster = formed(seed, 4, &[3], |_| small());
-        cluster.hosts.iter_mut().for_each(|host| host.machine.padding = 1_200_000);
+        cluster.hosts.iter_mut().for_each(|host| host.ballast = 1_200_000);
         compacted(&mut cluster, 100);
         let leader = cluster.leader().unwrap();
-        cluster.hosts[(leader + 1) % 3].machine.lies = true;
+        cluster.hosts[(leader + 1) % 3].lies = true;
         cluster.start(3);
         catches_up(&mut cluster);
         assert_eq!(cluster.hosts[3].machine.installed, 1, "nothing wrong was installed");
@@ -311,7 +310,7 @@ fn grp_49_a_log_that_cannot_be_compacted_is_replayed() {
     write(&mut cluster, leader, 200);
     cluster.start(3);
     catches_up(&mut cluster);
-    assert!(cluster.hosts.iter().all(|host| host.machine.taken.is_none()));
+    assert!(cluster.hosts.iter().all(|host| host.taken.is_none()));
     assert_eq!(cluster.hosts[3].machine.installed, 0);
 }
 
@@ -328,9 +327,9 @@ fn grp_47_nothing_is_handed_over_while_a_snapshot_is_installed() {
         cluster.until("the first leads", 5 * SECOND, |c| c.hosts[0].leads());
         cluster.partition(&[2]);
         write(&mut cluster, 0, 100);
-        cluster.hosts[2].machine.slow = 20 * SECOND;
+        cluster.hosts[2].slow = 20 * SECOND;
         cluster.heal();
-        cluster.until("it fetches", 5 * SECOND, |c| c.hosts[2].machine.fetched.is_some());
+        cluster.until("it fetches", 5 * SECOND, |c| c.hosts[2].fetched.is_some());
         cluster.run(Duration::from_millis(200));
         cluster.crash(0);
         cluster.until("the second leads", 10 * SECOND, |c| c.hosts[1].leads());

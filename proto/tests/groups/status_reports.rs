@@ -45,7 +45,7 @@ fn grp_27_voters_are_published_before_their_entry_commits() {
     cluster.commit(0);
     cluster.run(2 * SECOND);
     let leader = cluster.leader().unwrap();
-    cluster.hosts[1 - leader].disk.stand_still(true);
+    cluster.hosts[1 - leader].disk.is_hung = true;
     cluster.start(2);
     cluster.until("it is promoted", SECOND, |c| c.hosts[leader].status().voters.len() == 3);
     cluster.run(Duration::from_millis(20));

@@ -66,7 +66,7 @@ fn grp_19_a_damaged_store_is_recreated() {
         cluster.until("it is refilled", 10 * SECOND, Cluster::is_settled);
         assert_ne!(cluster.hosts[at].status().replica, replica);
         holds_all(&cluster, &commands);
-        let lost = |at: usize| cluster.hosts[at].disk.copy().unwrap().remembers(&LOST_STORE);
+        let lost = |at: usize| cluster.hosts[at].disk.copy().unwrap().seen(&LOST_STORE).is_some();
         assert_eq!(
             (0..3).map(lost).collect::<Vec<_>>(),
             (0..3).map(|i| i == at).collect::<Vec<_>>()
@@ -108,7 +108,7 @@ fn grp_19_a_fault_that_passes_costs_nothing() {
 fn grp_50_a_lone_member_with_a_full_disk_resumes_when_there_is_room() {
     let (mut cluster, mut commands) = formed_alone(5);
     let fault = StoreFault::Failed("no space left".into());
-    cluster.hosts[0].disk.stand_still(true);
+    cluster.hosts[0].disk.is_hung = true;
     cluster.input(0, Input::StoreFailed(fault.clone()));
     let late = cluster.execute(0);
     cluster.run(40 * SECOND);
@@ -118,7 +118,7 @@ fn grp_50_a_lone_member_with_a_full_disk_resumes_when_there_is_room() {
     let next = cluster.execute(0);
     cluster.run(SECOND);
     assert_eq!(cluster.hosts[0].outcomes.get(&next), None, "it waits");
-    cluster.hosts[0].disk.stand_still(false);
+    cluster.hosts[0].disk.is_hung = false;
     cluster.until("the next", SECOND, |cluster| cluster.committed(0, next));
     commands.push(next);
     cluster.run(SECOND);
@@ -130,13 +130,14 @@ fn grp_50_a_lone_member_with_a_full_disk_resumes_when_there_is_room() {
 fn grp_50_a_fault_lasts_until_the_writes_after_the_last_failure_are_durable() {
     let (mut cluster, _) = formed_alone(5);
     cluster.run(SECOND);
-    cluster.hosts[0].disk.stand_still(true);
+    cluster.hosts[0].disk.is_hung = true;
     for why in ["no space left", "I/O error"] {
         cluster.input(0, Input::StoreFailed(StoreFault::Failed(why.into())));
     }
+    cluster.hosts[0].disk.is_hung = false;
     for online in [false, true] {
-        let written = cluster.hosts[0].disk.work().unwrap();
-        cluster.input(0, written);
+        let synced = cluster.hosts[0].disk.deadline().unwrap();
+        cluster.run(synced.since(cluster.now));
         assert_eq!(cluster.hosts[0].status().online, online);
     }
 }
@@ -299,7 +300,7 @@ fn grp_20_a_slow_machine_is_not_flooded() {
     for _ in 0..50 {
         cluster.execute_many(leader, 16_000);
         cluster.run(Duration::from_millis(100));
-        let waiting = cluster.hosts.iter().map(|host| host.machine.waiting()).max();
+        let waiting = cluster.hosts.iter().map(|host| host.queued_bytes()).max();
         most = most.max(waiting.unwrap_or(0));
         if !cluster.is_roomy(leader, 16_000) {
             break;

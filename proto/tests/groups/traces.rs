@@ -5,6 +5,7 @@ use std::time::Duration;
 use mosaik_proto::{
     discovery::Abilities,
     groups::{CommandInput, MachineOutput, Outcome, Output},
+    internal::abilities::BUILT_IN,
     trace::SpanContext,
 };
 
@@ -18,7 +19,7 @@ fn a_span_outlives_its_leader_and_passes_other_members_by() {
     let mut cluster =
         Cluster::new(1, 4, |at| mosaik_proto::groups::GroupConfig { can_vote: at < 3, ..config() });
     for at in 0..3 {
-        cluster.set_abilities(at, Abilities::OURS.and(Abilities::SPANS));
+        cluster.set_abilities(at, BUILT_IN.and(Abilities::SPANS));
     }
     cluster.run(Duration::from_secs(10));
     let leader = cluster.hosts.iter().position(Host::leads).unwrap();

@@ -6,6 +6,7 @@ use mosaik_proto::{
     discovery::Abilities,
     groups::{AdminInput, MachineInput, MachineOutput, OperatorError, Output},
     ids::RequestId,
+    internal::abilities::BUILT_IN,
     limits,
 };
 
@@ -91,9 +92,9 @@ fn que_21_a_member_without_an_ability_or_a_voter_without_a_record_is_named() {
         cluster.input(0, AdminInput::CheckAbilities { request: RequestId(1), abilities });
         cluster.hosts[0].replies.remove(0).1
     };
-    (0..3).for_each(|at| cluster.set_abilities(at, Abilities::OURS.and(NEW)));
+    (0..3).for_each(|at| cluster.set_abilities(at, BUILT_IN.and(NEW)));
     assert_eq!(check(&mut cluster), Ok(()));
-    cluster.set_abilities(1, Abilities::OURS);
+    cluster.set_abilities(1, BUILT_IN);
     assert_eq!(check(&mut cluster), Err(OperatorError::Outdated(peer(1))));
     cluster.crash(1);
     cluster.run(SECOND);
@@ -109,7 +110,7 @@ fn que_21_a_member_without_a_required_ability_gets_no_entries() {
     cluster.run(30 * SECOND);
     assert!(cluster.hosts[1].status().log.index().is_zero());
     cluster.crash(1);
-    cluster.set_abilities(1, Abilities::OURS.and(NEW));
+    cluster.set_abilities(1, BUILT_IN.and(NEW));
     cluster.start(1);
     cluster.commit(1);
 }

@@ -90,15 +90,11 @@ impl Cluster {
         cluster
     }
 
-    /// Puts two hosts into each other's catalogs.
+    /// Puts the current records of two hosts into each other's catalogs.
     pub(crate) fn introduce(&mut self, a: usize, b: usize) {
-        if self.strangers.remove(&pair(a, b)) {
-            for (at, of) in [(a, b), (b, a)] {
-                let entry = self.hosts[of].entry.signed().clone();
-                self.hosts[at].catalog.set(entry);
-                self.feed(at, CoreInput::PeerChanged(peer(of)));
-            }
-        }
+        self.strangers.remove(&pair(a, b));
+        self.send_record(b, a);
+        self.send_record(a, b);
     }
 
     pub(super) fn known_to(&self, at: usize) -> Vec<usize> {
