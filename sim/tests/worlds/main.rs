@@ -14,6 +14,7 @@ mod faults;
 mod full_link;
 mod functions;
 mod group_checkers;
+mod group_host;
 mod groups;
 mod interruptions;
 mod job_limits;
