@@ -72,10 +72,10 @@ fn a_client_of_a_large_network_reports_the_founding_only_to_a_seed_that_lacks_th
         let spec = NodeSpec { bootstrap, ..NodeSpec::new(network()) };
         let host = world.add_node(spec);
         world.run_for(secs(5)).unwrap();
-        let updates = |host| world.version(host).unwrap().counter;
-        updates(host) > updates(HostId(1))
+        world.entry(host).unwrap().abilities().has(abilities::FOUNDED)
     };
     let mut world = joined(1, limits::FULL_MESH_PEERS + 2);
+    world.edit(HostId(0), |draft| draft.set_abilities(abilities::BUILT_IN));
     assert!(reports(&mut world, false));
     world.edit(HostId(0), |draft| known_data::set_flag(draft, abilities::FOUNDED));
     assert!(!reports(&mut world, false));
