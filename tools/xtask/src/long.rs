@@ -2,7 +2,6 @@
 
 mod benchmarks;
 mod budget;
-mod checkout;
 mod deploy;
 mod dht;
 mod full_size;
@@ -14,18 +13,10 @@ mod record;
 mod run;
 mod seeds;
 mod sweeps;
-mod table;
 
 use std::{path::Path, process::ExitCode};
 
-use self::{
-    budget::Budget,
-    checkout::Checkout,
-    options::Options,
-    record::{Record, WHOLE},
-    run::Run,
-    table::table,
-};
+use self::{budget::Budget, options::Options, record::WHOLE, run::Run};
 use crate::{
     compile, finding::Finding, loom, mutants, nostd, package, platforms, stress, summary::Summary,
 };
@@ -55,11 +46,8 @@ enum Check {
     Search(fn(&Run<'_>) -> Vec<Finding>),
 }
 
-const RECORD_PATH: &str = "target/long-record.txt";
 /// The parts with tests that skip themselves in other processes, and then exit as if they passed.
 const MAY_SKIP_TESTS: [&str; 2] = ["tests", "stress"];
-/// Separates the seeds of a search's second turn from those of its first.
-const SECOND_TURN_SEED_OFFSET: u32 = 1_000_000;
 
 /// All parts, in their default order. The searches are last, to use the time that is left.
 pub(crate) const PARTS: [Part; 20] = [
@@ -171,51 +159,32 @@ pub(crate) fn long(root: &Path, arguments: &[&str]) -> Result<ExitCode, String> 
     let first_seed = options.first_seed;
     let seed_note = format!("The first seed is {first_seed}; `--seed {first_seed}` repeats it.");
     println!("{seed_note}");
-    let mut summary = Summary::default();
-    match run_parts(root, &options, &mut summary).and_then(|()| Record::load(root)) {
-        Ok(record) => println!("\n{}\n", table(&PARTS, &record, &Checkout::read(root))),
-        Err(finding) => summary.run("record", || vec![finding]),
-    }
+    let summary = run_parts(root, &options);
     println!("{seed_note}");
     Ok(summary.finish())
 }
 
-/// Gives each part a turn while there is time. Fails if the record cannot be read.
-fn run_parts(root: &Path, options: &Options, summary: &mut Summary) -> Result<(), Finding> {
+/// Gives each part a turn while there is time.
+fn run_parts(root: &Path, options: &Options) -> Summary {
     let total = Budget::new(options.time);
-    let mut waiting = options.parts.clone();
-    // The searches whose turn came before that of other parts. They also share what those leave.
-    let mut early = Vec::new();
-    while !waiting.is_empty() && !total.is_spent() {
-        // A concurrent run may have started some of the parts meanwhile.
-        let record = Record::load(root)?;
-        if options.resumes {
-            waiting.sort_by_key(|part| record.recency(part.name, WHOLE));
-        }
-        let fills_budget = options.time.is_some() && waiting.iter().all(|part| part.is_search());
-        let sharers = if fills_budget { waiting.len() + early.len() } else { 1 };
-        let part = waiting.remove(0);
-        let mut run = Run::new(root, part, options, total.share(sharers));
-        run.fills_budget = fills_budget;
-        summary.run(part.name, || run.check());
-        let skipped = run.budget.skipped();
-        if skipped > 0 {
-            summary.not_run(&format!("{skipped} steps of {}", part.name));
-        }
-        if options.resumes && part.is_search() && !fills_budget {
-            early.push(part);
+    let mut summary = Summary::default();
+    for (position, part) in options.parts.iter().enumerate() {
+        // The searches are last, and share the time that is left.
+        let sharers = if part.is_search() { options.parts.len() - position } else { 1 };
+        let run = Run::new(root, part, options, total.share(sharers));
+        if run.has_passed(WHOLE) {
+            println!("── {}: has passed on these sources", part.name);
+        } else if total.is_spent() {
+            summary.not_run(part.name);
+        } else {
+            summary.run(part.name, || run.check());
+            let skipped = run.budget.skipped();
+            if skipped > 0 {
+                summary.not_run(&format!("{skipped} steps of {}", part.name));
+            }
         }
     }
-    for part in waiting {
-        summary.not_run(part.name);
-    }
-    for (position, part) in early.iter().enumerate().take_while(|_| !total.is_spent()) {
-        let mut run = Run::new(root, part, options, total.share(early.len() - position));
-        run.fills_budget = true;
-        run.first_seed += SECOND_TURN_SEED_OFFSET;
-        summary.run(&format!("{} --seed {}", part.name, run.first_seed), || run.check());
-    }
-    Ok(())
+    summary
 }
 
 #[cfg(test)]

@@ -123,11 +123,9 @@ cargo xtask simulate [ARGUMENT]...
 
 cargo xtask long [--minutes N] [--seed N] [PART]...
 
-  --minutes N    continue with the parts that ran longest ago, and start no step after N minutes;
-                 `fuzz` and `sweeps` use the time that is left. 0 only shows the recorded results
+  --minutes N    omit what has passed on this commit, and start no step after N minutes;
+                 `fuzz` and `sweeps` use the time that is left. 0 only shows what is left
   --seed N       the first seed, to repeat a run from its start; by default a random one, which is printed
-
-The results are recorded in target/long-record.txt.
 
 Parts; all by default. `cargo xtask PART` is short for `cargo xtask long PART`:
 {parts}

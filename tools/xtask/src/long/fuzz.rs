@@ -37,8 +37,7 @@ pub(super) fn fuzz(run: &Run<'_>) -> Vec<Finding> {
         if !findings.is_empty() {
             return findings;
         }
-        let share = run.budget.share(left).remaining();
-        let time = share.filter(|_| run.fills_budget).unwrap_or(DEFAULT_TIME);
+        let time = run.budget.share(left).remaining().unwrap_or(DEFAULT_TIME);
         let args: [&str; 7] = [
             // To libFuzzer, 0 means no limit.
             &format!("-max_total_time={}", time.as_secs().max(1)),

@@ -14,7 +14,7 @@ pub(super) struct Options {
     pub(super) parts: Vec<&'static Part>,
     pub(super) time: Option<Duration>,
     pub(super) first_seed: u32,
-    /// True if the record decides what runs. With `--seed` it does not, so that a run can be repeated.
+    /// True if what has passed is omitted. With `--seed` it is not, so that a run can be repeated.
     pub(super) resumes: bool,
     pub(super) forbids_skips: bool,
 }

@@ -3,7 +3,6 @@
 use super::{
     Run,
     known_seeds::{self, KnownSeeds},
-    record::Outcome,
 };
 use crate::{
     finding::Finding,
@@ -41,17 +40,13 @@ pub(super) fn sweeps(run: &Run<'_>) -> Vec<Finding> {
     // Only the first round is required.
     let names = SWEEPS.map(|sweep| sweep.arguments);
     let mut found = run.steps(&names, 1, |index, _| run_round(&SWEEPS[index], 0));
-    let rounds = if run.fills_budget { u64::MAX } else { ROUNDS };
+    let rounds = if run.is_short() { u64::MAX } else { ROUNDS };
     for round in 1..rounds {
         for sweep in &SWEEPS {
             if run.budget.is_spent() {
                 return found;
             }
-            for finding in run_round(sweep, round) {
-                found.push(finding);
-                // The next run must not omit this scenario because its first round passed.
-                found.extend(run.record(sweep.arguments, Outcome::Failed).err());
-            }
+            found.extend(run_round(sweep, round));
         }
     }
     found
