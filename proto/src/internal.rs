@@ -18,7 +18,7 @@ pub use crate::{
         bonds::key::GroupTerms,
         commands::{control::is_snapshot_marker, hold::Hold, last_command},
         deleted_leases::DeletedLease,
-        store_marks::LOST_STORE,
+        store_marks::{COPIED_STORE, LOST_STORE},
         write_history::WriteHistory,
     },
     ids::hex::Hex,

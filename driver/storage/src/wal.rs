@@ -30,7 +30,7 @@ use super::{
     Freed, Loaded, LogReader, LogStore, SnapshotReader, StoreError,
     active_segment::{Open, initialize},
     commit_file::CommitFile,
-    copy_detection::{self, Copied},
+    copy_detection::{self, Copied, LogState},
     directory::{Directory, Owner},
     disk::{Disk, DiskFile, remove},
     kept_files::KeptFiles,
@@ -163,7 +163,7 @@ impl Wal {
 
     fn detect_copy(&self, loaded: &Loaded) -> Option<Copied> {
         let dir = self.path.as_ref().filter(|_| self.owned)?;
-        copy_detection::detect(dir, loaded.storage_id, last_command(loaded), fs::now())
+        copy_detection::detect(dir, LogState::new(loaded, last_command(loaded)), fs::now())
     }
 
     /// STORE-35: pins the active segment, which has just been opened or created.

@@ -18,7 +18,8 @@ use crate::{
 /// or 1 if that is unknown.
 pub const LOST_STORE: ReplicaId =
     ReplicaId { peer: PeerId::from_bytes([0; 32]), id: StorageId([0; 16]) };
-const COPIED_STORE: ReplicaId = ReplicaId { id: StorageId([1; 16]), ..LOST_STORE };
+/// A reserved replica id whose boot number rises whenever a member stores whether it is a copy.
+pub const COPIED_STORE: ReplicaId = ReplicaId { id: StorageId([1; 16]), ..LOST_STORE };
 const WRITE_TIME: ReplicaId = ReplicaId { id: StorageId([2; 16]), ..LOST_STORE };
 
 /// The marks in a member's storage.

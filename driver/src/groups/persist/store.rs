@@ -355,7 +355,7 @@ impl Store {
         (state.gap_end, state.hints.copied.map(|copied| copied.through))
     }
 
-    /// Returns true at the first start of a store that was copied from another directory.
+    /// Returns true for a store that was copied from another directory, until its log says so.
     pub(crate) fn is_new_copy(&self) -> bool {
         lock(&self.state).hints.copied.is_some_and(|copied| copied.first_start)
     }
