@@ -20,7 +20,8 @@ impl World {
     }
 
     fn member(&self, host: HostId, group: GroupId) -> Option<&Member<Registers>> {
-        self.part(host, group).and(self.hosts[host.0].group_host.member(group))
+        self.part(host, group)?;
+        self.hosts[host.0].group_host.member(group)
     }
 
     /// True if a host takes part in a group at present, and is not about to leave it.
