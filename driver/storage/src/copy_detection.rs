@@ -134,9 +134,9 @@ mod tests {
     fn overwritten(mark: u64) -> TempDir {
         let dir = TempDir::new();
         assert_eq!(start(&dir, 0, mark, Duration::ZERO), None);
-        let old = fs::read(dir.join(IDENTITY)).unwrap();
+        let old = fs::read(dir.join(IDENTITY)).expect("it was written");
         assert_eq!(start(&dir, 2, mark, Duration::ZERO), None);
-        fs::write(dir.join(IDENTITY), old).unwrap();
+        fs::write(dir.join(IDENTITY), old).expect("it is writable");
         dir
     }
 
