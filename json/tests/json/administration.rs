@@ -238,11 +238,12 @@ fn adm_03_other_requests_are_not_understood() {
         Administration::serve(&server.network, Audience::only(client.host.peer_id())).unwrap();
     let caller = client.network.functions().caller::<Bytes, Bytes, ()>();
     let caller = caller.with_function_id("mosaik.admin").build();
-    // CBOR of `{"command": COMMAND, "group": null, "timeout": {"secs": 1, "nanos": 0}}`
+    // CBOR of `{"command": COMMAND, "group": null, "timeout": {"secs": 1, "nanos": 0},
+    // "may_decline": false}`
     let request = |command: &str| {
         let name = [&[0x60 + command.len() as u8], command.as_bytes()].concat();
-        let rest = b"\x65group\xf6\x67timeout\xa2\x64secs\x01\x65nanos\x00";
-        Bytes::from([b"\xa3\x67command", &name[..], rest].concat())
+        let rest = b"\x65group\xf6\x67timeout\xa2\x64secs\x01\x65nanos\x00\x6bmay_decline\xf4";
+        Bytes::from([b"\xa4\x67command", &name[..], rest].concat())
     };
     for (request, expected) in [
         (request("Members"), "found no groups"),
