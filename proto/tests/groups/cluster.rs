@@ -9,7 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use mosaik_group_host::{Effect, disk::Contents};
+use mosaik_group_host::{
+    Effect,
+    disk::{Contents, DiskError},
+};
 use mosaik_proto::{
     Core, Digest, Outbox, PeerId,
     discovery::{Catalog, SignedPeerEntry},
@@ -310,6 +313,11 @@ impl Cluster {
     fn run_driver(&mut self, at: usize) {
         while let Some(effect) = self.hosts[at].driver.poll(self.now) {
             match effect {
+                Effect::Input(_, Input::StoreFailed(StoreFault::Failed(why)))
+                    if why == DiskError::NoSnapshot.to_string() =>
+                {
+                    panic!("host {at} begins its log with a snapshot that was not staged");
+                }
                 Effect::Input(group, input) => {
                     if let Some(input) = self.hosts[at].tamper(input) {
                         self.step_core(at, CoreInput::Input { group, input });

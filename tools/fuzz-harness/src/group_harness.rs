@@ -263,6 +263,13 @@ impl GroupWorld {
                     self.chunks += 1;
                     assert!(self.chunks <= limits::FETCH_ASKS + 1, "no more than the window");
                 }
+                // Every other snapshot cannot be stored.
+                Effect::Input(group, Input::SnapshotTaken { snapshot, .. })
+                    if snapshot.last.index.0 % 2 == 0 =>
+                {
+                    let input = Input::SnapshotFailed(snapshot.last.index);
+                    self.handle(CoreInput::Input { group, input });
+                }
                 Effect::Input(group, input) => self.handle(CoreInput::Input { group, input }),
                 Effect::Node(input) => self.handle(CoreInput::Node(input)),
                 Effect::Record => {
