@@ -2,7 +2,7 @@
 //!
 //! Items behave as those of the same name in `std::fs`, to which they forward unless a simulator has
 //! [replaced the system](super::simulation) on this thread. Methods of `Path` such as `exists` always
-//! use the real file system, so `cargo xtask tidy` forbids them in such code.
+//! use the real file system, so `clippy.toml` forbids them in such code.
 //!
 //! Unlike with `std`, only its owner can use a new file, unless [`OpenOptions::mode`] says otherwise.
 

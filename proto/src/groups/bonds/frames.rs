@@ -206,7 +206,7 @@ pub(in crate::groups) enum Signal {
     Compact(bool),
     /// The sender's room on its disk, or `None` if that limits no writer (GRP-113).
     Room(Option<u64>),
-    /// Like `Deleted`, with the end of the log. Needs the ability `LOG_ENDS`, like the next.
+    /// Like `Deleted`, with the end of the log.
     DeletedAt(Lineage, UnixMillis, LogEnd),
     /// A deleted group of this key has used the indexes up to this one (GRP-131).
     Floor(u64),
