@@ -34,7 +34,8 @@ struct Advertised {
 impl Advertised {
     fn by(entry: &SignedPeerEntry) -> Self {
         let mut bare = LocalEntry::new(network(), SecretKey::from([1; 32]), UnixMillis(0));
-        bare.edit(UnixMillis(0), |draft| draft.set_abilities(entry.abilities())).unwrap();
+        bare.edit(UnixMillis(0), |draft| draft.set_abilities(entry.abilities()))
+            .expect("the record is small");
         Self {
             // This one depends on a cargo feature.
             abilities: entry.abilities().without(Abilities::SPANS),
@@ -48,9 +49,10 @@ impl Advertised {
 fn extensions(entry: &SignedPeerEntry) -> BTreeSet<Digest> {
     type Head = (u16, NetworkId, PeerEntryVersion, UnixMillis, UnixMillis, EndpointAddr);
     type Ids = BTreeSet<Digest>;
-    let (payload, _): (Vec<u8>, _) = wire::decode_first(&wire::encode(entry)).unwrap();
+    let (payload, _): (Vec<u8>, _) =
+        wire::decode_first(&wire::encode(entry)).expect("a signed record");
     let ((_, _tags, _streams, functions), _): ((Head, Ids, Ids, Ids), _) =
-        wire::decode_first(&Bytes::from(payload)).unwrap();
+        wire::decode_first(&Bytes::from(payload)).expect("the fields of a record");
     functions
 }
 
@@ -65,7 +67,7 @@ fn simulated(
     let host = world.add_node(NodeSpec::new(network()));
     let config = GroupConfig { alias, durable, ..GroupConfig::new(id, *key.secret()) };
     world.add_group(host, GroupSpec { clients: 0, ..GroupSpec::new(config) });
-    world.run_for(Duration::ZERO).unwrap();
+    world.run_for(Duration::ZERO).expect("no checker fails");
     (world, host)
 }
 
@@ -81,18 +83,19 @@ fn compare(role: Role) {
     let (mut world, host) = simulated(id, alias, &key, role == Role::Server);
 
     let check = |when: &str, cluster: &mut Cluster, world: &mut World, time| {
-        cluster.run_for(time).unwrap();
-        world.run_for(time).unwrap();
-        let expected = Advertised::by(&cluster.network(real).unwrap().discovery().me());
-        assert_eq!(Advertised::by(world.entry(host).unwrap()), expected, "{when}");
+        cluster.run_for(time).expect("no checker fails");
+        world.run_for(time).expect("no checker fails");
+        let expected =
+            Advertised::by(&cluster.network(real).expect("the node runs").discovery().me());
+        assert_eq!(Advertised::by(world.entry(host).expect("the node runs")), expected, "{when}");
         expected.abilities
     };
     let first = check("at the start", &mut cluster, &mut world, Duration::ZERO);
     assert_eq!(first.has(abilities::DATA_DIR), role == Role::Server);
     check("before a write", &mut cluster, &mut world, SETTLE);
 
-    cluster.wait(group.execute(())).unwrap();
-    let write = world.execute_command(host, id, 0, Op::Put(1)).unwrap();
+    cluster.wait(group.execute(())).expect("the write commits");
+    let write = world.execute_command(host, id, 0, Op::Put(1)).expect("the member accepts it");
     let written = check("after a write", &mut cluster, &mut world, SETTLE);
     assert!(written.has(abilities::HAS_COMMANDS));
     assert!(matches!(world.answer(write), Some(Answer::Command(_))));
