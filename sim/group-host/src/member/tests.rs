@@ -18,7 +18,9 @@ fn member() -> Member<()> {
 
 /// Returns the output for one command, which is void if there are no bytes.
 fn command(first: u64, bytes: usize) -> Output {
-    let (term, entry, first) = (Term(1), LogIndex(first), Index(first));
+    let term = Term(1);
+    let entry = LogIndex(first);
+    let first = Index(first);
     let data = Bytes::from(vec![0; bytes]);
     Output::Apply(Applying { term, entry, first, count: 1, data, void: bytes == 0 })
 }
