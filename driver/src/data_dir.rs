@@ -11,6 +11,7 @@
 //! ├── deleted-locks the leases on the locks of deleted groups
 //! ├── known-stores  the stores that peers have listed, and whether the network was founded
 //! ├── revocations   the tickets that were revoked
+//! ├── denied        the peers that were denied at run time
 //! ├── restored      an empty file, if a backup was restored here
 //! └── <group>/      the store of a group
 //! ```
@@ -26,6 +27,7 @@ mod checked_file;
 mod conflict;
 pub(crate) mod copies;
 pub(crate) mod copy_mark;
+mod deny_file;
 pub(crate) mod eventual_log;
 mod incarnation;
 pub(crate) mod known_stores_file;
@@ -35,6 +37,7 @@ mod lock_owner;
 pub(crate) mod log_end_file;
 pub(crate) mod ownership;
 mod revocation_file;
+mod saved_file;
 pub(crate) mod schema;
 pub(crate) mod store_label;
 pub(crate) mod store_lock;
@@ -62,9 +65,11 @@ use mosaik_storage::internal::{
 pub(crate) use self::lock::check_in_place;
 use self::{
     conflict::Conflict,
+    deny_file::DenyList,
     lock::{Busy, Lock},
     lock_owner::Holder,
-    revocation_file::RevocationFile,
+    revocation_file::Revocations,
+    saved_file::{Content as _, SavedFile},
     unfinished::Unfinished,
 };
 use crate::sync::watch::{self, Watched};
@@ -74,7 +79,7 @@ pub(crate) const PEER: &str = "key.pub";
 const RESTORED: &str = "restored";
 /// The seeds that the saved addresses of members belong to.
 pub(crate) const SEEDS: &str = "peers.seeds";
-/// The time between two attempts to take the lock, or to write the revocations.
+/// The time between two attempts to take the lock, or to write a [`SavedFile`].
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for a process that has just taken the lock to write the `holder` file.
 const HOLDER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -95,7 +100,8 @@ pub(crate) struct DataDirectory {
     dir: PathBuf,
     lock_state: Watched<LockState>,
     key_files: KeptFiles,
-    pub(crate) revocations: RevocationFile,
+    pub(crate) revocations: SavedFile<Revocations>,
+    pub(crate) denied: SavedFile<DenyList>,
     /// The incarnation of this run; `None` if the directory was locked when it was opened.
     pub(crate) incarnation: Option<u64>,
     /// True if a node has run on this directory before.
@@ -176,8 +182,10 @@ impl DataDirectory {
             Err(busy) => LockState::Waiting(Conflict::new(&path, busy, &me)),
         };
         let key = load_key(&path, given)?;
-        let revocations = RevocationFile::default();
+        let revocations = SavedFile::default();
         revocations.load(&path).map_err(failed)?;
+        let denied = SavedFile::default();
+        denied.load(&path).map_err(failed)?;
         let was_used = was_used(&path);
         let incarnation =
             matches!(lock_state, LockState::Held(_)).then(|| incarnation::advance(&path));
@@ -194,6 +202,7 @@ impl DataDirectory {
             lock_state,
             key_files,
             revocations,
+            denied,
         });
         {
             let directories = OPEN_DIRECTORIES.get();
@@ -270,6 +279,7 @@ impl DataDirectory {
             self.lock_state.change(|lock_state| std::mem::replace(lock_state, LockState::Released));
         if matches!(before, LockState::Held(_) | LockState::ShuttingDown(Some(_))) {
             self.revocations.save(&self.dir);
+            self.denied.save(&self.dir);
         }
         drop(before);
     }
@@ -298,9 +308,10 @@ impl DataDirectory {
     }
 
     fn retry(&self, me: &Holder) {
-        // The other holder may have revoked tickets since this node read the file.
+        // The other holder may have revoked tickets or denied peers since this node read the files.
         let taken = try_take_for_node(&self.dir, me);
-        let mut lock_state = match self.revocations.load(&self.dir).and(taken) {
+        let loaded = self.revocations.load(&self.dir).and_then(|()| self.denied.load(&self.dir));
+        let mut lock_state = match loaded.and(taken) {
             Ok(Ok(lock)) => LockState::Held(lock),
             Ok(Err(busy)) => LockState::Waiting(Conflict::new(&self.dir, busy, me)),
             Err(error) => LockState::Waiting(Conflict::failed(&self.dir, &error)),
@@ -351,7 +362,8 @@ pub(crate) fn has_data(dir: &Path) -> io::Result<bool> {
         log_end_file::FILE,
         lease_file::FILE,
         known_stores_file::FILE,
-        revocation_file::FILE,
+        Revocations::FILE,
+        DenyList::FILE,
         "lost+found",
     ];
     for entry in fs::read_dir(dir)? {

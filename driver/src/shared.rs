@@ -16,7 +16,7 @@ pub(crate) mod rankings;
 mod remote_workers;
 pub(crate) mod requirements;
 pub(crate) mod reread;
-mod revocations;
+mod saved_lists;
 pub(crate) mod tag_names;
 pub(crate) mod validators;
 pub(crate) mod zones;

@@ -3,6 +3,7 @@
 mod administrator;
 mod calls;
 mod creation;
+mod deny_list;
 mod exchanges;
 mod json_clients;
 mod nodes;

@@ -414,6 +414,7 @@ impl PendingLoop {
     /// Builds the event loop and spawns it as a task.
     fn start(self) {
         let Self { core, seed, runtime, transport, shared, books, reach, .. } = self;
+        shared.deny_stored_peers();
         let clock = LoopTimer::new(&runtime);
         // A loop that is never polled is stalled too.
         shared.monitor.on_round(clock.now.mono, clock.uptime, || ());

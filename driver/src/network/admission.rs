@@ -77,19 +77,22 @@ impl Admission {
     }
 
     /// Adds peers to the deny list. They are never admitted, whatever other rules they satisfy.
+    ///
+    /// A node with a data directory stores the change, so it outlasts a restart. The file is written
+    /// in the background, and at the latest during the shutdown; a crash before that loses the
+    /// change. A write that fails is logged and retried. Other nodes forget the list when they stop.
     pub fn deny<V>(&self, peers: impl OneOrMany<PeerId, V>) {
         let peers: Vec<_> = peers.into_items().collect();
-        self.shared.change_policy(|policy| policy.denied().extend(peers));
+        self.shared.set_denied(&peers, true);
     }
 
-    /// Takes peers off the deny list.
+    /// Takes peers off the deny list, including the one that [`deny`](Self::deny) has stored.
+    ///
+    /// A peer that the node's settings deny, as `--deny` does, is admitted only until the node
+    /// stops. It is denied again at each start, until it is removed from those settings.
     pub fn forgive<V>(&self, peers: impl OneOrMany<PeerId, V>) {
         let peers: Vec<_> = peers.into_items().collect();
-        self.shared.change_policy(|policy| {
-            for peer in &peers {
-                policy.denied().remove(peer);
-            }
-        });
+        self.shared.set_denied(&peers, false);
     }
 
     /// Admits only peers whose entry satisfies this predicate, which replaces the previous one.

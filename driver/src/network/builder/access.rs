@@ -104,6 +104,7 @@ impl<L: Launch> NetworkBuilder<L> {
     }
 
     /// Fills the deny list before the first connection. Unlike a predicate, it admits nobody.
+    /// These peers are not stored in the data directory.
     #[doc(hidden)]
     pub fn with_denied(mut self, peers: &[PeerId]) -> Self {
         self.config.policy.denied().extend(peers);
