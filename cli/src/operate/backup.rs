@@ -138,8 +138,9 @@ impl Restore {
         }
         // The transfer may be the longest step of the restore.
         let _mark = self.dir.as_deref().filter(|_| !self.check).map(operator::RestoreMark::new);
-        let spool = Spool::of_standard_input()?;
-        exit_code(self.restore(&spool.path).map_err(|failure| spool.rename_in(failure)))
+        let mut spool = Spool::new()?;
+        let restored = spool.fill().and_then(|()| self.restore(&spool.path));
+        exit_code(restored.map_err(|failure| spool.rename_in(failure)))
     }
 
     fn restore(&self, file: &Path) -> Result<(), Failure> {

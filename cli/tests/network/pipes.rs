@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use mosaik_testkit::CommandOutput;
+use mosaik_testkit::{CommandOutput, Process};
 
 use crate::{host::Host, network::cluster::Cluster};
 
@@ -47,6 +47,39 @@ fn a_backup_passes_through_pipes() {
     let server = cluster.spawn("b", "lan", 1);
     cluster.serve("b", Some(server));
     cluster.check(|key| *key > saved_up_to);
+}
+
+#[test]
+fn bad_input_of_a_restore_is_refused_before_it_ends() {
+    let host = Host::new();
+    let bad_checksum = format!("mosaik-B\x01\0\0\0\x01{}", "x".repeat(16));
+    for (input, text) in [
+        ("Saved 1kB", "standard input is not a mosaik backup"),
+        (bad_checksum.as_str(), "standard input is corrupt at byte 8"),
+    ] {
+        let mut restore = Process::start("restore", &mut host.command("restore --check -"));
+        restore.send(input);
+        assert_eq!(restore.exited().code(), Some(2));
+        restore.wait_for_log(text);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_signal_leaves_no_copy_of_the_input_of_a_restore() {
+    let host = Host::new();
+    let tmp = host.0.join("tmp");
+    fs::create_dir(&tmp).unwrap();
+    for signal in ["TERM", "KILL"] {
+        let mut command = host.command("restore --check -");
+        let mut restore = Process::start("restore", command.env("TMPDIR", &tmp));
+        // The start of a frame of 256 KiB. A pipe holds less, so the copy has begun when this returns.
+        restore.send(&format!("mosaik-B\0\0\x04\0{}", "x".repeat(200_000)));
+        assert!(restore.status().is_none(), "{}", restore.log());
+        restore.signal(signal);
+        restore.exited();
+        assert_eq!(fs::read_dir(&tmp).unwrap().count(), 0, "after SIG{signal}");
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The backup file: a preamble, then frames whose checksums cover everything before them (STORE-25).
 
 use std::{
-    io::{self, BufWriter, Read, Write},
+    io::{self, BufWriter, Read, Seek as _, Write},
     mem,
     path::{Path, PathBuf},
 };
@@ -173,6 +173,8 @@ pub(super) fn read(
     metadata.is_file().ok_or_else(|| Error::NotABackup { file: path.to_owned() })?;
     let total = metadata.len();
     let mut file = File::open(path).map_err(Error::io(path))?;
+    // On macOS and the BSDs, all who open `/dev/fd/N` share one position.
+    file.rewind().map_err(Error::io(path))?;
     let mut parser = Parser::new(path);
     loop {
         let bytes = read_up_to(&mut file, READ_BYTES).map_err(Error::io(path))?;
