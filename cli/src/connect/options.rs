@@ -211,6 +211,18 @@ impl Options {
 
     /// Where no node was found, and what to try.
     pub(crate) fn no_nodes_hint(&self) -> String {
+        match HostBook::standard().problem() {
+            None => self.search_hint(),
+            // Nodes may well be running here.
+            Some(problem) if self.network.is_empty() => format!(
+                "{problem} For remote nodes, pass --network NAME and --bootstrap HOST:PORT."
+            ),
+            // The directory also holds the secret of nodes without credentials, so a seed is no way around it.
+            Some(problem) => format!("{} {problem}", self.search_hint()),
+        }
+    }
+
+    fn search_hint(&self) -> String {
         let networks = self.network.join(", ");
         match (&self.network[..], &self.bootstrap[..]) {
             ([], _) => {

@@ -108,6 +108,25 @@ async fn ins_04_applications_do_not_see_a_monitoring_client() {
     assert!(events.recv().now_or_never().is_none());
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn an_unusable_runtime_directory_is_named_with_the_reason_and_the_remedy() {
+    use std::{fs, os::unix::fs::PermissionsExt as _};
+
+    let host = Host::new();
+    let dir = host.0.join("book");
+    fs::create_dir(&dir).unwrap();
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
+    let reason = format!("{dir:?} is unusable: the directory is writable by other users");
+    let texts = [reason.as_str(), "set MOSAIK_RUNTIME_DIR"];
+    tokio::join!(
+        host.expect_output("top MOSAIK_TIMEOUT=1s", 3, &texts),
+        host.expect_output("ls MOSAIK_TIMEOUT=1s", 3, &texts),
+        host.expect_output("ls -n shop MOSAIK_TIMEOUT=1s", 3, &texts),
+        host.expect_output("recover", 2, &texts),
+    );
+}
+
 #[tokio::test]
 async fn missing_nodes_and_topics_are_explained() {
     let (empty, (host, _till, stock)) = (Host::new(), super::diagnosis::shop().await);

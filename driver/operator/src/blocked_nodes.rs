@@ -44,7 +44,10 @@ pub async fn blocked_node(
     // A channel stays open for a while after its groups have resumed.
     prefer(&mut nodes, |group| !group.is_online() || group.blocked.is_some());
     match &nodes[..] {
-        [] => Err(NONE.into()),
+        [] => Err(match HostBook::standard().problem() {
+            Some(problem) => format!("{NONE}. {problem}").into(),
+            None => NONE.into(),
+        }),
         [Candidate { target, .. }] => {
             console.err(&format!(
                 "Using the node {}, which has no data directory.",

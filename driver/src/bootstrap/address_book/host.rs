@@ -179,6 +179,13 @@ impl HostBook {
         self.inner.directories.existing()
     }
 
+    /// Returns why nodes cannot use this book, and the remedy, as sentences for the CLI. Blocks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        self.inner.directories.problem()
+    }
+
     /// Creates a book that is stored in `dir`. The directory is created on first use.
     #[must_use]
     pub fn at(dir: impl Into<PathBuf>) -> Self {

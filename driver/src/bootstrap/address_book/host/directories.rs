@@ -101,6 +101,21 @@ impl Directories {
         Err(failed)
     }
 
+    /// Returns why no directory can be written or created, and the remedy. Creates nothing.
+    pub(super) fn problem(&self) -> Option<String> {
+        let mut problem = "This user has no runtime directory".to_owned();
+        // The last candidate is the one that does not depend on a login, so its failure is named.
+        for dir in &self.dirs {
+            let error = dir.check_usable().err()?;
+            problem = format!("The runtime directory {:?} is unusable: {error}", dir.path());
+        }
+        Some(format!(
+            "{problem}. Processes on this host find each other there, so set MOSAIK_RUNTIME_DIR, for \
+             the nodes and for this command, to a directory that only their user can write to, such \
+             as a new subdirectory of a volume."
+        ))
+    }
+
     /// Logs a failure: the first as a warning, later ones at debug level.
     pub(super) fn log_failure(&self, dir: &Path, error: &io::Error) {
         let dir = dir.display();
@@ -139,13 +154,30 @@ impl Dir {
         }
     }
 
+    /// Fails if the directory belongs to a login session that is not this user's.
+    fn check_session(&self) -> io::Result<()> {
+        match (self, self.path().parent()) {
+            // Under `sudo` the session directory may belong to another user.
+            (Self::Session(_), Some(session)) => check_directory(session),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if a node could not create the directory, or write to it.
+    fn check_usable(&self) -> io::Result<()> {
+        self.check_session()?;
+        match check_directory(self.path()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => {
+                let nearest = self.path().ancestors().find(|it| it.exists());
+                sys::check_writable(nearest.unwrap_or_else(|| Path::new(".")))
+            }
+        }
+    }
+
     /// Creates the directory if it is missing.
     fn make(&self) -> io::Result<()> {
-        if let (Self::Session(path), Some(session)) = (self, self.path().parent()) {
-            // Under `sudo` the session directory may belong to another user.
-            check_directory(session)?;
-            debug_assert!(path.starts_with(session), "a subdirectory of the session directory");
-        }
+        self.check_session()?;
         match check_directory(self.path()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 sys::create_dir(self.path())?;
@@ -182,6 +214,23 @@ mod tests {
     #[test]
     fn an_explicit_directory_is_the_only_candidate() {
         assert_eq!(choose(Some("/a".into())), [Dir::Named("/a".into())]);
+    }
+
+    #[test]
+    fn there_is_a_problem_only_if_no_candidate_is_usable() {
+        let dir = mosaik_testkit::TempDir::absent_in(std::env::temp_dir());
+        let no_login = Dir::Session(dir.join("session/mosaik"));
+        let temporary = dir.join("temporary");
+        let directories = Directories::new(vec![no_login, Dir::Temporary(temporary.clone())]);
+        assert_eq!(directories.problem(), None);
+        assert!(!temporary.exists());
+
+        sys::create_dir(&dir.join("other")).unwrap();
+        fs::write(&temporary, "").unwrap();
+        let problem = directories.problem().unwrap();
+        assert!(
+            problem.contains(&format!("{temporary:?} is unusable: the path is not a directory"))
+        );
     }
 
     #[test]

@@ -32,6 +32,11 @@ pub(super) fn check_access(_: &Path, metadata: &Metadata) -> io::Result<()> {
     Ok(())
 }
 
+/// Fails if this user cannot create files in the directory, as on a read-only file system.
+pub(super) fn check_writable(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?)
+}
+
 /// Creates a directory with its parents, for this user alone.
 pub(super) fn create_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)

@@ -53,6 +53,12 @@ pub(super) fn check_access(path: &Path, _: &Metadata) -> io::Result<()> {
     security(path)?.check(&user()?)
 }
 
+/// Succeeds, because only an attempt to write would tell.
+#[allow(clippy::unnecessary_wraps, reason = "the same signature as on Unix")]
+pub(super) const fn check_writable(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 /// Creates a directory with its parents. Only this user has access, whatever the parent allows.
 pub(super) fn create_dir(path: &Path) -> io::Result<()> {
     let path = path::absolute(path)?;
