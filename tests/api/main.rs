@@ -25,6 +25,7 @@ mod test_scopes;
 mod ticket_clocks;
 mod tickets;
 mod trait_bounds;
+mod type_names;
 mod valgrind;
 mod watched_files;
 mod weak_validators;
