@@ -109,10 +109,7 @@ pub fn encode_value<V: Datum>(value: &V) -> Result<Blob, EncodeError> {
         },
         Err(error) => format!("the value cannot be encoded: {error}"),
     };
-    match value.encode_readable().filter(|bytes| V::decode(bytes).is_ok()) {
-        Some(bytes) => Ok(bytes.into()),
-        None => Err(format!("{why}{}", value.encoding_advice()).into()),
-    }
+    Err(format!("{why}{}", value.encoding_advice()).into())
 }
 
 pub(crate) fn encode_command(
@@ -198,8 +195,7 @@ impl<'a> Difference<'a> {
 /// COL-52: compares two encoded values, whatever the order inside their hash containers.
 fn is_same<V: Datum>(a: &[u8], b: &[u8]) -> Option<bool> {
     let values = [V::decode_or_none(a)?, V::decode_or_none(b)?];
-    let encode = |value: &V| value.encode().ok().or_else(|| value.encode_readable());
-    let bytes = [encode(&values[0])?, encode(&values[1])?];
+    let bytes = [values[0].encode().ok()?, values[1].encode().ok()?];
     // The canonical form is large, and is needed only if the bytes may be a permutation.
     let sums = bytes.each_ref().map(|it| it.iter().copied().map(u64::from).sum::<u64>());
     Some(

@@ -6,6 +6,7 @@ mod codec_error;
 mod field_hash;
 mod forward_macros;
 mod layout;
+mod nesting;
 mod ordered;
 mod round_trip;
 mod schema_probe;
@@ -26,6 +27,7 @@ pub use self::{
     cbor::Cbor,
     codec_error::CodecError,
     field_hash::{nth_placeholder, placeholder_count},
+    nesting::read_limited,
     ordered::tuple_elements,
 };
 
@@ -36,6 +38,8 @@ pub use self::{
 /// type. A value is rejected if it writes other fields than it reads, or has a `#[serde(other)]` variant
 /// or one that follows a `#[serde(skip)]` one. Use [`Cbor`] for types that evolve, or implement this trait
 /// by hand for another encoding.
+///
+/// A value of more than [`NESTING`](mosaik_proto::limits::NESTING) levels is neither encoded nor decoded.
 ///
 /// Encoding and decoding run in the caller's task, not in the event loop.
 #[diagnostic::on_unimplemented(
@@ -148,12 +152,6 @@ pub trait Datum: Sized + Send + 'static {
         Ok(())
     }
 
-    /// Returns another encoding, for a value whose ordinary one does not decode.
-    #[doc(hidden)]
-    fn encode_readable(&self) -> Option<Bytes> {
-        None
-    }
-
     /// Returns the form in which values are compared if their encodings differ.
     #[doc(hidden)]
     fn canonical(&self) -> Option<Canonical> {
@@ -207,13 +205,15 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
 
     #[inline]
     fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        postcard::from_bytes_exact(bytes).map_err(CodecError::of_decoding)
+        let mut deserializer = postcard::Deserializer::from_bytes(bytes);
+        let value = nesting::read(&mut deserializer).map_err(CodecError::of_decoding)?;
+        matches!(deserializer.finalize(), Ok([])).then_some(value).ok_or(CodecError::Malformed)
     }
 
     #[inline]
     fn decode_or_none(bytes: &[u8]) -> Option<Self> {
         let mut deserializer = postcard::Deserializer::from_bytes(bytes);
-        let value = Self::deserialize(&mut deserializer).ok()?;
+        let value = nesting::read(&mut deserializer).map_err(CodecError::of_decoding).ok()?;
         matches!(deserializer.finalize(), Ok([])).then_some(value)
     }
 
@@ -227,19 +227,15 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Datum for T {
     }
 
     fn encode_ordered(&self) -> Result<Bytes, CodecError> {
-        ordered::encode(self).map(Bytes::from).map_err(|_| CodecError::Unencodable)
+        ordered::encode(self).map(Bytes::from).map_err(|_| nesting::cause(CodecError::Unencodable))
     }
 
     fn decode_ordered(bytes: &[u8]) -> Result<Self, CodecError> {
-        ordered::decode(bytes).map_err(|_| CodecError::Malformed)
+        ordered::decode(bytes).map_err(|_| nesting::cause(CodecError::Malformed))
     }
 
     fn prove(encoding: &[u8]) -> Result<(), CodecError> {
         Self::decode(encoding).map(drop)
-    }
-
-    fn encode_readable(&self) -> Option<Bytes> {
-        cbor::with_text_forms(|| self.encode().ok())
     }
 
     fn canonical(&self) -> Option<Canonical> {

@@ -6,7 +6,7 @@ pub use crate::conformance::transport_without_node::{StandaloneChannel, Standalo
 pub use crate::telemetry::prometheus::serve as serve_metrics;
 pub use crate::{
     data_dir::schema::{Versioned, name_conflict},
-    datum::{Canonical, nth_placeholder, placeholder_count, tuple_elements},
+    datum::{Canonical, nth_placeholder, placeholder_count, read_limited, tuple_elements},
     functions::streaming_client::Offer,
     groups::{
         client::{

@@ -2,8 +2,9 @@
 
 mod losses;
 
-use std::ops::Range;
+use std::{marker::PhantomData, ops::Range};
 
+use mosaik_driver::internal::read_limited;
 use mosaik_proto::internal::UniqueKeys;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_ignored::Path;
@@ -28,8 +29,11 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
     let is_document = Document::is::<T>();
     let read = |text: &str, on_unknown: OnUnknown<'_>| {
         let mut json = serde_json::Deserializer::from_str(text);
-        let value =
-            T::deserialize(serde_ignored::Deserializer::new(&mut json, &mut &mut *on_unknown));
+        // serde_json limits arrays and objects, but neither a chain of options nor the size of frames.
+        let value = read_limited(
+            PhantomData::<T>,
+            serde_ignored::Deserializer::new(&mut json, &mut &mut *on_unknown),
+        );
         value.ok().filter(|_| json.end().is_ok())
     };
     let value: T = if is_document {
@@ -43,7 +47,10 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
             None => {
                 return Err(find_fault(text, at, &|json, on_unknown| {
                     let json = serde_ignored::Deserializer::new(json, on_unknown);
-                    serde_path_to_error::deserialize::<_, T>(json).err()
+                    let mut track = serde_path_to_error::Track::new();
+                    let json = serde_path_to_error::Deserializer::new(json, &mut track);
+                    let error = read_limited(PhantomData::<T>, json).err()?;
+                    Some(serde_path_to_error::Error::new(track.path(), error))
                 }));
             }
         }
@@ -268,5 +275,19 @@ fn suffix(path: &Path<'_>) -> String {
         Path::Some { parent }
         | Path::NewtypeStruct { parent }
         | Path::NewtypeVariant { parent } => suffix(parent),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wire_12_a_type_that_recurses_without_input_is_refused() {
+        #[derive(Debug, Serialize, Deserialize)]
+        struct Chain(Option<Box<Self>>);
+
+        let error = decode::<Chain>("1", &|| "value".into()).unwrap_err();
+        assert!(error.to_string().contains("nested too deeply"), "{error}");
     }
 }

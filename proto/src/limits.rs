@@ -5,6 +5,7 @@
 
 mod collections;
 mod discovery;
+mod encoding;
 mod eventual;
 mod functions;
 mod gossip;
@@ -24,6 +25,7 @@ mod windows;
 pub use self::{
     collections::MEMBER_PROBE,
     discovery::{DRIFT_MAX, ENTRY_BYTES, ENTRY_LIST, ENTRY_TICKETS, LONELY_AFTER},
+    encoding::{NESTING, NESTING_STACK_BYTES},
     eventual::{EVENTUAL_ENTRY_COST, EVENTUAL_LINGER, EVENTUAL_REPLICAS},
     functions::{CALL_BYTES, KEYS_KEPT},
     gossip::{CHECK_TIMEOUT, LINK_TIMEOUT, PING_INTERVAL, QUIET_PING_INTERVAL},

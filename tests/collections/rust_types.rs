@@ -1,5 +1,6 @@
 //! Collections agree with `std` on what a key or value means, or refuse it.
 
+mod encodings;
 mod held_writes;
 mod key_indexes;
 mod models;

@@ -1,6 +1,6 @@
 //! [`Cbor`], a self-describing encoding for types that evolve.
 
-use std::{cell::Cell, fmt, marker::PhantomData, mem::DropGuard};
+use std::{any::type_name, cell::Cell, fmt, marker::PhantomData, mem::DropGuard};
 
 use derive_more::{Deref, DerefMut, From};
 use serde::{
@@ -10,6 +10,7 @@ use serde::{
 };
 
 use super::{
+    nesting::{self, Limited},
     schema_probe,
     serializer_wrapper::{CBOR, Part, TEXT_FORMS},
     stack_buffer, trace,
@@ -30,8 +31,9 @@ thread_local! {
 /// and `untagged` work, as does `serde_json::Value`. The names cost some bytes and time per value.
 /// Both ends must use `Cbor<T>`, because its encoding differs from that of `T`.
 ///
-/// Inside a `tag`, `untagged` or `flatten` type, a field with separate text and binary forms, such
-/// as an `IpAddr`, works only in a collection's value.
+/// serde reads `tag`, `untagged` and `flatten` types through a buffer that loses some values, such
+/// as a `u128`, and may then choose `None` or another variant. So each value of such a type, or of
+/// a recursive one, is read back when it is written, and the write fails if the two differ.
 ///
 /// CBOR writes `Some(None)` and `Some(Value::Null)` like `None`. A write of such a value fails,
 /// unless the field's `deserialize_with` restores it. Use an enum instead.
@@ -68,6 +70,11 @@ impl<T: Serialize> Serialize for Cbor<T> {
         if serializer.is_human_readable() {
             return self.0.serialize(serializer);
         }
+        if trace::on_mark(type_name::<Self>(), schema_probe::CBOR, None).is_none()
+            && stack_buffer::is_own::<S>()
+        {
+            return Err(S::Error::custom("the value is not checked yet"));
+        }
         let mut bytes = Vec::new();
         let (written, is_doubtful) = trace::watch_nulls(|| {
             if USES_TEXT_FORMS.get() {
@@ -76,7 +83,11 @@ impl<T: Serialize> Serialize for Cbor<T> {
             }
             ciborium::into_writer(&Part::<_, CBOR>(&self.0), &mut bytes)
         });
-        written.map_err(S::Error::custom)?;
+        written.map_err(|error| match error {
+            // Not quoted, for the same reason as in `read`.
+            ciborium::ser::Error::Value(why) => S::Error::custom(why),
+            ciborium::ser::Error::Io(error) => S::Error::custom(error),
+        })?;
         if is_doubtful && stack_buffer::is_own::<S>() {
             return Err(S::Error::custom("`Some(None)` may be read as `None`"));
         }
@@ -118,8 +129,15 @@ enum Buffered<T> {
 /// ciborium fails on borrowed text or bytes, such as a nested `Cbor`, that exceed its buffer.
 fn read<T: DeserializeOwned, E: serde::de::Error>(bytes: &mut &[u8]) -> Result<T, E> {
     let len = bytes.len();
-    let buffer: &mut [u8] = if len <= 4_096 { &mut [0; 4_096] } else { &mut vec![0; len] };
-    ciborium::de::from_reader_with_buffer(bytes, buffer).map_err(E::custom)
+    // The array is small, because each nested `Cbor` has one on the stack.
+    let buffer: &mut [u8] = if len <= 512 { &mut [0; 512] } else { &mut vec![0; len] };
+    match ciborium::de::from_reader_with_buffer(bytes, buffer) {
+        Ok(Limited(value)) => Ok(value),
+        // ciborium would quote and escape the message, which doubles its size at each nested `Cbor`.
+        Err(ciborium::de::Error::Semantic(_, why)) => Err(E::custom(why)),
+        Err(ciborium::de::Error::RecursionLimitExceeded) => Err(E::custom(nesting::refuse())),
+        Err(error) => Err(E::custom(error)),
+    }
 }
 
 /// The visitor that decodes a value from its CBOR bytes.
@@ -135,7 +153,7 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for CborVisitor<T> {
     fn visit_bytes<E: serde::de::Error>(self, mut bytes: &[u8]) -> Result<T, E> {
         let value = if let Some(rest) = bytes.strip_prefix(TEXT_FORMS_TAG) {
             bytes = rest;
-            let Buffered::Value(value) = read(&mut bytes)?;
+            let Buffered::Value(Limited(value)) = read(&mut bytes)?;
             value
         } else {
             read(&mut bytes)?

@@ -2,7 +2,10 @@
 
 use std::convert::Infallible;
 
+use mosaik_proto::limits::{NESTING, NESTING_STACK_BYTES};
 use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd};
+
+use super::nesting;
 
 /// Why a value could not be encoded or decoded with the default encoding of a [`Datum`](super::Datum).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,13 +26,19 @@ pub enum CodecError {
     /// The bytes are not the encoding of a value of this type.
     #[error("the bytes are not a value of this type")]
     Malformed,
+    /// The value has more than [`NESTING`] levels, or they take more than [`NESTING_STACK_BYTES`].
+    #[error(
+        "the value is nested too deeply, limit {NESTING} levels (`limits::NESTING`) in \
+         {NESTING_STACK_BYTES} bytes of stack"
+    )]
+    TooDeep,
 }
 
 impl CodecError {
     pub(super) fn of_encoding(error: SerializerError<Infallible, Infallible>) -> Self {
         match error {
             SerializerError::SeqLengthUnknown => Self::UnknownLength,
-            _ => Self::Unencodable,
+            _ => nesting::cause(Self::Unencodable),
         }
     }
 
@@ -39,7 +48,7 @@ impl CodecError {
             DeserializerError::UnsupportedDeserAny
             | DeserializerError::UnsupportedDeserIdent
             | DeserializerError::UnsupportedDeserIgnoredAny => Self::NotSelfDescribing,
-            _ => Self::Malformed,
+            _ => nesting::cause(Self::Malformed),
         }
     }
 }

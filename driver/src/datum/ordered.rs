@@ -24,6 +24,11 @@ use serde::{
     de::{DeserializeOwned, DeserializeSeed, SeqAccess, value::SeqAccessDeserializer},
 };
 
+use super::{
+    nesting,
+    serializer_wrapper::{ORDERED, Part},
+};
+
 /// The value has no order-preserving encoding, or the bytes are not a valid one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 #[display("the value has no order-preserving encoding")]
@@ -50,13 +55,13 @@ const ZERO: [u8; 2] = [0, 0xFF];
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Unordered> {
     let mut bytes = Vec::new();
-    value.serialize(write::Writer(&mut bytes))?;
+    Part::<_, ORDERED>(value).serialize(write::Writer(&mut bytes))?;
     Ok(bytes)
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unordered> {
     let mut reader = read::Reader(bytes);
-    let value = T::deserialize(&mut reader)?;
+    let value = nesting::read(&mut reader)?;
     if reader.0.is_empty() { Ok(value) } else { Err(Unordered) }
 }
 
@@ -87,7 +92,7 @@ impl<'de> SeqAccess<'de> for Tuple<'_> {
         seed: T,
     ) -> Result<Option<T::Value>, Unordered> {
         let start = self.length - self.reader.0.len();
-        let element = seed.deserialize(&mut self.reader)?;
+        let element = nesting::read_limited(seed, &mut self.reader)?;
         self.elements.push((type_name::<T::Value>(), start..self.length - self.reader.0.len()));
         Ok(Some(element))
     }

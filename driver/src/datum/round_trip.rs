@@ -5,6 +5,9 @@
 //! `Some(None)` like `None`. Only a round trip shows what a type makes of that. So the ordinary
 //! encoding fails at a variant or struct that this thread has not written before, and at each such
 //! `Some`, and [`encode`] takes over.
+//!
+//! A type that is read with `deserialize_any` may swallow an error, and then reads `None` or another
+//! variant. That depends on the value, so such a type is never proven, and each value is compared.
 
 use std::{any::type_name, cell::RefCell, collections::HashMap};
 
@@ -14,9 +17,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     Canonical,
-    CodecError::{self, NotSelfDescribing, Unencodable, UnknownLength},
-    Datum,
-    schema_probe::{ReadNames, names},
+    CodecError::{self, NotSelfDescribing, TooDeep, Unencodable, UnknownLength},
+    Datum, cbor, nesting,
+    schema_probe::{CBOR, ReadNames, names},
     stack_buffer,
     trace::{Mark, Trace, Unproven, on_proven, trace},
 };
@@ -65,28 +68,54 @@ pub(super) fn encode<T: Serialize + DeserializeOwned + Send + 'static>(
 
 impl Subject<'_> {
     fn encode(&self) -> Result<Bytes, Refusal> {
-        let (bytes, written) = trace(None, self.write);
-        let bytes = bytes.map_err(|error| Self::unwritten(error, &written))?;
-        let (again, read) =
-            (self.rewrite)(&bytes).map_err(|error| self.misread(error, &written))?;
+        // Forgets a refusal that some type has swallowed.
+        nesting::cause(Unencodable);
+        let (binary, written) = trace(None, self.write);
+        let binary = binary.map_err(|error| Self::unwritten(error, &written))?;
+        let Err(refusal) = self.check(self.write, &binary, &binary, &written) else {
+            self.prove(&written);
+            return Ok(binary);
+        };
+        let write = || cbor::with_text_forms(self.write);
+        let text = written.unproven.iter().any(is_cbor).then(|| trace(None, &write).0);
+        let is_read = |text: &Bytes| self.check(&write, text, &binary, &written).is_ok();
+        text.and_then(Result::ok).filter(is_read).ok_or(refusal)
+    }
+
+    /// Fails unless `bytes`, which `write` returns, decode to the value whose binary form is `binary`.
+    fn check(
+        &self,
+        write: &dyn Fn() -> Result<Bytes, CodecError>,
+        bytes: &[u8],
+        binary: &[u8],
+        written: &Trace,
+    ) -> Result<(), Refusal> {
+        let (again, read) = (self.rewrite)(bytes).map_err(|error| self.misread(error, written))?;
         (read.variants() == written.variants())
-            .ok_or_else(|| self.misread(Unencodable, &written))?;
+            .ok_or_else(|| self.misread(Unencodable, written))?;
         if read.inner_nulls != written.inner_nulls {
             let why = "a `Cbor` reads `Some(None)` and `Some(Value::Null)` as `None`; use an enum";
+            return Err(Refusal(Unencodable, why.into()));
+        }
+        if written.unproven.iter().any(|it| self.depends_on_value(it))
+            && (read.calls != written.calls || !is_permutation(&again, binary))
+        {
+            let why = "it would be read as another value, as when an earlier `untagged` variant accepts it, \
+                       or a `flatten` or `untagged` part holds a 128-bit integer; use an ordinary enum or field";
             return Err(Refusal(Unencodable, why.into()));
         }
         // Other names prove no fault, because of aliases and renames. The value has to show it.
         let has_other_names = |it: &Unproven| !self.is_read(it, |names| *names == it.fields);
         if written.unproven.iter().any(has_other_names)
-            && again != bytes
-            && !(self.is_equal)(&bytes)
+            && again != binary
+            && !(self.is_equal)(bytes)
         {
-            return Err(self.misread(Unencodable, &written));
+            return Err(self.misread(Unencodable, written));
         }
         let may_be_other = |it: &&Unproven| it.mark.index.is_some() && it.fields.is_empty();
         for variant in written.unproven.iter().filter(may_be_other).map(|it| it.mark) {
             // `serde(other)` stands for whatever index it was read from, so its own has no meaning.
-            let unknown = trace(Some(variant), self.write).0.and_then(|it| (self.rewrite)(&it));
+            let unknown = trace(Some(variant), write).0.and_then(|it| (self.rewrite)(&it));
             if unknown.is_ok_and(|(_, read)| read.variants() == written.variants()) {
                 let why = format!(
                     "`{}` is a `#[serde(other)]` variant, whose index a later version reads as a new \
@@ -96,14 +125,24 @@ impl Subject<'_> {
                 return Err(Refusal(Unencodable, why));
             }
         }
+        Ok(())
+    }
+
+    /// Returns true if no value proves the mark for the next one.
+    fn depends_on_value(&self, written: &Unproven) -> bool {
+        self.with_names(|it| if is_cbor(written) { !it.is_regular } else { it.has_plain_any })
+    }
+
+    /// Spares the later values of this thread the round trip, as far as this one speaks for them.
+    fn prove(&self, written: &Trace) {
         // A field that the reader does not know is right in this value, but may not be in the next.
         let is_known = |it: &&Unproven| {
             self.is_read(it, |names| {
                 it.fields.iter().all(|field| names.iter().any(|it| it == field))
             })
         };
-        written.unproven.iter().filter(is_known).for_each(|it| on_proven(it.mark));
-        Ok(bytes)
+        let marks = written.unproven.iter().filter(|it| !self.depends_on_value(it));
+        marks.filter(is_known).for_each(|it| on_proven(it.mark));
     }
 
     /// Returns true if a mark has no named fields, or the type reads a struct whose names match.
@@ -128,7 +167,8 @@ impl Subject<'_> {
             (None, UnknownLength) => {
                 format!("the type has `flatten`, or a sequence of unknown length, {USE_CBOR}")
             }
-            (None, _) => "the type's `Serialize` has failed".into(),
+            (None, TooDeep) => FLATTEN.into(),
+            (None, _) => "the type's `Serialize`, or a `Display` in it, has failed".into(),
         };
         Refusal(error, why)
     }
@@ -142,7 +182,9 @@ impl Subject<'_> {
             !self.with_names(|names| names.enums.iter().any(is_there))
         };
         let has_other_names = |it: &&Unproven| !self.is_read(it, |names| *names == it.fields);
-        let why = if error == NotSelfDescribing {
+        let why = if error == TooDeep {
+            FLATTEN.into()
+        } else if error == NotSelfDescribing {
             format!(
                 "the type is read with `deserialize_any`, as `untagged`, `tag`, `serde_json::Value` and \
                  `rust_decimal` are, {USE_CBOR}"
@@ -168,10 +210,31 @@ impl Subject<'_> {
     }
 }
 
+fn is_cbor(written: &Unproven) -> bool {
+    written.mark.name == CBOR
+}
+
+/// Returns true if two encodings differ at most in their order, as those of a hash container do.
+fn is_permutation(a: &[u8], b: &[u8]) -> bool {
+    let counts = |bytes: &[u8]| {
+        let mut counts = [0_usize; 256];
+        bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        counts
+    };
+    a == b || counts(a) == counts(b)
+}
+
+const FLATTEN: &str = "nothing changed; keep the parts in a list, and refer to them by index";
 const USE_CBOR: &str = "which the default encoding does not support; wrap the type in `Cbor<T>`";
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        collections::{BTreeSet, HashMap, HashSet},
+        fmt,
+        net::{IpAddr, Ipv4Addr},
+    };
+
     use bytes::BytesMut;
     use serde::{Deserialize, Deserializer, Serialize};
 
@@ -269,7 +332,7 @@ mod tests {
             #[serde(rename(serialize = "out"))]
             id: u8,
             #[serde(alias = "former")]
-            tags: std::collections::HashSet<u8>,
+            tags: HashSet<u8>,
             #[serde(skip)]
             cache: u8,
         }
@@ -308,9 +371,103 @@ mod tests {
         assert_eq!(Sparse { note: Some(1) }.encoding_advice(), "");
     }
 
+    #[derive(PartialEq, Serialize, Deserialize)]
+    struct Origin<A> {
+        from: A,
+    }
+
+    #[derive(PartialEq, Serialize, Deserialize)]
+    struct Login<A> {
+        #[serde(flatten)]
+        origin: Option<Origin<A>>,
+    }
+
+    #[derive(PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Either<A, B> {
+        First(A),
+        Second(B),
+    }
+
+    const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
+    fn login<A>(from: A) -> Login<A> {
+        Login { origin: Some(Origin { from }) }
+    }
+
+    #[test]
+    fn wire_10_a_flattened_option_is_kept_or_refused() {
+        assert!(
+            is_written(&Cbor(Login::<u128> { origin: None })),
+            "it proves nothing about others"
+        );
+        assert!(!is_written(&Cbor(login(5_u128))));
+        assert!(is_written(&Cbor(login(IP))) && is_written(&(State::Open, [Cbor(login(IP))])));
+        assert!(is_written(&Cbor(Ok::<_, ()>(HashMap::from([(1, login(IP)), (2, login(IP))])))));
+        assert!(is_written(&Cbor(Cbor(login(IP)))) && !is_written(&Cbor(Cbor(login(5_i128)))));
+        assert!(is_written(&Cbor(login((0..50).collect::<HashSet<u8>>()))));
+    }
+
+    #[test]
+    fn wire_10_an_untagged_variant_is_kept_or_refused() {
+        use Either::{First, Second};
+        assert!(is_written(&Cbor(First::<_, serde_json::Value>(IP))));
+        assert!(is_written(&Cbor(First::<_, Login<u8>>(Origin { from: IP }))));
+        assert!(!is_written(&Cbor(First::<_, f64>(5_u128))));
+        assert!(!is_written(&Cbor(Second::<String, _>(IP))));
+        assert!(is_written(&Cbor(Second::<u8, _>(500_u64))));
+        assert!(!is_written(&Cbor(Second::<u8, _>(5_u64))));
+        assert!(!is_written(&Cbor(Second::<BTreeSet<u8>, _>(vec![2_u8, 1]))));
+        assert!(is_written(&Cbor(serde_json::json!({ "a": [1, -1, 0.5, null, "b", {}] }))));
+    }
+
+    #[test]
+    fn wire_10_an_error_that_is_swallowed_outside_cbor_is_refused() {
+        #[derive(PartialEq, Serialize, Deserialize)]
+        struct Lenient {
+            #[serde(deserialize_with = "or_none")]
+            extra: Option<serde_json::Value>,
+        }
+
+        fn or_none<'de, D: Deserializer<'de>>(
+            from: D,
+        ) -> Result<Option<serde_json::Value>, D::Error> {
+            Ok(Option::deserialize(from).unwrap_or_default())
+        }
+
+        assert!(is_written(&Lenient { extra: None }));
+        assert!(!is_written(&Lenient { extra: Some(serde_json::Value::Null) }));
+        assert!(!is_written(&Lenient { extra: Some(1.into()) }));
+    }
+
+    #[test]
+    fn wire_10_a_regular_cbor_is_read_back_only_once() {
+        let regular = Cbor((State::Open, HashMap::from([(IP, Some(bytes::Bytes::new()))])));
+        let buffered = Cbor(login(1));
+        assert!(is_written(&regular) && is_written(&buffered));
+        assert!(super::stack_buffer::to_bytes(&regular).is_ok());
+        assert!(super::stack_buffer::to_bytes(&buffered).is_err());
+    }
+
+    #[test]
+    fn wire_10_a_display_that_fails_is_an_error() {
+        #[derive(PartialEq, Deserialize)]
+        struct Broken(String);
+
+        impl Serialize for Broken {
+            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.collect_str(&fmt::from_fn(|f| f.write_str(&self.0).and(Err(fmt::Error))))
+            }
+        }
+
+        let broken = || Broken("order 7 at ".into());
+        assert!(!is_written(&broken()) && !is_written(&Cbor(Some(broken()))));
+        assert!(broken().encode_ordered().is_err() && broken().canonical().is_none());
+    }
+
     #[test]
     fn wire_10_a_nested_cbor_of_any_size_decodes() {
-        for len in [4_000, 4_093, 4_097, 100_000] {
+        for len in [508, 510, 4_093, 4_097, 100_000] {
             assert!(is_written(&Cbor((1, Cbor("x".repeat(len))))));
         }
     }

@@ -58,21 +58,30 @@ fn describe_with(root: &str, schema: &mut Schema, run: Run) {
     });
 }
 
-/// The names that a type reads outside a `Cbor`, with their aliases.
+/// The names that a type reads outside a `Cbor`, with their aliases, and how it reads.
 #[derive(Default)]
 pub(super) struct ReadNames {
     pub(super) structs: Vec<Vec<String>>,
     pub(super) enums: Vec<Vec<String>>,
+    /// True if a part outside a `Cbor` asks for `deserialize_any`, which fails or is swallowed.
+    pub(super) has_plain_any: bool,
+    /// True if all parts were seen, none is recursive, and none asks for `deserialize_any`.
+    pub(super) is_regular: bool,
 }
 
 pub(super) fn names<T: DeserializeOwned>() -> ReadNames {
-    names_with(run::<T>)
+    names_with(run_unfiltered::<T>)
 }
 
 fn names_with(run: Run) -> ReadNames {
     let mut names = ReadNames::default();
     let find = |route: &[usize]| Sample::all().find_map(|sample| run(route, None, sample));
-    walk("", &find, &mut |_, _, found| {
+    let mut has_any = false;
+    let is_complete = walk("", &find, &mut |_, _, found| {
+        if matches!(&found.shape, Shape::Other(name) if name == ANY) {
+            has_any = true;
+            names.has_plain_any |= !found.is_loose;
+        }
         if found.is_struct {
             names.structs.push(found.children.iter().map(|it| it[".".len()..].into()).collect());
         } else if let Shape::Enum(variants) = &found.shape {
@@ -80,23 +89,28 @@ fn names_with(run: Run) -> ReadNames {
         }
         true
     });
-    names
+    ReadNames { is_regular: is_complete && !has_any, ..names }
 }
 
 /// Gets the path, the route and the request of a part. Returns false to end a [`walk`].
 type Visit<'a> = dyn FnMut(&str, &[usize], &Found) -> bool + 'a;
 
-/// Visits the parts of a type, breadth first.
-fn walk(root: &str, find: &dyn Fn(&[usize]) -> Option<Found>, visit: &mut Visit<'_>) {
+/// Visits the parts of a type, breadth first. Returns true if it has reached the end of every path.
+fn walk(root: &str, find: &dyn Fn(&[usize]) -> Option<Found>, visit: &mut Visit<'_>) -> bool {
     let mut pending = VecDeque::from([(root.to_owned(), Vec::new(), Vec::new())]);
+    let mut is_complete = true;
     for _ in 0..PATHS {
-        let Some((path, route, mut outer)) = pending.pop_front() else { return };
-        let Some(found) = find(&route) else { continue };
+        let Some((path, route, mut outer)) = pending.pop_front() else { return is_complete };
+        let Some(found) = find(&route) else {
+            is_complete = false;
+            continue;
+        };
         if !visit(&path, &route, &found) {
-            return;
+            return false;
         }
         // A recursive type is described once.
         if outer.contains(&found.visitor) {
+            is_complete = false;
             continue;
         }
         outer.push(found.visitor);
@@ -108,9 +122,18 @@ fn walk(root: &str, find: &dyn Fn(&[usize]) -> Option<Found>, visit: &mut Visit<
             ));
         }
     }
+    false
 }
 
 pub(super) fn run<T: DeserializeOwned>(
+    route: &[usize],
+    omitted: Option<usize>,
+    sample: Sample,
+) -> Option<Found> {
+    run_unfiltered::<T>(route, omitted, sample).filter(|found| !found.is_loose)
+}
+
+fn run_unfiltered<T: DeserializeOwned>(
     route: &[usize],
     omitted: Option<usize>,
     sample: Sample,
@@ -144,6 +167,9 @@ pub(super) struct Found {
     pub(super) origin: Origin,
     /// True if a struct in CBOR decoded from placeholders for all fields but the omitted one.
     decodes: bool,
+    /// True if the part accepts several kinds of CBOR values, so that schemas leave it out. A map
+    /// may become a struct, and a struct with a flattened field is a map.
+    is_loose: bool,
 }
 
 /// What the way to a part has shown about it.
@@ -187,24 +213,32 @@ impl<'a> Probe<'a> {
 
     fn record(self, shape: Shape, children: Vec<String>, visitor: &'static str) -> &'a mut Found {
         let is_struct = matches!(&shape, Shape::Other(text) if text.starts_with(STRUCT));
+        let is_loose =
+            self.cbor && matches!(&shape, Shape::Other(name) if LOOSE.contains(&&**name));
         let origin = self.origin;
-        self.found.insert(Found { shape, children, visitor, is_struct, origin, decodes: false })
+        self.found.insert(Found {
+            shape,
+            children,
+            visitor,
+            is_struct,
+            origin,
+            decodes: false,
+            is_loose,
+        })
     }
 
     fn deeper(self) -> Result<Self, Stop> {
         if self.depth < DEPTH { Ok(Self { depth: self.depth + 1, ..self }) } else { Err(Stop) }
     }
 
-    /// Records a type that has no fields or elements. A type that accepts several kinds of CBOR
-    /// values is left out of the schema.
+    /// Records a type that has no fields or elements.
     fn leaf<T>(self, name: &str) -> Result<T, Stop> {
         self.enter_leaf(name, type_name::<T>()).and(Err(Stop))
     }
 
     fn enter_leaf(self, name: &str, visitor: &'static str) -> Result<(), Stop> {
         let name = match name {
-            _ if !self.cbor => name,
-            "any" | "bytes" | "()" => return Err(Stop),
+            _ if !self.cbor || LOOSE.contains(&name) => name,
             "string" | "char" => TEXT,
             "f32" | "f64" => "float",
             "bool" => name,
@@ -234,6 +268,8 @@ impl<'a> Probe<'a> {
 type Names = &'static [&'static str];
 
 const STRUCT: &str = "struct";
+const ANY: &str = "any";
+const LOOSE: [&str; 4] = [ANY, "bytes", "()", "map"];
 /// A name that no variant has.
 const UNKNOWN: &str = "\0";
 /// CBOR encodes a unit variant as its name.
@@ -303,10 +339,6 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        // In CBOR a map may become a struct, and a struct with a flattened field is a map.
-        if self.cbor {
-            return Err(Stop);
-        }
         visitor.visit_map(Parts::new(
             self.enter(type_name::<V>(), || other("map", &["[key]", "[value]"]))?,
         ))

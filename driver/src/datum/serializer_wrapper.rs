@@ -1,6 +1,8 @@
 //! A serializer wrapper that forwards every call, except for the changes of its mode.
+//!
+//! It also counts the [levels](super::nesting) of a value, and fails if a `Display` does.
 
-use std::{any::type_name, marker::PhantomData};
+use std::{any::type_name, fmt::Write as _, marker::PhantomData};
 
 use serde::{
     Serialize, Serializer,
@@ -10,26 +12,38 @@ use serde::{
     },
 };
 
-use super::trace::{self, Writing};
+use super::{
+    nesting::Level,
+    trace::{self, Writing},
+};
 
+/// Like [`PLAIN`], for a type that cannot be recursive. This counts no levels.
+pub(super) const FLAT: u8 = 0;
 /// For postcard, which writes no names. A reader cannot detect an omitted field or a shifted
 /// variant, so this has structs and variants [checked](super::round_trip).
-pub(super) const PLAIN: u8 = 0;
+pub(super) const PLAIN: u8 = 1;
+/// For the [ordered encoding](super::ordered), whose callers compare the key that they read back.
+pub(super) const ORDERED: u8 = 2;
 /// For CBOR, in which `Some` leaves no trace. This has a `Some(None)` [checked](super::round_trip).
-pub(super) const CBOR: u8 = 1;
+pub(super) const CBOR: u8 = 3;
 /// Like [`CBOR`], but asks for the text forms of values, such as addresses.
-pub(super) const TEXT_FORMS: u8 = 2;
+pub(super) const TEXT_FORMS: u8 = 4;
 /// For the [canonical form](super::canonical). This marks each `Some` and each hash container.
-pub(super) const CANONICAL: u8 = 3;
+pub(super) const CANONICAL: u8 = 5;
 
 /// The name of the variant that wraps the members of a hash container.
 pub(super) const UNORDERED: &str = "\0unordered";
 
-/// Wraps a serializer for a value of type `Of`, or one of its compound serializers.
+/// Wraps a serializer for a value of type `Of`.
 struct Wrapper<S, Of, const MODE: u8>(S, PhantomData<Of>);
 
-/// Wraps the serializer of named fields, with the slot under which a trace records them.
-struct Fields<S, const MODE: u8>(S, Option<u32>);
+/// Wraps a compound serializer.
+struct Compound<S, const MODE: u8> {
+    inner: S,
+    /// The slot under which a trace records the named fields.
+    slot: Option<u32>,
+    _level: Option<Level>,
+}
 
 /// Wraps a value, so that it and all its parts are serialized with [`Wrapper`].
 pub(super) struct Part<T, const MODE: u8>(pub(super) T);
@@ -50,11 +64,27 @@ impl<S: Serializer, Of, const MODE: u8> Wrapper<S, Of, MODE> {
 
     #[inline]
     fn writing(name: &'static str, index: Option<u32>) -> Result<Writing, S::Error> {
-        if MODE != PLAIN {
+        if MODE > PLAIN {
+            Self::on_call(name);
             return Ok(Writing::default());
         }
         trace::on_mark(type_name::<Of>(), name, index)
             .ok_or_else(|| S::Error::custom("the type is not checked yet"))
+    }
+
+    /// Notes a call that the bytes of CBOR do not show, such as the width of a number.
+    #[inline]
+    fn on_call(name: &'static str) {
+        if const { matches!(MODE, CBOR | TEXT_FORMS) } {
+            trace::on_call(name);
+        }
+    }
+
+    /// Enters a level in the modes from `first` on. Structs and tuples are levels only in CBOR, where
+    /// a tagged or untagged enum recurses through nothing else.
+    #[inline]
+    fn enter(first: u8) -> Result<Option<Level>, S::Error> {
+        if MODE >= first { Level::enter().map(Some).map_err(S::Error::custom) } else { Ok(None) }
     }
 }
 
@@ -64,6 +94,7 @@ macro_rules! plain {
         $(
             #[inline]
             fn $method(self, $($arg: $type),*) -> Result<S::Ok, S::Error> {
+                Self::on_call(stringify!($method));
                 self.0.$method($($arg),*)
             }
         )*
@@ -72,12 +103,14 @@ macro_rules! plain {
 
 /// Forwards the methods that start a compound value.
 macro_rules! compound {
-    ($($method:ident($($arg:ident: $type:ty),*) -> $compound:ident $(, $index:ident of $variant:ident)?;)*) => {
+    ($($method:ident($($arg:ident: $type:ty),*) -> $compound:ident, from $first:ident $(, $index:ident of $variant:ident)?;)*) => {
         $(
             #[inline]
             fn $method(self, $($arg: $type),*) -> Result<Self::$compound, S::Error> {
                 $(let $index = Self::index($index, $variant)?;)?
-                self.0.$method($($arg),*).map(|compound| Wrapper(compound, PhantomData))
+                Self::on_call(stringify!($method));
+                let level = Self::enter($first)?;
+                self.0.$method($($arg),*).map(|inner| Compound { inner, slot: None, _level: level })
             }
         )*
     };
@@ -86,13 +119,13 @@ macro_rules! compound {
 impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
     type Ok = S::Ok;
     type Error = S::Error;
-    type SerializeSeq = Wrapper<S::SerializeSeq, (), MODE>;
-    type SerializeTuple = Wrapper<S::SerializeTuple, (), MODE>;
-    type SerializeTupleStruct = Wrapper<S::SerializeTupleStruct, (), MODE>;
-    type SerializeTupleVariant = Wrapper<S::SerializeTupleVariant, (), MODE>;
-    type SerializeMap = Wrapper<S::SerializeMap, (), MODE>;
-    type SerializeStruct = Fields<S::SerializeStruct, MODE>;
-    type SerializeStructVariant = Fields<S::SerializeStructVariant, MODE>;
+    type SerializeSeq = Compound<S::SerializeSeq, MODE>;
+    type SerializeTuple = Compound<S::SerializeTuple, MODE>;
+    type SerializeTupleStruct = Compound<S::SerializeTupleStruct, MODE>;
+    type SerializeTupleVariant = Compound<S::SerializeTupleVariant, MODE>;
+    type SerializeMap = Compound<S::SerializeMap, MODE>;
+    type SerializeStruct = Compound<S::SerializeStruct, MODE>;
+    type SerializeStructVariant = Compound<S::SerializeStructVariant, MODE>;
 
     plain! {
         serialize_bool(value: bool);
@@ -117,13 +150,13 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
     }
 
     compound! {
-        serialize_seq(length: Option<usize>) -> SerializeSeq;
-        serialize_tuple(length: usize) -> SerializeTuple;
-        serialize_tuple_struct(name: &'static str, length: usize) -> SerializeTupleStruct;
+        serialize_seq(length: Option<usize>) -> SerializeSeq, from PLAIN;
+        serialize_tuple(length: usize) -> SerializeTuple, from CBOR;
+        serialize_tuple_struct(name: &'static str, length: usize) -> SerializeTupleStruct, from CBOR;
         serialize_tuple_variant(
             name: &'static str, index: u32, variant: &'static str, length: usize
-        ) -> SerializeTupleVariant, index of variant;
-        serialize_map(length: Option<usize>) -> SerializeMap;
+        ) -> SerializeTupleVariant, from PLAIN, index of variant;
+        serialize_map(length: Option<usize>) -> SerializeMap, from PLAIN;
     }
 
     #[inline]
@@ -133,7 +166,8 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
         length: usize,
     ) -> Result<Self::SerializeStruct, S::Error> {
         let Writing { slot, .. } = Self::writing(name, None)?;
-        self.0.serialize_struct(name, length).map(|fields| Fields(fields, slot))
+        let level = Self::enter(CBOR)?;
+        self.0.serialize_struct(name, length).map(|inner| Compound { inner, slot, _level: level })
     }
 
     #[inline]
@@ -146,15 +180,18 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
     ) -> Result<Self::SerializeStructVariant, S::Error> {
         let Writing { slot, is_replaced } = Self::writing(variant, Some(index))?;
         let index = if is_replaced { u32::MAX } else { index };
-        self.0.serialize_struct_variant(name, index, variant, length).map(|it| Fields(it, slot))
+        let level = Self::enter(PLAIN)?;
+        let inner = self.0.serialize_struct_variant(name, index, variant, length)?;
+        Ok(Compound { inner, slot, _level: level })
     }
 
     #[inline]
     fn serialize_some<T: ?Sized + Serialize>(self, value: &T) -> Result<S::Ok, S::Error> {
+        let _level = Self::enter(PLAIN)?;
         if const { MODE == CANONICAL } {
             return self.0.serialize_newtype_variant("", 0, "Some", &Part::<_, MODE>(value));
         }
-        if const { MODE != PLAIN } && is_null(value) {
+        if const { MODE >= CBOR } && is_null(value) {
             trace::on_inner_null();
         }
         self.0.serialize_some(&Part::<_, MODE>(value))
@@ -176,6 +213,7 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
         name: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
+        Self::on_call(name);
         self.0.serialize_newtype_struct(name, &Part::<_, MODE>(value))
     }
 
@@ -188,11 +226,14 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
         value: &T,
     ) -> Result<S::Ok, S::Error> {
         let index = Self::index(index, variant)?;
+        let _level = Self::enter(PLAIN)?;
         self.0.serialize_newtype_variant(name, index, variant, &Part::<_, MODE>(value))
     }
 
     #[inline]
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<S::Ok, S::Error> {
+        Self::on_call(type_name::<I>());
+        let _level = Self::enter(PLAIN)?;
         let parts = items.into_iter().map(Part::<_, MODE>);
         if const { MODE == CANONICAL } && is_hashed::<I>() {
             return self.0.serialize_newtype_variant("", 0, UNORDERED, &Vec::from_iter(parts));
@@ -205,6 +246,8 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
         self,
         pairs: I,
     ) -> Result<S::Ok, S::Error> {
+        Self::on_call(type_name::<I>());
+        let _level = Self::enter(PLAIN)?;
         let parts = pairs.into_iter().map(|(k, v)| (Part::<_, MODE>(k), Part::<_, MODE>(v)));
         if const { MODE == CANONICAL } && is_hashed::<I>() {
             return self.0.serialize_newtype_variant("", 0, UNORDERED, &Vec::from_iter(parts));
@@ -214,7 +257,11 @@ impl<S: Serializer, Of, const MODE: u8> Serializer for Wrapper<S, Of, MODE> {
 
     #[inline]
     fn collect_str<T: ?Sized + std::fmt::Display>(self, value: &T) -> Result<S::Ok, S::Error> {
-        self.0.collect_str(value)
+        // postcard would ignore an error and write the text before it, and other formats would panic.
+        let mut text = String::with_capacity(64);
+        write!(text, "{value}").map_err(S::Error::custom)?;
+        Self::on_call(type_name::<T>());
+        self.0.serialize_str(&text)
     }
 
     #[inline]
@@ -233,25 +280,26 @@ fn is_hashed<T>() -> bool {
 /// Returns true if the value is `null` in CBOR. Any longer value fails at its second byte.
 fn is_null<T: ?Sized + Serialize>(value: &T) -> bool {
     let mut first = [0];
-    ciborium::into_writer(value, &mut first[..]).is_ok() && first == [0xf6]
+    // In this mode a nested `Cbor` is not encoded in full, which would double the work at each level.
+    ciborium::into_writer(&Part::<_, CANONICAL>(value), &mut first[..]).is_ok() && first == [0xf6]
 }
 
 /// Implements the compound serializers for sequences and tuples.
 macro_rules! row {
     ($($compound:ident::$method:ident;)*) => {
         $(
-            impl<S: $compound, const MODE: u8> $compound for Wrapper<S, (), MODE> {
+            impl<S: $compound, const MODE: u8> $compound for Compound<S, MODE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
                 #[inline]
                 fn $method<T: ?Sized + Serialize>(&mut self, part: &T) -> Result<(), S::Error> {
-                    self.0.$method(&Part::<_, MODE>(part))
+                    self.inner.$method(&Part::<_, MODE>(part))
                 }
 
                 #[inline]
                 fn end(self) -> Result<S::Ok, S::Error> {
-                    self.0.end()
+                    self.inner.end()
                 }
             }
         )*
@@ -269,7 +317,7 @@ row! {
 macro_rules! named {
     ($($compound:ident;)*) => {
         $(
-            impl<S: $compound, const MODE: u8> $compound for Fields<S, MODE> {
+            impl<S: $compound, const MODE: u8> $compound for Compound<S, MODE> {
                 type Ok = S::Ok;
                 type Error = S::Error;
 
@@ -279,16 +327,16 @@ macro_rules! named {
                     name: &'static str,
                     part: &T,
                 ) -> Result<(), S::Error> {
-                    if let Some(slot) = self.1 {
+                    if let Some(slot) = self.slot {
                         trace::on_field(slot, name);
                     }
-                    self.0.serialize_field(name, &Part::<_, MODE>(part))
+                    self.inner.serialize_field(name, &Part::<_, MODE>(part))
                 }
 
                 #[cold]
                 fn skip_field(&mut self, name: &'static str) -> Result<(), S::Error> {
-                    if MODE != PLAIN {
-                        return self.0.skip_field(name);
+                    if MODE > PLAIN {
+                        return self.inner.skip_field(name);
                     }
                     trace::on_skipped_field(name);
                     Err(S::Error::custom("a field is skipped"))
@@ -296,7 +344,7 @@ macro_rules! named {
 
                 #[inline]
                 fn end(self) -> Result<S::Ok, S::Error> {
-                    self.0.end()
+                    self.inner.end()
                 }
             }
         )*
@@ -308,22 +356,22 @@ named! {
     SerializeStructVariant;
 }
 
-impl<S: SerializeMap, const MODE: u8> SerializeMap for Wrapper<S, (), MODE> {
+impl<S: SerializeMap, const MODE: u8> SerializeMap for Compound<S, MODE> {
     type Ok = S::Ok;
     type Error = S::Error;
 
     #[inline]
     fn serialize_key<T: ?Sized + Serialize>(&mut self, key: &T) -> Result<(), S::Error> {
-        self.0.serialize_key(&Part::<_, MODE>(key))
+        self.inner.serialize_key(&Part::<_, MODE>(key))
     }
 
     #[inline]
     fn serialize_value<T: ?Sized + Serialize>(&mut self, value: &T) -> Result<(), S::Error> {
-        self.0.serialize_value(&Part::<_, MODE>(value))
+        self.inner.serialize_value(&Part::<_, MODE>(value))
     }
 
     #[inline]
     fn end(self) -> Result<S::Ok, S::Error> {
-        self.0.end()
+        self.inner.end()
     }
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{
     CodecError,
-    serializer_wrapper::{PLAIN, Part},
+    serializer_wrapper::{FLAT, PLAIN, Part},
 };
 
 /// The size of the stack buffer: small enough to be copied inline, without calling `memcpy`.
@@ -51,7 +51,12 @@ fn serialize<T: Serialize>(
     into: &mut BytesMut,
 ) -> Result<usize, CodecError> {
     let mut serializer = postcard::Serializer::from_flavor(Staged { stage, at: 0, into });
-    Part::<_, PLAIN>(value).serialize(&mut serializer).map_err(CodecError::of_encoding)?;
+    let written = if const { std::mem::needs_drop::<T>() } {
+        Part::<_, PLAIN>(value).serialize(&mut serializer)
+    } else {
+        Part::<_, FLAT>(value).serialize(&mut serializer)
+    };
+    written.map_err(CodecError::of_encoding)?;
     serializer.finalize().map_err(CodecError::of_encoding)
 }
 

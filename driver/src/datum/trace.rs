@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
+    hash::BuildHasher as _,
     mem::DropGuard,
 };
 
@@ -11,13 +12,13 @@ use foldhash::fast::FixedState;
 
 use super::CodecError;
 
-/// A variant or a struct.
+/// A variant, a struct or a `Cbor`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Mark {
     /// The Rust type.
     of: &'static str,
     pub(super) name: &'static str,
-    /// `None` for a struct.
+    /// `None` unless it is a variant.
     pub(super) index: Option<u32>,
 }
 
@@ -41,6 +42,7 @@ thread_local! {
     /// Set while a value is traced.
     static TRACE: RefCell<Option<Trace>> = const { RefCell::new(None) };
     static INNER_NULLS: Cell<u64> = const { Cell::new(0) };
+    static CALLS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// What a round trip must preserve. Bytes cannot be compared, because hash containers reorder them.
@@ -48,6 +50,8 @@ thread_local! {
 pub(super) struct Trace {
     pub(super) unproven: Vec<Unproven>,
     pub(super) inner_nulls: u64,
+    /// A hash of the [calls](on_call) inside each `Cbor`, whatever their order.
+    pub(super) calls: u64,
     /// A field that `skip_serializing_if` has left out.
     pub(super) skipped: Option<&'static str>,
     replaced: Option<Mark>,
@@ -109,6 +113,13 @@ pub(super) fn on_inner_null() {
     INNER_NULLS.set(INNER_NULLS.get() + 1);
 }
 
+/// Notes a method or a name with which a part of a `Cbor` is written. Untagged variants with equal
+/// bytes can differ in those.
+#[inline]
+pub(super) fn on_call(name: &'static str) {
+    CALLS.set(CALLS.get().wrapping_add(FixedState::default().hash_one(name)));
+}
+
 /// Runs `write`, and also returns true if what it has written needs a round trip first.
 pub(super) fn watch_nulls<R>(write: impl FnOnce() -> R) -> (R, bool) {
     let before = INNER_NULLS.get();
@@ -149,7 +160,9 @@ pub(super) fn trace(
     let _restore =
         DropGuard::new(outer.ok().flatten(), |outer| _ = TRACE.try_with(|it| it.replace(outer)));
     let nulls = INNER_NULLS.get();
+    let outer_calls = CALLS.take();
     let bytes = write();
+    let calls = CALLS.replace(outer_calls);
     let trace = TRACE.try_with(RefCell::take).ok().flatten().unwrap_or_default();
-    (bytes, Trace { inner_nulls: INNER_NULLS.get() - nulls, ..trace })
+    (bytes, Trace { inner_nulls: INNER_NULLS.get() - nulls, calls, ..trace })
 }

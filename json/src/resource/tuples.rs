@@ -6,7 +6,7 @@ use std::any::type_name;
 
 use mosaik_driver::{
     Datum,
-    internal::{nth_placeholder, placeholder_count, tuple_elements},
+    internal::{nth_placeholder, placeholder_count, read_limited, tuple_elements},
 };
 use mosaik_proto::collections::Blob;
 use serde::de::{DeserializeSeed, Error as _, SeqAccess, value::SeqAccessDeserializer};
@@ -101,7 +101,7 @@ impl<'de> SeqAccess<'de> for Completion<'de> {
         let at = self.asked;
         self.asked += 1;
         let element = match self.given.get(at) {
-            Some(json) => seed.deserialize(&mut serde_json::Deserializer::from_str(json.get()))?,
+            Some(json) => read_limited(seed, &mut serde_json::Deserializer::from_str(json.get()))?,
             None => nth_placeholder(seed, self.attempts[at])
                 .ok_or_else(|| serde_json::Error::custom("no placeholder"))?,
         };
