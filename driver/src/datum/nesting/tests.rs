@@ -43,7 +43,8 @@ fn assert_refused<T: Serialize + DeserializeOwned + Send + 'static>(value: T) {
 
 #[test]
 fn wire_12_each_kind_of_level_is_written_and_read_up_to_the_limit() {
-    let kinds: [(usize, fn(Filter) -> Filter); 5] = [
+    type Wrap = fn(Filter) -> Filter;
+    let kinds: [(usize, Wrap); 5] = [
         (NESTING, |it| Filter::Not(it.into())),
         (NESTING, |it| Filter::Both(1, it.into())),
         (NESTING, |it| Filter::Named { inner: it.into() }),
