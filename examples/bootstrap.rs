@@ -17,7 +17,7 @@
 //! cargo run --example bootstrap --features dht -- --dht public --join                  # on other hosts
 //! ```
 
-use std::{net::SocketAddr, path::PathBuf, pin::pin};
+use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Parser;
 use mosaik::{
@@ -72,10 +72,10 @@ async fn main() -> anyhow::Result<()> {
         .iter()
         .for_each(|addr| println!("other nodes can pass --join {addr}"));
 
-    let mut stop = pin!(tokio::signal::ctrl_c());
+    let mut stop = mosaik::stop_signal();
     loop {
         tokio::select! {
-            _ = &mut stop => break,
+            result = &mut stop => break result?,
             event = events.recv() => match event {
                 Ok(Event::PeerDiscovered(peer)) => println!("discovered {}", peer.id()),
                 Ok(Event::PeerDeparted(peer)) => println!("{peer} has left"),

@@ -39,8 +39,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let sum = numbers.iter().try_fold(0_i64, |sum, n| sum.checked_add(*n));
                 sum.ok_or_else(|| "the sum is too large".to_owned())
             })?;
+            let stop = mosaik::stop_signal();
             println!("serving");
-            tokio::signal::ctrl_c().await?;
+            stop.await?;
         }
         Args::Sum { numbers } => match Sum::caller(&network).call(numbers).await {
             Ok(sum) => println!("{sum}"),

@@ -50,7 +50,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Args::Add { count } => add(&network, count).await?,
         Args::Work => tokio::select! {
             result = work(&network) => result?,
-            result = tokio::signal::ctrl_c() => result?,
+            result = mosaik::stop_signal() => result?,
         },
     }
     network.shutdown().await;

@@ -13,7 +13,6 @@ use mosaik::{
     prelude::*,
 };
 use std::{env, io};
-use tokio::signal;
 
 // Stored as `Cbor<Item>`, with the names of its fields, so that it can gain fields later.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -44,10 +43,7 @@ async fn main() -> anyhow::Result<()> {
     let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     log.with_ansi(false).init();
-    #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = signal::windows::ctrl_close()?;
+    let stop = mosaik::stop_signal(); // Ctrl-C or SIGTERM, from now on
 
     let args: Vec<String> = env::args().skip(1).collect();
     let dir = match &args[..] {
@@ -57,11 +53,5 @@ async fn main() -> anyhow::Result<()> {
     // Seeds, addresses and metrics come from the variables such as MOSAIK_BOOTSTRAP.
     let builder = Network::builder("kv").with_env().with_data_dir(dir);
     let network = builder.build().await?;
-    let stop = async {
-        tokio::select! {
-            _ = signal::ctrl_c() => {}
-            _ = terminate.recv() => {}
-        }
-    };
-    serve(network, stop).await
+    serve(network, async { stop.await.expect("signals can be caught") }).await
 }

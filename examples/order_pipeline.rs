@@ -224,7 +224,7 @@ async fn main() -> anyhow::Result<()> {
     let network = builder.build().await?;
     tokio::select! {
         result = run(&network, role) => result?,
-        result = tokio::signal::ctrl_c() => result?,
+        result = mosaik::stop_signal() => result?,
     }
     network.shutdown().await;
     Ok(())

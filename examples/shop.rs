@@ -9,7 +9,7 @@ async fn main() -> anyhow::Result<()> {
     let stock = Map::<String, u64>::new(&network, "stock"); // replicated by all who open it
     stock.insert("apples".into(), 3).await?; // returns once a majority has it
     println!("{} apples", stock.get("apples").unwrap_or(0));
-    tokio::signal::ctrl_c().await?; // the other copies need this one for their majority
+    mosaik::stop_signal().await?; // the other copies need this one for their majority
     network.shutdown().await;
     Ok(())
 }

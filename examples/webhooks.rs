@@ -16,7 +16,6 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize};
 use std::{env, io, time::Duration};
-use tokio::signal;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Event {
@@ -106,10 +105,7 @@ async fn post(url: &str) -> Result<(), &'static str> {
 async fn main() -> Result<()> {
     let filter = env::var("RUST_LOG").unwrap_or_else(|_| "info".into());
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).init();
-    #[cfg(unix)]
-    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-    #[cfg(windows)]
-    let mut terminate = signal::windows::ctrl_close()?;
+    let signal = mosaik::stop_signal(); // Ctrl-C or SIGTERM, from now on
 
     let args: Vec<String> = env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -127,10 +123,7 @@ async fn main() -> Result<()> {
         }
     };
     let stop = async {
-        tokio::select! {
-            _ = signal::ctrl_c() => {}
-            _ = terminate.recv() => {}
-        }
+        signal.await?;
         network.shutdown().await; // waits for running calls and jobs
         Ok(())
     };

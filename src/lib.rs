@@ -56,7 +56,7 @@
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `tokio` (default) | [`Network`] |
+//! | `tokio` (default) | [`Network`], and [`stop_signal`], which waits for Ctrl-C or SIGTERM |
 //! | `smol` | `smol::Network`; may be combined with `tokio` |
 //! | `json` | `json`: access from a shell and from other languages |
 //! | `prometheus` | an HTTP endpoint for metrics |
@@ -118,7 +118,7 @@ pub use mosaik_driver::{
     inspect::{self, Inspection},
 };
 #[cfg(feature = "tokio")]
-pub use mosaik_driver_tokio::{Network, NetworkBuilder};
+pub use mosaik_driver_tokio::{Network, NetworkBuilder, stop_signal};
 pub use mosaik_proto::{
     crypto::{SecretKey, Signature},
     ids::{Digest, GroupId, NetworkId, PeerId, StoreId, StreamId, Tag, UniqueId},

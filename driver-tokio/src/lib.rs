@@ -2,6 +2,7 @@
 //! `mosaik-driver`.
 
 mod runtime;
+mod signals;
 mod socket;
 mod tcp;
 
@@ -9,6 +10,7 @@ use mosaik_driver::{Config, Error, Launch, quic};
 use tokio::runtime::Handle;
 
 pub use runtime::{TokioRuntime, TokioTimer};
+pub use signals::stop_signal;
 
 /// A running node on tokio.
 ///

@@ -74,7 +74,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     tokio::select! {
         result = work => result?,
-        result = tokio::signal::ctrl_c() => result?,
+        result = mosaik::stop_signal() => result?,
     }
     network.shutdown().await;
     Ok(())

@@ -96,22 +96,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(result?)
 }
 
-/// Resolves on SIGINT, SIGTERM or SIGHUP.
+/// Resolves on SIGINT, SIGTERM, or the SIGHUP of a closed terminal.
 #[cfg(unix)]
 async fn interrupted() -> io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
-    let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
     tokio::select! {
-        result = tokio::signal::ctrl_c() => result,
-        _ = terminate.recv() => Ok(()),
+        result = mosaik::stop_signal() => result,
         _ = hangup.recv() => Ok(()),
     }
 }
 
 #[cfg(not(unix))]
 async fn interrupted() -> io::Result<()> {
-    tokio::signal::ctrl_c().await
+    mosaik::stop_signal().await
 }
 
 /// Prints the room's messages and sends each line of standard input, until that is closed.

@@ -17,20 +17,16 @@ pub(crate) enum Runtime {
 }
 
 pub(crate) fn tokio(args: Args) -> Result<(), Box<dyn Error>> {
-    use tokio::{runtime, signal, time};
+    use tokio::{runtime, time};
 
     runtime::Runtime::new()?.block_on(async {
         let mut interval = time::interval(SECOND);
         let seconds = stream::poll_fn(|cx| interval.poll_tick(cx).map(|_| Some(())));
         let limit = args.seconds.map_or(Duration::MAX, Duration::from_secs);
-        #[cfg(unix)]
-        let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
-        #[cfg(not(unix))]
-        let mut terminate = signal::windows::ctrl_close()?;
+        let signal = mosaik::stop_signal();
         let stop = async {
             tokio::select! {
-                result = signal::ctrl_c() => result,
-                _ = terminate.recv() => Ok(()),
+                result = signal => result,
                 () = time::sleep(limit) => Ok(()),
             }
         };

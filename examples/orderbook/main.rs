@@ -168,7 +168,7 @@ async fn main() -> Result<(), Failure> {
         tokio::select! {
             result = keep_trading(&books) => result?,
             () = print_fills(&mut fills, u64::MAX) => {}
-            result = tokio::signal::ctrl_c() => result?,
+            result = mosaik::stop_signal() => result?,
         }
     } else {
         eprintln!("Pass --live to keep trading, and watch it with `mosaik top`.");

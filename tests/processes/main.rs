@@ -26,4 +26,5 @@ mod private_nodes;
 mod readme;
 mod restart;
 mod soak;
+mod stop_signal;
 mod tickets;
