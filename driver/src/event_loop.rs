@@ -279,6 +279,9 @@ impl EventLoop {
         if self.measure_at.take_if(|at| *at <= now).is_some() {
             self.requests.shared.memory.measure();
         }
+        if let Some(event) = self.functions.follow_memory() {
+            self.step(event);
+        }
         if self.reach.deadline() <= now {
             // This periodic wake-up is shared, so that validators need no timer.
             self.requests.shared.metrics.expiring_inputs.report(self.clock.now.wall);

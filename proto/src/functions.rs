@@ -53,6 +53,7 @@ mod health_table;
 mod idempotency_key;
 mod invariants;
 mod key_bindings;
+mod key_retention;
 mod outgoing_message;
 mod partial_payload;
 mod probes;
@@ -145,6 +146,10 @@ impl FunctionsCore {
                 client.set_own(function, false, cx);
             }
             Request::ServeOwn(serves) => server.serves_own = serves,
+            Request::MemoryRoom(room) => {
+                client.keys.set_room(room);
+                server.responses.set_room(room);
+            }
             Request::Drain => {
                 server.drain(cx);
                 client.drain();
@@ -405,12 +410,15 @@ impl Core for FunctionsCore {
             }
             self.deliver_loopback(env, out);
         }
+        self.client.keys.sweep(env.now.mono);
+        self.server.responses.sweep(env.now.mono);
         if self.draining {
             self.finish_drain(env, out);
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        earliest([self.shared.timers.next(), self.incoming.deadline()])
+        let keys = earliest([self.client.keys.deadline(), self.server.responses.deadline()]);
+        earliest([self.shared.timers.next(), self.incoming.deadline(), keys])
     }
 }

@@ -68,7 +68,7 @@ const ROWS: &[Row] = &[
     Row::new("jobs that fail", streams::failing_jobs).warm_up(300),
     Row::new("functions", functions::functions).warm_up(DECLARATIONS).operations(DECLARATIONS),
     Row::new("calls with long timeouts", functions::long_timeouts).operations(200),
-    // Up to `KEYS_KEPT`, at the caller and at the handler.
+    // Those of ten minutes, or up to `KEYS_KEPT`, at the caller and at the handler.
     Row::new("idempotency keys", functions::idempotency_keys).operations(200).history(600),
     // Up to `LEASES` deadlines, and the validator's cache of 4,096 tickets.
     Row::new("tickets", clients::tickets).history(1_700),

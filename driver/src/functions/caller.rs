@@ -189,8 +189,9 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Calls the function with an idempotency key. A later call from this node with the same key
     /// does not run the function again, and gets the first response. All 32 bytes of the key count.
     ///
-    /// A node remembers its last [`KEYS_KEPT`](limits::KEYS_KEPT) keys, in memory; a retry with an
-    /// older key runs again.
+    /// Both nodes remember a key in memory for at least [ten minutes](limits::CALL_KEY_RETENTION), and
+    /// the last [`KEYS_KEPT`](limits::KEYS_KEPT) for as long as they have room. A retry with a forgotten
+    /// key runs again. A key takes about 200 bytes on each node.
     ///
     /// A retry goes to the handler that had the first call. That handler's node caches up to 65,536
     /// responses or 16 MiB, and evicts the oldest. After the caller restarts, a retry may go to
@@ -212,7 +213,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// # Errors
     /// As for [`call`](Self::call). Returns [`CallError::Transport`] if the handler that received
     /// the call is gone. [`CallError::already_executed`] is true if the first response is no longer
-    /// cached.
+    /// cached. A call with a new key is [rejected](CallError::Rejected), and does not run, if this node
+    /// or every handler has reached its memory limit. Retries still work then.
     ///
     /// # Examples
     /// ```no_run

@@ -15,7 +15,7 @@ use futures_util::{
 use mosaik_proto::{
     functions::{Flow, Form, HandlerConfig, Report, Request},
     ids::{FunctionId, InvocationId},
-    internal::sorted::SortedMap,
+    internal::{admission::NodeRoom, sorted::SortedMap},
     node::{Event, NodeCore},
     wire::CloseCode,
 };
@@ -45,12 +45,22 @@ pub(crate) struct LoopHandler {
     /// Invocations to spawn at the end of the current step.
     invoked: Vec<Invoked>,
     drained: bool,
+    /// The memory that the core believes to be left.
+    room: Option<NodeRoom>,
 }
 
 impl LoopHandler {
     pub(crate) fn new(runtime: &DynRuntime, registry: Arc<Registry>) -> Self {
         let (requests, running, invoked) = Default::default();
-        Self { runtime: runtime.clone(), registry, requests, running, invoked, drained: false }
+        Self {
+            runtime: runtime.clone(),
+            registry,
+            requests,
+            running,
+            invoked,
+            drained: false,
+            room: None,
+        }
     }
 
     /// Starts draining: new calls are refused, after the requests that are already queued.
@@ -61,6 +71,13 @@ impl LoopHandler {
     /// True once the calls that were in flight at [`drain`](Self::drain) have ended.
     pub(crate) const fn is_drained(&self) -> bool {
         self.drained
+    }
+
+    /// Returns an event if the memory that is left for idempotency keys has changed.
+    pub(crate) fn follow_memory(&mut self) -> Option<Event> {
+        let room = self.registry.shared.memory.room();
+        let has_changed = std::mem::replace(&mut self.room, room) != room;
+        has_changed.then_some(Event::Functions(Request::MemoryRoom(room)))
     }
 
     /// Starts a turn by taking the requests that handles have queued.

@@ -126,6 +126,11 @@ impl Memory {
         self.is_timed.load(Relaxed).then(|| lock(&self.state).memory.interval())?
     }
 
+    /// Returns the room as of the last measurement, or `None` without a limit.
+    pub fn room(&self) -> Option<NodeRoom> {
+        lock(&self.state).memory.room()
+    }
+
     /// Measures, unless another thread is doing so. It reads a few files of the kernel, and no disk.
     pub fn measure(&self) {
         self.update_estimates();

@@ -34,7 +34,7 @@ use crate::{
     limits,
     support::{
         by_peer::ByPeer,
-        refusals::Refusal,
+        refusals::{By, Refusal},
         sorted::{SortedMap, SortedSet},
     },
     time::{Backoff, Instant},
@@ -53,7 +53,7 @@ pub(super) struct Client {
     former: SortedMap<(PeerId, CallerId), PeerEntry>,
     calls: SortedMap<CallId, Call>,
     attempts: SortedMap<u64, Attempt>,
-    keys: KeyBindings,
+    pub(super) keys: KeyBindings,
     health: HealthTable,
     /// The functions that this node serves itself.
     own: BTreeSet<FunctionId>,
@@ -203,6 +203,11 @@ impl Client {
         }
         // A retry of a keyed call needs no slot, so it does not queue.
         let is_retry = self.bound(&call).is_some();
+        if call.key.is_some() && !is_retry && !self.keys.has_room() {
+            let refusal = Refusal { by: By::Us, code: CloseCode::FUNCTION_NO_KEY_ROOM };
+            let (result, took) = (Err(Failure::NotAdmitted(refusal)), Duration::ZERO);
+            return cx.report(Report::Answered { call: id, result, took });
+        }
         cx.shared.timers.set(Timer::Deadline(id), Some(cx.env.now.mono + call.terms.timeout));
         self.calls.insert(id, call);
         if is_retry { self.dispatch(id, cx) } else { self.enqueue_or_dispatch(id, cx) }
@@ -466,7 +471,7 @@ impl Client {
             cx.with_channel(Some((attempt.channel, number)), |rpc, number| {
                 was_unsent = rpc.cancel(number);
             });
-            call.key.into_iter().for_each(|key| self.keys.end(key, !was_unsent));
+            call.key.into_iter().for_each(|key| self.keys.end(key, !was_unsent, cx.now()));
         }
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    admission::NodeRoom,
     authorization::{Predicate, Requirements},
     discovery::PeerEntry,
     ids::{CallId, CallerId, ChannelId, Digest, FunctionId, InvocationId, LinkId, PeerId},
@@ -245,6 +246,9 @@ pub enum Request {
         /// The call that it repeats, and that continues.
         first: CallId,
     },
+    /// The memory that the node has left has changed; `None` without a limit (FUN-09).
+    #[doc(hidden)]
+    MemoryRoom(Option<NodeRoom>),
 }
 
 /// The encoded return value of a function.
@@ -328,7 +332,7 @@ pub enum Failure {
     /// call with the same key. The function may have run.
     Aborted(CloseCode),
     /// No handler was available before the timeout, because of this refusal of a connection or of a
-    /// handler's ticket. The function did not run.
+    /// handler's ticket; or this node has no room for a new key. The function did not run.
     NotAdmitted(Refusal),
     /// One side lost the other's authorization after a handler had received the call, or an earlier
     /// call with the same key. The function may have run.

@@ -1,18 +1,17 @@
 //! The caller's table of idempotency keys, which binds each key to the handler that may have run
 //! it.
 
-use alloc::collections::VecDeque;
-
-use super::idempotency_key::Key;
+use super::{idempotency_key::Key, key_retention::KeyRetention};
 use crate::{
+    admission::NodeRoom,
     discovery::PeerEntry,
     ids::PeerId,
-    limits,
     support::{
         invariants::{Check, Invariants},
         paths::Paths,
         sorted::SortedMap,
     },
+    time::Instant,
 };
 
 /// Identifies one run of a peer's process by its start time. The incarnation is not enough, because
@@ -26,8 +25,7 @@ pub(super) fn process_start(entry: &PeerEntry, paths: &Paths) -> i64 {
 #[derive(Debug, Default)]
 pub(super) struct KeyBindings {
     bound: SortedMap<Key, Binding>,
-    /// Keys whose calls have ended, the oldest first.
-    ended: VecDeque<Key>,
+    retention: KeyRetention,
 }
 
 /// The binding of an idempotency key to one handler.
@@ -55,19 +53,34 @@ impl KeyBindings {
 
     /// Records that a keyed call has finished. The binding is removed if the function never ran and
     /// no other call is in flight.
-    pub(super) fn end(&mut self, key: Key, may_have_run: bool) {
+    pub(super) fn end(&mut self, key: Key, may_have_run: bool, now: Instant) {
         let Some(bound) = self.bound.get_mut(&key) else { return };
         bound.in_flight = bound.in_flight.saturating_sub(1);
         if may_have_run && !core::mem::replace(&mut bound.may_have_run, true) {
-            self.ended.push_back(key);
+            self.retention.push(key, now);
         } else if !bound.may_have_run && bound.in_flight == 0 {
             self.bound.remove(&key);
         }
-        // As many as a handler remembers.
-        while self.ended.len() > limits::KEYS_KEPT {
-            let Some(oldest) = self.ended.pop_front() else { return };
-            self.bound.remove(&oldest);
-        }
+    }
+
+    /// Returns `true` if a new key may be added.
+    pub(super) fn has_room(&self) -> bool {
+        self.retention.has_room(self.bound.len())
+    }
+
+    pub(super) fn set_room(&mut self, room: Option<NodeRoom>) {
+        self.retention.set_room(room, self.bound.len());
+    }
+
+    /// Forgets the keys that are due.
+    pub(super) fn sweep(&mut self, now: Instant) {
+        self.retention.sweep(self.bound.len(), now, |key| {
+            self.bound.remove(&key);
+        });
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.retention.deadline(self.bound.len())
     }
 }
 
@@ -78,7 +91,7 @@ impl Invariants for KeyBindings {
             assert!(binding.may_have_run || binding.in_flight > 0, "the unused {key:?} is bound");
             ended += usize::from(binding.may_have_run);
         }
-        assert_eq!(self.ended.len(), ended, "keys that may have run");
+        assert_eq!(self.retention.len(), ended, "keys that may have run");
     }
 }
 
@@ -92,21 +105,14 @@ mod tests {
         let peer = PeerId::from_bytes([1; 32]);
         keys.begin(key, peer, 7);
         keys.begin(key, peer, 7);
-        keys.end(key, false);
+        keys.end(key, false, Instant::ZERO);
         assert!(keys.get(&key).is_some(), "another call with this key is in flight");
-        keys.end(key, false);
+        keys.end(key, false, Instant::ZERO);
         assert_eq!(keys.get(&key), None);
         keys.begin(key, peer, 7);
-        keys.end(key, true);
+        keys.end(key, true, Instant::ZERO);
         keys.begin(key, peer, 7);
-        keys.end(key, false);
+        keys.end(key, false, Instant::ZERO);
         assert!(keys.get(&key).is_some_and(|bound| bound.may_have_run));
-        for n in 0..limits::KEYS_KEPT as u64 {
-            let mut other = [2; 16];
-            other[..8].copy_from_slice(&n.to_be_bytes());
-            keys.begin(Key { head: other, tail: [0; 16] }, peer, 7);
-            keys.end(Key { head: other, tail: [0; 16] }, true);
-        }
-        assert_eq!((keys.get(&key), keys.bound.len()), (None, limits::KEYS_KEPT));
     }
 }

@@ -6,12 +6,14 @@ use alloc::{
     sync::Arc,
 };
 
-use super::{Returned, idempotency_key::Key};
+use super::{Returned, idempotency_key::Key, key_retention::KeyRetention};
 use crate::{
+    admission::NodeRoom,
     ids::InvocationId,
     limits,
     schema::layouts::Layouts,
     support::invariants::{Check, Invariants},
+    time::Instant,
     wire::CloseCode,
 };
 
@@ -38,8 +40,7 @@ pub(super) struct ResponseCache {
     /// Keys with a cached response and its size, oldest first.
     cached: VecDeque<(Key, usize)>,
     bytes: usize,
-    /// Keys whose response was evicted, oldest first.
-    executed: VecDeque<Key>,
+    retention: KeyRetention,
 }
 
 impl ResponseCache {
@@ -59,6 +60,7 @@ impl ResponseCache {
         outcome: Result<Returned, CloseCode>,
         restricted: bool,
         layouts: Option<Arc<Layouts>>,
+        now: Instant,
     ) {
         let size = match &outcome {
             Ok(Returned::Ok(bytes) | Returned::Err(bytes)) => bytes.len(),
@@ -73,18 +75,37 @@ impl ResponseCache {
             .insert(key, KeyState::Finished { outcome: Box::new(outcome), restricted, layouts });
         self.cached.push_back((key, size));
         self.bytes += size;
+        self.retention.push(key, now);
         while (self.cached.len() > limits::ANSWERS_KEPT || self.bytes > limits::ANSWERS_KEPT_BYTES)
             && let Some((oldest, size)) = self.cached.pop_front()
         {
             self.bytes -= size;
             self.calls.insert(oldest, KeyState::Executed);
-            self.executed.push_back(oldest);
         }
-        while self.cached.len() + self.executed.len() > limits::KEYS_KEPT
-            && let Some(oldest) = self.executed.pop_front()
-        {
-            self.calls.remove(&oldest);
-        }
+    }
+
+    /// Returns `true` if a new key may be added.
+    pub(super) fn has_room(&self) -> bool {
+        self.retention.has_room(self.calls.len())
+    }
+
+    pub(super) fn set_room(&mut self, room: Option<NodeRoom>) {
+        self.retention.set_room(room, self.calls.len());
+    }
+
+    /// Forgets the keys that are due.
+    pub(super) fn sweep(&mut self, now: Instant) {
+        self.retention.sweep(self.calls.len(), now, |key| {
+            self.calls.remove(&key);
+            // Both queues are in the same order, so a response of the oldest key comes first.
+            if let Some((_, size)) = self.cached.pop_front_if(|(cached, _)| *cached == key) {
+                self.bytes -= size;
+            }
+        });
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.retention.deadline(self.calls.len())
     }
 }
 
@@ -99,9 +120,9 @@ impl Invariants for ResponseCache {
                 KeyState::Executed => executed += 1,
             }
         }
-        // A key that is in neither queue would never be evicted.
+        // A key that is in no queue would never be evicted.
         assert_eq!(self.cached.len(), finished, "keys with a response");
-        assert_eq!(self.executed.len(), executed, "keys whose response was evicted");
+        assert_eq!(self.retention.len(), finished + executed, "keys of finished calls");
         let bytes: usize = self.cached.iter().map(|(_, size)| size).sum();
         assert_eq!(self.bytes, bytes, "the bytes of cached responses");
         assert!(bytes <= limits::ANSWERS_KEPT_BYTES, "{bytes} bytes of responses are cached");
@@ -119,11 +140,14 @@ mod tests {
     const FAILED: Result<Returned, CloseCode> = Err(CloseCode::FUNCTION_FAILED);
 
     #[test]
-    fn fun_09_keys_outlive_responses_up_to_their_own_limit() {
+    fn fun_09_keys_outlive_responses_for_their_time_and_then_up_to_their_own_limit() {
         let mut responses = ResponseCache::default();
         responses.start(key(0, 0), InvocationId(1));
         let last = limits::KEYS_KEPT + 1;
-        (1..=last).for_each(|n| responses.finish(key(n, 0), FAILED, false, None));
+        (1..=last).for_each(|n| responses.finish(key(n, 0), FAILED, false, None, Instant::ZERO));
+        responses.sweep(Instant::ZERO + limits::CALL_KEY_RETENTION / 2);
+        assert!(matches!(responses.find(key(1, 0)), Some(KeyState::Executed)));
+        responses.sweep(Instant::ZERO + limits::CALL_KEY_RETENTION);
         assert!(matches!(responses.find(key(0, 0)), Some(KeyState::InProgress(_))));
         assert!(responses.find(key(1, 0)).is_none());
         for n in [2, last - limits::ANSWERS_KEPT] {
@@ -137,8 +161,8 @@ mod tests {
     #[test]
     fn fun_09_keys_match_only_with_the_same_tail() {
         let mut responses = ResponseCache::default();
-        responses.finish(key(1, 0), FAILED, false, None);
-        responses.finish(key(2, 7), FAILED, false, None);
+        responses.finish(key(1, 0), FAILED, false, None, Instant::ZERO);
+        responses.finish(key(2, 7), FAILED, false, None, Instant::ZERO);
         let lookups = [(1, 0), (1, 7), (2, 7), (2, 0), (2, 8)];
         let found = lookups.map(|(n, tail)| responses.find(key(n, tail)).is_some());
         assert_eq!(found, [true, false, true, false, false]);
@@ -148,7 +172,7 @@ mod tests {
     fn fun_09_a_call_that_never_started_leaves_no_key() {
         let mut responses = ResponseCache::default();
         responses.start(key(1, 0), InvocationId(1));
-        responses.finish(key(1, 0), Err(CloseCode::FUNCTION_NOT_FOUND), false, None);
+        responses.finish(key(1, 0), Err(CloseCode::FUNCTION_NOT_FOUND), false, None, Instant::ZERO);
         assert!(responses.find(key(1, 0)).is_none());
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Server {
     /// The number of pending calls on each channel.
     counts: SortedMap<ChannelId, usize>,
     callers: Callers,
-    responses: ResponseCache,
+    pub(super) responses: ResponseCache,
     queue: Queue,
     /// True once the node is shutting down.
     draining: bool,
@@ -166,7 +166,10 @@ impl Server {
         // the check of the caller, which may also have admitted a member's delegate.
         let is_admitted = matches!(
             code,
-            CloseCode::FUNCTION_NO_CAPACITY | CloseCode::BUSY | CloseCode::FUNCTION_DRAINING
+            CloseCode::FUNCTION_NO_CAPACITY
+                | CloseCode::BUSY
+                | CloseCode::FUNCTION_DRAINING
+                | CloseCode::FUNCTION_NO_KEY_ROOM
         );
         let has = |zone: &Presence| zone.functions.contains(&function);
         let resources = &mut cx.shared.resources;
@@ -207,6 +210,7 @@ impl Server {
         if self.draining && !(self.serves_own && *peer == cx.env.catalog.local_id()) {
             return Err(CloseCode::FUNCTION_DRAINING);
         }
+        (key.is_none() || self.responses.has_room()).ok_or(CloseCode::FUNCTION_NO_KEY_ROOM)?;
         (served.running < served.config.max_concurrent).ok_or(CloseCode::FUNCTION_NO_CAPACITY)?;
         let no_room =
             || cx.shared.channels.get(channel).is_some_and(|rpc| !rpc.has_room_for_flow());
@@ -380,7 +384,7 @@ impl Server {
             let served = self.served.get(&running.function);
             let restricted =
                 outcome.is_ok() && served.is_none_or(|it| it.config.demands.can_refuse());
-            self.responses.finish(key, outcome.clone(), restricted, running.layouts);
+            self.responses.finish(key, outcome.clone(), restricted, running.layouts, cx.now());
             cx.shared.timers.cancel(&Timer::Keyed(id));
         }
         for call in running.waiting {

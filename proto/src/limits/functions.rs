@@ -35,8 +35,20 @@ pub const LINE_IDLE: Duration = Duration::from_secs(60);
 pub(crate) const ANSWERS_KEPT: usize = 64 * 1_024;
 /// The maximum total bytes of cached responses to keyed calls.
 pub(crate) const ANSWERS_KEPT_BYTES: usize = 16 * 1_024 * 1_024;
-/// Keys of finished calls that a node remembers, as a handler and as a caller. A retry with an older key runs again.
+/// The least time for which a node remembers the idempotency key of a finished call, as a handler and as a caller.
+pub const CALL_KEY_RETENTION: Duration = Duration::from_secs(10 * 60);
+/// The most recent keys that a node remembers for longer than [`CALL_KEY_RETENTION`], while it has room for them.
 pub const KEYS_KEPT: usize = 256 * 1_024;
+/// The memory of a key at its caller and its handler together. One node may be both.
+pub const CALL_KEY_BYTES: u64 = 430;
+/// The keys that a caller and a handler each have room for, however little memory is left.
+pub const CALL_KEYS_MIN: usize = 1_024;
+/// The keys that a caller and a handler each have room for if the node knows no memory limit.
+pub(crate) const CALL_KEYS_DEFAULT: usize = 8 * 1_024 * 1_024;
+/// The maximum keys that a caller or a handler forgets in one step.
+pub(crate) const CALL_KEYS_SWEPT: usize = 1_024;
+/// The least time between two steps that forget keys.
+pub(crate) const CALL_KEYS_SWEEP_INTERVAL: Duration = Duration::from_millis(10);
 /// A keyed call is stopped after this many times its timeout, unless the handler sets its own limit.
 pub(crate) const KEYED_TIMEOUTS: u32 = 3;
 /// The minimum default time limit of a keyed call.

@@ -108,6 +108,9 @@ impl Refusal {
                 "a call with this idempotency key was already executed, and its response is no longer cached"
             }
             CloseCode::FUNCTION_DRAINING => "the handler's node is shutting down",
+            CloseCode::FUNCTION_NO_KEY_ROOM => {
+                "the node has no memory left for a new idempotency key"
+            }
             CloseCode::FUNCTION_STOPPED => "the function was stopped while it ran",
             CloseCode::FUNCTION_FAILED => {
                 "the function panicked, or its result could not be encoded"
@@ -139,6 +142,9 @@ impl Refusal {
             }
             (_, code) if code.is_about_layout() => {
                 "use the same type on both nodes, or give the changed version another name"
+            }
+            (_, CloseCode::FUNCTION_NO_KEY_ROOM) => {
+                "retry when earlier keys are ten minutes old, or raise that node's memory limit"
             }
             (_, CloseCode::DIFFERENT_NETWORK) => {
                 "check the network's name (for the CLI, `-n` or MOSAIK_NETWORK) and the seeds"

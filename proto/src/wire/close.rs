@@ -100,6 +100,8 @@ codes! {
     FUNCTION_BAD_ARGUMENT = 11400;
     /// The handler's node is shutting down and accepts no new calls.
     FUNCTION_DRAINING = 11503;
+    /// The node has no memory left for a new idempotency key.
+    FUNCTION_NO_KEY_ROOM = 11507;
     /// The handler has reached its limit of concurrent calls.
     FUNCTION_NO_CAPACITY = 11509;
     /// The predicate or the tickets of a group refused the peer, or a ticket expired.

@@ -5,6 +5,7 @@ use core::time::Duration;
 use mosaik_proto::{
     Digest,
     functions::{Demands, Failure, HandlerConfig, Request, Returned},
+    internal::admission::{MemoryRoom, NodeRoom},
     limits,
     wire::CloseCode,
 };
@@ -59,6 +60,36 @@ fn fun_09_a_key_outlives_its_response() {
     world.call_once(4, "charge", "order".into(), 1_000);
     world.run(SECOND);
     assert_eq!((result(&world, 4), world.ran.len()), (Err(executed), 4));
+}
+
+#[test]
+fn fun_09_a_node_without_room_refuses_new_keys_until_others_are_old() {
+    const KEYS: u64 = limits::CALL_KEYS_MIN as u64;
+    let code = CloseCode::FUNCTION_NO_KEY_ROOM;
+    for full in [0, 1] {
+        let mut world = World::new(&[QUICK]);
+        let room = MemoryRoom { growth: 0, rewrites: 0 };
+        let room = NodeRoom { room, limit: 1, is_tight: true, is_measured: true, content: 0 };
+        world.request(full, Request::MemoryRoom(Some(room)));
+        for call in 0..KEYS {
+            world.call_once(call, "charge", Digest::from_u64(call), 30_000);
+        }
+        world.run(limits::CALL_KEY_RETENTION - 10 * SECOND);
+        world.call_once(KEYS, "new", "new".into(), 30_000);
+        world.call_once(KEYS + 1, "charge", Digest::from_u64(0), 30_000);
+        world.run(3 * SECOND);
+        match result(&world, KEYS) {
+            Err(Failure::NotAdmitted(refusal)) => assert_eq!((full, refusal.code), (0, code)),
+            other => assert_eq!((full, other), (1, Err(Failure::Rejected(code)))),
+        }
+        assert_eq!(result(&world, KEYS + 1), crate::ok("charge"));
+        assert_eq!(world.ran.len() as u64, KEYS);
+
+        world.run(20 * SECOND);
+        world.call_once(KEYS + 2, "new", "new".into(), 30_000);
+        world.run(SECOND);
+        assert_eq!(result(&world, KEYS + 2), crate::ok("new"));
+    }
 }
 
 #[test]

@@ -67,7 +67,7 @@ impl Client {
         let Some(id) = self.take(number, peer, Outcome::Neutral, cx) else { return };
         let Some(call) = self.calls.get_mut(&id) else { return };
         if let Some(key) = call.key {
-            self.keys.end(key, sent);
+            self.keys.end(key, sent, cx.now());
         }
         if sent {
             call.denial = denial;

@@ -34,7 +34,7 @@ impl Client {
         let outcome = if answer.failed { Outcome::Error } else { Outcome::Success };
         let Some(id) = self.take(answer.number, peer, outcome, cx) else { return };
         let Some(call) = self.calls.get(&id) else { return };
-        call.key.into_iter().for_each(|key| self.keys.end(key, true));
+        call.key.into_iter().for_each(|key| self.keys.end(key, true, cx.now()));
         if let Some(caller) = self.callers.get(&call.caller) {
             cx.shared.refusals.forget(&(Direction::Called, caller.function, *peer));
         }
@@ -68,7 +68,7 @@ impl Client {
         }
         let Some(call) = self.calls.get_mut(&id) else { return };
         let key_may_have_run = call.key.is_some_and(|key| {
-            self.keys.end(key, ran);
+            self.keys.end(key, ran, cx.now());
             self.keys.get(&key).is_some_and(|bound| bound.may_have_run)
         });
         if code.denies_access() && (call.lost || key_may_have_run) {
