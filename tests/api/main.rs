@@ -1,5 +1,6 @@
 //! The public API: types, bounds, ids and declarations.
 
+mod calls_to_all;
 mod collections;
 mod compile_errors;
 mod custom_runtime;

@@ -2,10 +2,10 @@
 
 use std::{
     fmt,
-    future::{Future, poll_fn},
+    future::{self, Future, poll_fn},
     marker::PhantomData,
     mem::DropGuard,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::ready,
     time::Duration,
 };
@@ -18,7 +18,7 @@ use futures_util::{
 use mosaik_proto::{
     Digest, PeerId,
     discovery::{PeerEntry, PeerInfo},
-    functions::{CallerConfig, Failure, Form, Ranking, Returned, Target, Terms},
+    functions::{CallerConfig, Failure, Form, Ranking, Request, Returned, Target, Terms},
     ids::{CallerId, FunctionId, Tag},
     internal::Progress,
     limits,
@@ -98,11 +98,41 @@ pub struct Caller<Req, Res, E = ()> {
 pub(super) struct Registration {
     pub(super) id: CallerId,
     pub(super) registry: Arc<Registry>,
+    own: Own,
+}
+
+/// Which calls may go to the handler on the caller's own node.
+#[derive(Debug)]
+enum Own {
+    Never,
+    Always,
+    /// Only those of `call_all`. They use a second caller with this configuration, opened on demand.
+    InCallAll(CallerConfig, OnceLock<CallerId>),
+}
+
+impl Registration {
+    /// FUN-30: returns the caller through which `call_all` reaches the handler on this node, if any.
+    fn own_caller(&self, function: &FunctionId) -> Option<CallerId> {
+        // The list of handlers would miss one that was served a moment ago.
+        self.registry.served(function)?;
+        match &self.own {
+            Own::Never => None,
+            Own::Always => Some(self.id),
+            Own::InCallAll(config, id) => {
+                Some(*id.get_or_init(|| self.registry.open_unlisted(config.clone())))
+            }
+        }
+    }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
         self.registry.close(self.id);
+        if let Own::InCallAll(_, id) = &self.own
+            && let Some(id) = id.get()
+        {
+            self.registry.outbox.post(Request::CloseCaller(*id));
+        }
     }
 }
 
@@ -183,7 +213,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         timeout: Duration,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
         let terms = Terms { timeout, hedge: self.hedge, ..self.terms(Form::PLAIN) };
-        self.begin(&request, terms)
+        self.begin(self.open.id, &request, terms)
     }
 
     /// Calls the function with an idempotency key. A later call from this node with the same key
@@ -234,10 +264,16 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         request: Req,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + 'static + use<K, Req, Res, E>
     {
-        self.begin(&request, Terms { key: Some(key.into()), ..self.terms(Form::PLAIN) })
+        self.begin(
+            self.open.id,
+            &request,
+            Terms { key: Some(key.into()), ..self.terms(Form::PLAIN) },
+        )
     }
 
-    /// Calls the function on every [available handler](Self::handlers) (scatter-gather).
+    /// Calls the function on every [available handler](Self::handlers) (scatter-gather). That
+    /// includes the one on this node if it meets the caller's requirements, unless the caller is built
+    /// [`with_own(false)`](Builder::with_own).
     ///
     /// The stream yields one result per handler, in order of completion, and then ends. It is empty
     /// if there is no handler. The calls are sent when the stream is first polled, and dropping it
@@ -246,13 +282,15 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         &self,
         request: &Req,
     ) -> impl Stream<Item = (PeerId, Result<Res, CallError<E>>)> + Send + use<Req, Res, E> {
-        let mut all: FuturesUnordered<_> = self
-            .handlers()
-            .iter()
-            .map(|handler| {
-                let peer = handler.id();
+        let me = self.open.registry.shared.me;
+        let handlers = self.handlers();
+        let others = handlers.iter().map(PeerEntry::id).filter(|peer| *peer != me);
+        let own = self.open.own_caller(&self.function).map(|caller| (me, caller));
+        let mut all: FuturesUnordered<_> = (others.map(|peer| (peer, self.open.id)))
+            .chain(own)
+            .map(|(peer, caller)| {
                 let terms = Terms { target: Target::Peer(peer), ..self.terms(Form::PLAIN) };
-                let result = self.begin(request, terms);
+                let result = self.begin(caller, request, terms);
                 async move { (peer, result.await) }
             })
             .collect();
@@ -263,6 +301,10 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
                 ready!(budget.poll(cx));
             }
             all.poll_next_unpin(cx)
+        })
+        // Only the core knows whether this node's handler meets the requirements.
+        .filter(move |(peer, result)| {
+            future::ready(*peer != me || !matches!(result, Err(CallError::Unavailable)))
         })
     }
 
@@ -300,6 +342,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
     /// Encodes the request immediately, so that the returned future does not borrow it.
     fn begin(
         &self,
+        caller: CallerId,
         request: &Req,
         terms: Terms,
     ) -> impl Future<Output = Result<Res, CallError<E>>> + Send + use<Req, Res, E> {
@@ -318,7 +361,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
             if let Some(origin) = origin {
                 registry.set_origin(call, origin);
             }
-            let pending = registry.call(call, &state, argument, terms);
+            let pending = registry.call(call, caller, &state, argument, terms);
             // Dropping the future before the response arrives cancels the call.
             let guard = DropGuard::new(call, |call| registry.cancel(call));
             let result = poll_fn(|cx| pending.poll(cx)).await;
@@ -376,7 +419,8 @@ pub struct Builder<'a, Req, Res, E = ()> {
     requirements: Requirements<'a>,
     ranking: Ranking,
     online_when: Condition,
-    own: bool,
+    /// `None` unless the application has set it.
+    own: Option<bool>,
     /// `None` unless the application has set one.
     timeout: Option<Duration>,
     hedge: Option<Duration>,
@@ -392,7 +436,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
             requirements: Requirements::new(&registry.shared),
             ranking: Ranking::default(),
             online_when: Condition::at_least(1),
-            own: false,
+            own: None,
             timeout: None,
             hedge: None,
             is_idempotent: false,
@@ -449,9 +493,9 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Sets whether a handler on this node may be called too, under the same rules as remote ones.
-    /// Default: only handlers on other nodes.
+    /// Default: only by [`call_all`](Caller::call_all).
     pub const fn with_own(mut self, yes: bool) -> Self {
-        self.own = yes;
+        self.own = Some(yes);
         self
     }
 
@@ -531,12 +575,24 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
         let layouts = Some(function_layouts::<Req, Res, E>(&self.function));
         let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(self.function);
         let Self { ranking, own, online_when, timeout, hedge, is_idempotent, .. } = self;
-        let config = CallerConfig { function, demands, ranking, own, layouts };
+        let config = CallerConfig { function, demands, ranking, own: own == Some(true), layouts };
+        let own = match own {
+            Some(true) => Own::Always,
+            Some(false) => Own::Never,
+            None => {
+                // A preference would have the second caller measure the other handlers too.
+                let ranking = Ranking::default();
+                Own::InCallAll(
+                    CallerConfig { own: true, ranking, ..config.clone() },
+                    OnceLock::new(),
+                )
+            }
+        };
         let registry = Arc::clone(self.registry);
         let type_path = zone.is_none().then(std::any::type_name::<fn(Req) -> Res>);
         let state = registry.open(config, online_when, type_path, zone.as_ref());
         let when = When::new(Arc::clone(&state.status), &registry.shared);
-        let open = Arc::new(Registration { id: state.id, registry });
+        let open = Arc::new(Registration { id: state.id, registry, own });
         Caller {
             function,
             state,

@@ -277,6 +277,13 @@ impl Registry {
         }
     }
 
+    /// Opens a caller that exists only in the core. Its calls count as those of another one.
+    pub(super) fn open_unlisted(&self, config: CallerConfig) -> CallerId {
+        let caller = CallerId(self.next());
+        self.outbox.post(Request::OpenCaller(caller, config));
+        caller
+    }
+
     pub(super) fn caller(&self, caller: CallerId) -> Option<Arc<CallerState>> {
         lock(&self.callers).get(&caller).cloned()
     }
@@ -301,11 +308,12 @@ impl Registry {
     pub(super) fn call(
         &self,
         call: CallId,
+        caller: CallerId,
         state: &CallerState,
         argument: Bytes,
         terms: Terms,
     ) -> Arc<Pending> {
-        let (caller, pending) = (state.id, Arc::new(Pending::new(state)));
+        let pending = Arc::new(Pending::new(state));
         let terms = Terms { span: pending.span.id(), ..terms };
         self.submit(call, pending, Request::Call { call, caller, argument, terms })
     }

@@ -100,7 +100,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Caller<Req, Res, E> {
         // Register the pipe before the call, so that the event loop finds it when the first bytes
         // arrive.
         let end = Arc::new(PipeEnd::new(&registry.pipes, Flow::Call(call)));
-        let pending = registry.call(call, &self.state, argument, self.terms(form));
+        let pending = registry.call(call, self.state.id, &self.state, argument, self.terms(form));
         StreamingCall { call, pending, end, open }
     }
 

@@ -348,6 +348,8 @@ impl Client {
             }
         } else if call.lost && call.key.is_none() && matches!(call.terms.target, Target::Peer(_)) {
             return self.end(id, Err(Failure::Lost), cx);
+        } else if !call.lost && self.lacks_own_handler(call, cx) {
+            return self.end(id, Err(Failure::Unavailable), cx);
         }
         if again {
             let backoff = Backoff { min: limits::CALL_AGAIN_MIN, max: limits::CALL_AGAIN_MAX };
@@ -361,6 +363,14 @@ impl Client {
         if let Some(caller) = self.callers.get_mut(&call.caller) {
             caller.waiting.insert(id);
         }
+    }
+
+    /// FUN-30: returns `true` if a call is addressed to this node, which has no handler for its caller.
+    /// Unlike a peer's, that is not news which may still be on its way.
+    fn lacks_own_handler(&self, call: &Call, cx: &Cx<'_>) -> bool {
+        let me = cx.env.catalog.local_id();
+        call.terms.target == Target::Peer(me)
+            && self.callers.get(&call.caller).is_none_or(|it| !it.handlers.contains_key(&me))
     }
 
     /// Handles an expired timer of the calling side.
