@@ -14,7 +14,8 @@ pub trait StreamProducer {
     /// The producer type of this stream.
     type Producer;
 
-    /// Opens the node's producer of this stream, or returns another handle to it.
+    /// Opens the node's producer of this stream, or returns another handle to it. If the node cannot
+    /// advertise another stream, the producer is closed and an error is logged.
     fn producer(network: &Network) -> Self::Producer;
 
     /// Opens the producer, and resolves once it is online.

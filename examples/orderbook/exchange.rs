@@ -197,7 +197,10 @@ async fn take_orders(network: &Network, group: &Group<Exchange>) {
 /// Sends fills and moves the cursor. These are two loops, because a flush waits for dead peers.
 async fn publish(network: &Network, group: &Group<Exchange>) {
     let fills = network.streams().producer().with_tail(2 * BACKLOG_MAX, REPLAY_BYTES).build();
-    let fills = fills.unwrap_or_else(|producer::BuilderError::AlreadyExists(fills)| fills);
+    let fills = match fills {
+        Ok(fills) | Err(producer::BuilderError::AlreadyExists(fills)) => fills,
+        Err(error) => panic!("{error}"),
+    };
     let sent = AtomicU64::new(0);
     let send = async {
         loop {

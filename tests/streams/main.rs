@@ -1,6 +1,7 @@
 //! Integration tests of streams over real connections.
 
 mod accounting;
+mod advertising;
 mod application_faults;
 #[cfg(feature = "tdx")]
 mod attested;

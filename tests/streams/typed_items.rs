@@ -169,10 +169,10 @@ fn one_producer_per_stream_and_node() -> anyhow::Result<()> {
     let third = match n0.streams().producer::<Data1>().with_max_consumers(1).build() {
         Err(error @ producer::BuilderError::AlreadyExists(_)) => {
             assert!(error.to_string().contains(&first.stream_id().to_string()));
-            let producer::BuilderError::AlreadyExists(producer) = error;
+            let producer::BuilderError::AlreadyExists(producer) = error else { unreachable!() };
             producer
         }
-        Ok(_) => panic!("two producers of one stream"),
+        other => panic!("a second producer of one stream: {other:?}"),
     };
     assert_eq!((second.config().max_consumers, third.config().max_consumers), (7, 7));
     let mut consumer = n1.streams().consume::<Data1>();

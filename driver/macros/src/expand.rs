@@ -33,7 +33,7 @@ fn implementation(
         Side::Consumer => (format_ident!("Consumer"), format_ident!("StreamConsumer")),
     };
     let header = declared.marker.impl_header(&quote!(#facade::streams::#contract for));
-    let [network, made] = ["network", "made"].map(local);
+    let network = local("network");
     let opens = quote!(<Self as #facade::streams::#contract>::#open);
     let online =
         online_constructor(facade, &format_ident!("online_{open}"), &opens, &quote!(Self::#handle));
@@ -42,14 +42,7 @@ fn implementation(
     let builder = quote!(#network.streams().#open::<#datum>() #id #(#calls)*);
     let worker = (side == Side::Consumer).then(|| worker(facade, declared, &builder));
     let build = match side {
-        Side::Producer => quote! {
-            match #builder.build() {
-                ::core::result::Result::Ok(#made) => #made,
-                ::core::result::Result::Err(
-                    #facade::streams::producer::BuilderError::AlreadyExists(#made)
-                ) => #made,
-            }
-        },
+        Side::Producer => quote!(#builder.build_or_existing()),
         Side::Consumer => quote!(#builder.build()),
     };
     quote! {
@@ -134,16 +127,10 @@ mod tests {
                 type Producer = ::mosaik::streams::Producer<u64>;
 
                 fn producer(network: &::mosaik::__private::NetworkHandle) -> Self::Producer {
-                    match network.streams().producer::<u64>()
+                    network.streams().producer::<u64>()
                         .with_stream_id(ID)
                         .require(demand)
-                        .build()
-                    {
-                        ::core::result::Result::Ok(made) => made,
-                        ::core::result::Result::Err(
-                            ::mosaik::streams::producer::BuilderError::AlreadyExists(made)
-                        ) => made,
-                    }
+                        .build_or_existing()
                 }
 
                 fn online_producer(

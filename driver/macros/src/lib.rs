@@ -13,8 +13,8 @@
 //! generate the impls of their macros. `unique_id` hashes a string to an id.
 //!
 //! Generated code uses these items of `mosaik`: `UniqueId::from_bytes`; in `streams`, the traits
-//! `StreamProducer`, `StreamConsumer` and `StreamWorker`, the handles `Producer`, `Consumer` and
-//! `Worker`, and `producer::BuilderError`; in `collections`, the traits `CollectionReader`,
+//! `StreamProducer`, `StreamConsumer` and `StreamWorker`, and the handles `Producer`, `Consumer` and
+//! `Worker`; in `collections`, the traits `CollectionReader`,
 //! `CollectionWriter` and `CollectionFromDef`, and `CollectionConfig`; and the module `__private`. It
 //! does not depend on the caller's prelude or edition.
 

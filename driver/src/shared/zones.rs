@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use mosaik_proto::{
-    discovery::Presence,
+    discovery::{EntryError, Presence},
     ids::{CallerId, ConsumerId, FunctionId, GroupId, StreamId, UniqueId},
     internal::sorted::SortedMap,
+    limits,
     tickets::Zone,
 };
 
@@ -51,6 +52,19 @@ impl Zones {
         } else {
             self.zones.remove(&signature)
         }
+    }
+
+    /// Fails if the advertisement for the members of `zone` has no room for `stream`.
+    pub(crate) fn check_room(&self, zone: &Zone, stream: StreamId) -> Result<(), EntryError> {
+        let signature = zone.signature();
+        let others = self.resources.iter().filter(|(resource, of)| {
+            **of == signature
+                && **resource != ZoneResource::Stream(stream)
+                && !matches!(resource, ZoneResource::Consumer(_) | ZoneResource::Caller(_))
+        });
+        let items = others.count() + 1;
+        let list = "streams, groups and functions in one zone";
+        (items <= limits::HIDDEN_ITEMS).ok_or(EntryError::TooMany { list, items })
     }
 
     /// Returns true if `resource` is in the zone with this signature.
@@ -108,6 +122,20 @@ mod tests {
         fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
             Err(InvalidTicket)
         }
+    }
+
+    #[test]
+    fn str_71_a_full_zone_has_no_room_for_another_stream() {
+        let [full, other] = [1, 2].map(|n| Zone::new("a", RejectAll(n)));
+        let mut zones = Zones::default();
+        zones.enter(&full, ZoneResource::Consumer(ConsumerId(1)));
+        for stream in (0..limits::HIDDEN_ITEMS).map(UniqueId::from_usize) {
+            zones.enter(&full, ZoneResource::Stream(stream));
+        }
+        let new = UniqueId::from("new");
+        assert!(zones.check_room(&full, new).is_err());
+        assert_eq!(zones.check_room(&full, UniqueId::from_usize(0)), Ok(()), "it is listed");
+        assert_eq!(zones.check_room(&other, new), Ok(()));
     }
 
     #[test]

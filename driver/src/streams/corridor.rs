@@ -349,6 +349,7 @@ impl Streams {
         let zone = guarded_zone(zone, shared);
         match builder.build() {
             Ok(producer) => Ok(producer),
+            Err(BuilderError::NotAdvertised(error)) => Err(CorridorError::NotAdvertised(error)),
             Err(BuilderError::AlreadyExists(producer)) => {
                 let stream = *producer.stream_id();
                 let signature = zone.signature();

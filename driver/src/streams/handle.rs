@@ -7,10 +7,7 @@ use mosaik_proto::ids::StreamId;
 use super::{
     consumer::{Consumer, builder::ConsumerBuilder},
     corridor::loop_handler::NewParts,
-    producer::{
-        Producer,
-        builder::{BuilderError, ProducerBuilder},
-    },
+    producer::{Producer, builder::ProducerBuilder},
     registry::Registry,
 };
 use crate::{datum::Datum, shared::Shared};
@@ -65,7 +62,8 @@ impl Streams {
     }
 
     /// Returns a producer with default settings for the stream of item type `D`, or a handle of the
-    /// existing one.
+    /// existing one. If the node cannot advertise another stream, the producer is closed and an error
+    /// is logged; [`build`](ProducerBuilder::build) returns that error.
     ///
     /// # Panics
     /// If this node already produces the same stream id with a different item type.
@@ -80,9 +78,7 @@ impl Streams {
     /// ```
     #[must_use]
     pub fn produce<D: Datum>(&self) -> Producer<D> {
-        match self.producer::<D>().build() {
-            Ok(producer) | Err(BuilderError::AlreadyExists(producer)) => producer,
-        }
+        self.producer::<D>().build_or_existing()
     }
 
     /// Configures a producer.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use mosaik_proto::{
-    discovery::PeerEntryVersion,
+    discovery::{EntryError, PeerEntryVersion},
     ids::{ConsumerId, ProducerId, StreamId, TypeMark},
     internal::sorted::SortedMap,
     limits,
@@ -29,7 +29,6 @@ use super::{
 use crate::{
     shared::{CredentialsObserver, Lifecycle, Shared, zones::ZoneResource},
     sync::watch::lock,
-    telemetry::id_names,
 };
 
 /// The open producers and consumers of a node.
@@ -50,6 +49,16 @@ pub(crate) struct Registry {
 struct Opened {
     producers: SortedMap<ProducerId, Arc<ProducerState>>,
     consumers: SortedMap<ConsumerId, Arc<ConsumerState>>,
+}
+
+/// How a producer was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Opening {
+    New,
+    /// The node produces the stream already.
+    Existing,
+    /// The producer is closed, and not registered.
+    NotAdvertised(EntryError),
 }
 
 impl Registry {
@@ -74,7 +83,7 @@ impl Registry {
         lock(&self.opened).consumers.remove(&id)
     }
 
-    /// Returns the producer of a stream, creating it if needed, and whether it was created. Counts
+    /// Returns the producer of a stream, creating it if needed, and which it was. Counts
     /// one more handle.
     pub(super) fn producer(
         &self,
@@ -82,7 +91,7 @@ impl Registry {
         config: ProducerConfig,
         options: Options,
         zone: Option<&Zone>,
-    ) -> (Arc<ProducerState>, bool) {
+    ) -> (Arc<ProducerState>, Opening) {
         let shared = &self.shared;
         // This runs the type's `Deserialize`, so it comes before the lock.
         let mark = item.of_stream(&config.stream).map(|of| of.mark);
@@ -95,7 +104,7 @@ impl Registry {
                 config.stream
             );
             if state.try_add_handle() {
-                return (Arc::clone(state), false);
+                return (Arc::clone(state), Opening::Existing);
             }
         }
         assert!(is_refused || producers.len() < limits::STREAMS, "too many producers on one node");
@@ -110,7 +119,7 @@ impl Registry {
         state.try_add_handle();
         if is_refused {
             state.end();
-            return (state, false);
+            return (state, Opening::Existing);
         }
         state.note_credentials(shared.entry_version());
         producers.insert(stream, Arc::clone(&state));
@@ -121,9 +130,16 @@ impl Registry {
             shared.metrics.streams.producers.increment(1.0);
             lock(&self.opened).producers.insert(id, Arc::clone(&state));
             state.notify_loop();
-            self.advertise(&state, zone, mark);
+            if let Err(error) = self.advertise(stream, zone, mark) {
+                // STR-71: no consumer would ever find the stream.
+                producers.remove(&stream);
+                shared.metrics.streams.producers.decrement(1.0);
+                state.end();
+                state.notify_loop();
+                return (state, Opening::NotAdvertised(error));
+            }
         }
-        (state, true)
+        (state, Opening::New)
     }
 
     fn subscriptions(
@@ -147,20 +163,17 @@ impl Registry {
         )
     }
 
-    /// Lists the stream of a new producer, or closes the producer if the node's record is full.
-    fn advertise(&self, state: &Arc<ProducerState>, zone: Option<&Zone>, mark: Option<TypeMark>) {
-        let stream = state.config.stream;
-        if let Some(zone) = zone {
-            self.shared.enter_zone(zone, ZoneResource::Stream(stream));
-        } else if let Err(error) = self.shared.list_stream(stream, mark) {
-            // No consumer would ever find the stream, so its sender gets an error at once.
-            tracing::error!(
-                stream = %id_names::title(&stream),
-                "closed the producer: this node cannot advertise any more streams ({error})"
-            );
-            state.end();
-            state.notify_loop();
-        }
+    /// Lists the stream of a new producer in the node's record, or for the members of its zone.
+    fn advertise(
+        &self,
+        stream: StreamId,
+        zone: Option<&Zone>,
+        mark: Option<TypeMark>,
+    ) -> Result<(), EntryError> {
+        let Some(zone) = zone else { return self.shared.list_stream(stream, mark) };
+        self.shared.zones(|zones| zones.check_room(zone, stream))?;
+        self.shared.enter_zone(zone, ZoneResource::Stream(stream));
+        Ok(())
     }
 
     /// Returns the producers for which the application still holds a handle.

@@ -1,6 +1,6 @@
 //! The errors of corridors.
 
-use mosaik_proto::{ids::StreamId, tickets::Refusal};
+use mosaik_proto::{discovery::EntryError, ids::StreamId, tickets::Refusal};
 
 /// The error returned when a corridor cannot be defined, or a stage cannot be opened. No producer or
 /// consumer was created.
@@ -40,6 +40,11 @@ pub enum CorridorError {
         /// The name of the stream.
         stream: String,
     },
+    /// This node has no room to advertise another stream in the zone.
+    #[error(
+        "the output of the stage cannot be advertised: {0}; produce fewer streams on this node"
+    )]
+    NotAdvertised(EntryError),
     /// The corridor has no stage.
     #[error("a corridor needs at least two streams: the input and the output of a stage")]
     TooShort,

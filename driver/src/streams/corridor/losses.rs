@@ -17,7 +17,7 @@ use crate::{
     streams::{
         StreamEvent,
         consumer::{Consumer, builder::ConsumerBuilder, shared_state::ConsumerState},
-        producer::{BuilderError, Producer, builder::ProducerBuilder},
+        producer::{Producer, builder::ProducerBuilder},
         subscriptions::Subscriptions,
     },
     sync::broadcast::{Events, RecvError},
@@ -50,8 +50,11 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(builder: ProducerBuilder<'_, Loss>, me: PeerId, of: &Subscriptions) -> Self {
-        let (Ok(reports) | Err(BuilderError::AlreadyExists(reports))) =
-            builder.lossy().retain_items().with_tail(REPORTS, REPORTS * REPORT_BYTES).build();
+        let reports = builder
+            .lossy()
+            .retain_items()
+            .with_tail(REPORTS, REPORTS * REPORT_BYTES)
+            .build_or_existing();
         let events = of.events.subscribe().with_history();
         Self { me, events, reports }
     }

@@ -3,7 +3,7 @@
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_proto::{
-    discovery::PeerInfo,
+    discovery::{EntryError, PeerInfo},
     ids::StreamId,
     internal::validators::applies_all,
     limits,
@@ -19,18 +19,26 @@ use crate::{
     datum::Datum,
     shared::requirements::{Requirements, Resolved},
     streams::{
-        dead_letter::DeadLetter, item_type::ItemType, registry::Registry,
+        dead_letter::DeadLetter,
+        item_type::ItemType,
+        registry::{Opening, Registry},
         wait_conditions::ChannelConditions,
     },
 };
 
 /// The error returned when a producer cannot be created.
 #[derive(derive_more::Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum BuilderError<D: Datum> {
     /// This node already produces the stream. Contains a handle of the existing producer, whose
     /// configuration is unchanged. If that lacks a requirement of this builder, the handle is closed.
     #[error("this node already has a producer for the stream {}", .0.stream_id())]
     AlreadyExists(Producer<D>),
+    /// This node has no room to advertise another stream, so no consumer would find it.
+    #[error(
+        "the stream cannot be advertised, so it is not produced: {0}; produce fewer streams on this node"
+    )]
+    NotAdvertised(EntryError),
 }
 
 type OnOpen = Box<dyn FnOnce(&Arc<ProducerState>) + Send + Sync>;
@@ -256,22 +264,43 @@ impl<'a, D: Datum> ProducerBuilder<'a, D> {
         self
     }
 
-    /// Creates the producer and advertises its stream. A node can advertise about four thousand
-    /// streams; a producer beyond that is closed immediately, and an error is logged.
+    /// Creates the producer and advertises its stream.
     ///
     /// # Errors
     /// Returns [`BuilderError::AlreadyExists`] with a handle of the existing producer if this node
     /// already has one. This builder's settings, including its sinks, are then ignored. If that
     /// would drop a requirement, the handle is closed from the start, and an error is logged.
     ///
+    /// Returns [`BuilderError::NotAdvertised`] if the node cannot advertise another stream. It has room
+    /// for about four thousand.
+    ///
     /// # Panics
     /// If this node already produces the same stream id with a different item type, or has
     /// [`limits::STREAMS`] producers.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>> {
+        match self.open() {
+            (producer, Opening::New) => Ok(producer),
+            (producer, Opening::Existing) => Err(BuilderError::AlreadyExists(producer)),
+            (_, Opening::NotAdvertised(error)) => Err(BuilderError::NotAdvertised(error)),
+        }
+    }
+
+    /// Returns the new or the existing producer, for callers that cannot return an error. One that
+    /// cannot be advertised is closed, so that its first `send` fails.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn build_or_existing(self) -> Producer<D> {
+        let (producer, opening) = self.open();
+        if let Opening::NotAdvertised(error) = opening {
+            log_not_advertised(producer.stream_id(), error);
+        }
+        producer
+    }
+
+    fn open(self) -> (Producer<D>, Opening) {
         let registry = self.settings.registry;
-        let (state, fresh) = self.settings.open(const { ItemType::of::<D>() });
-        let producer = Producer::of(state, Arc::clone(registry));
-        if fresh { Ok(producer) } else { Err(BuilderError::AlreadyExists(producer)) }
+        let (state, opening) = self.settings.open(const { ItemType::of::<D>() });
+        (Producer::of(state, Arc::clone(registry)), opening)
     }
 }
 
@@ -288,8 +317,8 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// Returns the producer of the stream, and whether it is new.
-    fn open(self, item: ItemType) -> (Arc<ProducerState>, bool) {
+    /// Returns the producer of the stream, and how it was opened.
+    fn open(self, item: ItemType) -> (Arc<ProducerState>, Opening) {
         let Self { registry, mut config, mut options, .. } = self;
         config.layouts = Some(item.layouts(&config.stream, self.name));
         let Resolved { id, demands, checks, zone } = self.requirements.resolve(config.stream);
@@ -301,8 +330,8 @@ impl<'a> Settings<'a> {
         config.online_when = self.online_when.unwrap_or_else(|| Condition::at_least(least));
         options.checks = checks.clone();
         let validators = config.validators.clone();
-        let (state, fresh) = registry.producer(item, config, options, zone.as_ref());
-        let is_applied = fresh
+        let (state, opening) = registry.producer(item, config, options, zone.as_ref());
+        let is_applied = opening != Opening::Existing
             || applies_all(&state.config.validators, &validators)
                 && state.options.checks.adopt(&checks, &registry.shared);
         if !is_applied {
@@ -319,9 +348,16 @@ impl<'a> Settings<'a> {
         if is_typed_in_zone {
             state.subscriptions.set_type_alias((item.path)());
         }
-        if let Some(on_open) = self.on_open.filter(|_| fresh) {
+        if let Some(on_open) = self.on_open.filter(|_| opening == Opening::New) {
             on_open(&state);
         }
-        (state, fresh)
+        (state, opening)
     }
+}
+
+fn log_not_advertised(stream: &StreamId, error: EntryError) {
+    tracing::error!(
+        stream = %crate::telemetry::id_names::title(stream),
+        "closed the producer: this node cannot advertise any more streams ({error})"
+    );
 }

@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use mosaik_collections::{DeleteError, When};
-use mosaik_driver::streams::producer::BuilderError;
 
 use super::{AGED, Entry, LIMITED, Limits, Names, note};
 use crate::{
@@ -123,8 +122,7 @@ impl Names {
         // As in a broker, publishing does not depend on a subscriber.
         let builder = builder.online_when(|consumers| consumers.minimum_of(0));
         let builder = builder.with_lag_timeout(PUB_TIME);
-        let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) =
-            among_members!(builder, self.store, self.zone).build();
+        let producer = among_members!(builder, self.store, self.zone).build_or_existing();
         let streams = self.streams.clone();
         let store = self.store.clone();
         let zone = self.zone.clone();

@@ -7,7 +7,6 @@ use std::{
 };
 
 use futures_util::TryStreamExt;
-use mosaik_driver::streams::producer::BuilderError;
 use mosaik_json::{Api, Client, Error};
 use mosaik_proto::internal::sorted::SortedMap;
 use serde::{Deserialize, de::IgnoredAny};
@@ -67,8 +66,7 @@ impl Topic {
     /// Adds the stream to an `Api`, and starts the service's own consumer.
     pub(super) fn expose(self: &Arc<Self>, node: &Node, api: Api) -> Api {
         node.spawn(Arc::clone(self).consume(node.clone()));
-        let (Ok(producer) | Err(BuilderError::AlreadyExists(producer))) =
-            producer_builder::<u64>(node, &self.name).build();
+        let producer = producer_builder::<u64>(node, &self.name).build_or_existing();
         let node = node.clone();
         let name = self.name.clone();
         let consumer = move || consumer_builder::<u64>(&node, &name).with_own(true).build();
