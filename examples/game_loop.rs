@@ -19,7 +19,7 @@ fn main() -> Result<()> {
     let network = builder.with_founders(3).build().wait()?;
     let mut moves = network.streams().consume::<u64>();
     let scores = Map::<String, u64>::new(&network, "scores");
-    let level = network.functions().caller::<u64, u64, ()>().build();
+    let level = network.functions().caller::<u64, u64, ()>().with_function_id("level").build();
     let mut events = mio::Events::with_capacity(8);
     let mut buffer = [0; 1_500];
     let mut next_tick = Instant::now();

@@ -29,7 +29,7 @@ async fn main() -> anyhow::Result<()> {
     let moves = network.streams().produce::<u64>();
     let scores = Map::<String, u64>::new(&network, "scores");
     let level = |score: u64, _| async move { Ok::<_, ()>(score / 10) };
-    let _handler = network.functions().handler().serve(level)?;
+    let _handler = network.functions().handler().with_function_id("level").serve(level)?;
 
     let mut shown = None;
     loop {

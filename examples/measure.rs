@@ -10,7 +10,7 @@ struct SensorReading {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let network = Network::builder("my-app").with_data_dir("data/measure").build().await?;
-    let producer = network.streams().produce::<SensorReading>();
+    let producer = network.streams().producer().with_stream_id("readings").build()?;
     producer.send(SensorReading { temp: 21.5 }).await?; // waits for a consumer
     network.shutdown().await; // what was accepted is delivered first
     Ok(())

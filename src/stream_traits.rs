@@ -49,6 +49,10 @@ pub trait StreamWorker {
 
     /// Joins the consumer group `name`. Each item goes to one worker of the group; see
     /// [`shared`](consumer::Builder::shared).
+    ///
+    /// # Panics
+    /// If the stream is declared without a name, and its items consist of primitives and types of `std`
+    /// or `bytes`.
     fn worker(network: &Network, name: &str) -> Self::Worker;
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod access_settings;
 pub(crate) mod catalog;
 pub(crate) mod catalog_event;
 pub(crate) mod catch_panics;
+pub(crate) mod common_types;
 pub(crate) mod control_demand;
 pub(crate) mod env_flags;
 #[cfg(feature = "conformance")]

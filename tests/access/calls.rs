@@ -60,12 +60,18 @@ fn assert_denied(error: &CallError<()>, words: &str) {
 #[tokio::test]
 async fn a_response_stream_ends_when_the_ticket_expires() -> anyhow::Result<()> {
     let pair = Pair::new().await;
-    let handler = pair.server.functions().handler::<u64, Bytes, ()>();
+    let handler = pair.server.functions().handler::<u64, Bytes, ()>().with_function_id("download");
     let item = Bytes::from(vec![7; 100_000]);
     let handler = (handler.require_caller_ticket(pair.validator()))
         .serve_stream(move |_, _| stream::repeat(item.clone()).map(Ok))?;
     pair.sync().await;
-    let mut responses = pair.client.functions().caller::<u64, Bytes, ()>().build().stream(0);
+    let mut responses = pair
+        .client
+        .functions()
+        .caller::<u64, Bytes, ()>()
+        .with_function_id("download")
+        .build()
+        .stream(0);
     soon(responses.next()).await.expect("an item")?;
 
     let (own, short) = (pair.client.discovery(), pair.ticket(&pair.client, 2));
@@ -109,11 +115,12 @@ async fn an_upload_ends_when_the_handlers_ticket_is_revoked() -> anyhow::Result<
 #[tokio::test]
 async fn a_cached_response_needs_a_valid_ticket() -> anyhow::Result<()> {
     let pair = Pair::new().await;
-    let handler = pair.server.functions().handler::<u64, u64, ()>();
+    let handler = pair.server.functions().handler::<u64, u64, ()>().with_function_id("upload");
     let handler = handler.require_caller_ticket(pair.validator());
     let handler = handler.serve(|number, _| async move { Ok(number) })?;
     pair.sync().await;
-    let caller = pair.client.functions().caller::<u64, u64, ()>().build();
+    let caller =
+        pair.client.functions().caller::<u64, u64, ()>().with_function_id("upload").build();
     assert_eq!(soon(caller.call_once("key", 1)).await?, 1);
     pair.revoke(&pair.client);
     assert_denied(&soon(caller.call_once("key", 2)).await.expect_err("withheld"), "revoked");

@@ -209,11 +209,12 @@ fn a_member_can_write_to_a_collection_whose_name_it_knows() {
 #[test]
 fn a_member_cannot_read_the_cached_response_of_another() {
     let mut site = Site::new(Setting::Open);
-    let handler = site.seed.network.functions().handler::<u8, u8, ()>();
+    let handler = site.seed.network.functions().handler::<u8, u8, ()>().with_function_id("echo");
     let _handler = handler.serve(|number, _| async move { Ok(number) }).expect("served");
     for number in [1, 2] {
         let member = site.join(number, |builder| builder);
-        let caller = member.network.functions().caller::<u8, u8, ()>().build();
+        let caller =
+            member.network.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
         let response = site.wait(async move { caller.call_once("key", number).await });
         assert_eq!(response.expect("a response"), number);
     }
@@ -264,8 +265,12 @@ async fn a_relay_sees_the_size_of_what_it_forwards_but_not_the_content() -> anyh
     let hidden = || builder().with_relay_mode(RelayMode::Only).with_bootstrap(relay.local().addr());
     let server = soon(hidden().with_tap(at_handler.clone()).build()).await?;
     let client = soon(hidden().build()).await?;
-    let _handler = server.functions().handler::<String, (), ()>().serve(|_, _| async { Ok(()) })?;
-    let caller = client.functions().caller::<String, (), ()>().build();
+    let _handler = server
+        .functions()
+        .handler::<String, (), ()>()
+        .with_function_id("ignore")
+        .serve(|_, _| async { Ok(()) })?;
+    let caller = client.functions().caller::<String, (), ()>().with_function_id("ignore").build();
     soon(caller.when().online()).await;
     let text = "confidential ".repeat(10_000);
     soon(caller.call(text.clone())).await?;

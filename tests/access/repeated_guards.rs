@@ -44,7 +44,8 @@ fn two_zones_require_the_tickets_of_both() {
     sim.wait(map.insert(1, 1)).unwrap();
     let _group = owner.groups().with_key(GroupKey::from_secret("key")).in_zone(a).in_zone(b).join();
     let _producer = owner.streams().producer::<u8>().in_zone(a).in_zone(b).build().unwrap();
-    let handler = owner.functions().handler::<u8, u8, ()>().in_zone(a).in_zone(b);
+    let handler =
+        owner.functions().handler::<u8, u8, ()>().with_function_id("echo").in_zone(a).in_zone(b);
     let _handler = handler.serve(|n, _| async move { Ok(n) }).unwrap();
     let api = Api::new(owner).readers(Audience::anybody()).in_zone(a).in_zone(b);
     let _api = sim.spawn(api.with("map", map).serve().unwrap());
@@ -54,7 +55,8 @@ fn two_zones_require_the_tickets_of_both() {
         let map = Map::<u8, u8>::reader_with_config(node, "map", config);
         let group = node.groups().with_key(GroupKey::from_secret("key")).in_zone(b).join();
         let consumer = node.streams().consumer::<u8>().in_zone(b).build();
-        let caller = node.functions().caller::<u8, u8, ()>().in_zone(b).build();
+        let caller =
+            node.functions().caller::<u8, u8, ()>().with_function_id("echo").in_zone(b).build();
         sim.pass(A_WHILE);
         assert_eq!(map.get(&1).is_some(), is_admitted);
         assert_eq!(group.bonds().iter().count() > 0, is_admitted);

@@ -27,6 +27,7 @@ mod ticket_clocks;
 mod tickets;
 mod trait_bounds;
 mod type_names;
+mod unnamed;
 mod valgrind;
 mod watched_files;
 mod weak_validators;

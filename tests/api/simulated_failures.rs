@@ -28,8 +28,16 @@ async fn panic_in(place: Place, [ours, theirs]: [Network; 2]) -> anyhow::Result<
     match place {
         Place::Handler => {
             let function = |(): (), _| async { Ok::<_, ()>(broken()) };
-            let _handler = theirs.functions().handler().serve(function)?;
-            drop(ours.functions().caller::<(), bool, ()>().build().call(()).await);
+            let _handler =
+                theirs.functions().handler().with_function_id("broken").serve(function)?;
+            drop(
+                ours.functions()
+                    .caller::<(), bool, ()>()
+                    .with_function_id("broken")
+                    .build()
+                    .call(())
+                    .await,
+            );
         }
         Place::Task => drop(tokio::spawn(async { broken() })),
         Place::BlockingTask => drop(tokio::task::spawn_blocking(broken)),

@@ -55,15 +55,22 @@ fn use_tokio_everywhere() -> String {
     let server = sim.add_host(Role::Client, |host, builder| async move {
         use_tokio().await;
         let network: Network = builder.build().await?.cast();
-        let _handler = network.functions().handler().serve(|(): (), _| async {
-            use_tokio().await;
-            Ok::<u8, ()>(7)
-        })?;
+        let _handler =
+            network.functions().handler().with_function_id("tokio").serve(|(): (), _| async {
+                use_tokio().await;
+                Ok::<u8, ()>(7)
+            })?;
         host.stopping().await;
         tokio::spawn(network.shutdown()).await?;
         anyhow::Ok(())
     });
-    let caller = sim.start(server).functions().caller::<(), u8, ()>().with_own(true).build();
+    let caller = sim
+        .start(server)
+        .functions()
+        .caller::<(), u8, ()>()
+        .with_function_id("tokio")
+        .with_own(true)
+        .build();
     sim.pass(1000 * MS);
     assert_eq!(sim.wait(caller.call(())).ok(), Some(7));
     sim.wait(use_tokio());

@@ -38,7 +38,7 @@ fn assert_names(error: impl Display, cause: &str) {
 }
 
 fn failed_call(nodes: &mut Cluster, node: &Node, pass: Option<Pass>) -> CallError<()> {
-    let caller = node.network.functions().caller::<u32, u32, ()>();
+    let caller = node.network.functions().caller::<u32, u32, ()>().with_function_id("echo");
     let caller = pass.into_iter().fold(caller, |it, pass| it.require_ticket(pass)).build();
     nodes.wait(async move { caller.call(1).await }).expect_err("no handler is usable")
 }
@@ -137,7 +137,7 @@ fn a_member_without_the_collections_ticket_is_told_whichever_id_is_smaller() {
 fn a_caller_is_told_that_it_refuses_the_handlers_ticket() {
     let mut nodes = modelled(5);
     let [server, client] = [(); 2].map(|()| nodes.start_node(|it| it));
-    let handler = server.network.functions().handler();
+    let handler = server.network.functions().handler().with_function_id("echo");
     let _handler = handler.serve(|n: u32, _| async move { Ok::<_, ()>(n) }).expect("served");
     assert_names(failed_call(&mut nodes, &client, Some(pass())), "refused by this node: no ticket");
 }

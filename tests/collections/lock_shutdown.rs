@@ -64,8 +64,13 @@ fn stop(seed: u64, holder: Holder) -> Times {
         let local = local.clone();
         async move { Ok::<_, ()>(local.sleep(holder.call).await) }
     };
-    let handler = nodes[at].functions().handler().serve(serve).expect("a new function");
-    let caller = nodes[other].functions().caller::<(), bool, ()>().build();
+    let handler = nodes[at]
+        .functions()
+        .handler()
+        .with_function_id("work")
+        .serve(serve)
+        .expect("a new function");
+    let caller = nodes[other].functions().caller::<(), bool, ()>().with_function_id("work").build();
     cluster.wait(caller.when().online());
     let mut call = async { caller.call(()).await }.boxed();
     let has_ended = cluster.within(MOMENT / 3, &mut call).is_some();

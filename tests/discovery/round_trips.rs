@@ -64,11 +64,13 @@ fn assert_predicates_follow(seed: Configure, end: Configure, rtts_ms: &[u64]) {
     let _choosy_consumer = b.streams().consumer::<u8>().require(is_near).build();
     let choosy_producer = a.streams().producer::<u16>().require(is_near).build().expect("new");
     let _consumer = b.streams().consume::<u16>();
-    let _handler = a.functions().handler().serve(|_: u8, _| async { Ok::<_, ()>(()) });
-    let choosy_caller = b.functions().caller::<u8, (), ()>().require(is_near).build();
-    let choosy_handler = a.functions().handler().require(is_near);
+    let _handler =
+        a.functions().handler().with_function_id("any").serve(|_: u8, _| async { Ok::<_, ()>(()) });
+    let choosy_caller =
+        b.functions().caller::<u8, (), ()>().with_function_id("any").require(is_near).build();
+    let choosy_handler = a.functions().handler().with_function_id("choosy").require(is_near);
     let _choosy_handler = choosy_handler.serve(|_: u16, _| async { Ok::<_, ()>(()) });
-    let caller = b.functions().caller::<u16, (), ()>().build();
+    let caller = b.functions().caller::<u16, (), ()>().with_function_id("choosy").build();
 
     for rtt_ms in rtts_ms.iter().copied() {
         line.set_rtt(rtt_ms);

@@ -104,7 +104,7 @@ fn disc_51_a_program_that_waits_starts_the_search() -> Result<(), Failure> {
             let network = host.network("search").build().await.expect("a node");
             let echo = |n: u8, _| async move { Ok::<_, ()>(n) };
             if matches!(wait, "call" | "available") {
-                let _handler = network.functions().handler().serve(echo);
+                let _handler = network.functions().handler().with_function_id("echo").serve(echo);
                 pending::<()>().await;
             }
             let producer = network.streams().produce::<u8>();
@@ -113,14 +113,23 @@ fn disc_51_a_program_that_waits_starts_the_search() -> Result<(), Failure> {
         });
         let client = world.spawn_node("client", move |host| async move {
             let network = host.network("search").build().await.expect("a node");
-            let caller = network.functions().caller::<u8, u8, ()>().build();
+            let caller =
+                network.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
             let consumer = || network.streams().consume::<u8>();
             match wait {
                 "call" => assert!(caller.call(1).await.is_ok()),
                 "available" => caller.when().available().await,
                 "recv" => assert_eq!(consumer().recv().await, Some(1)),
                 "job" => assert!(
-                    network.streams().consumer::<u8>().shared("all").build().next().await.is_some()
+                    network
+                        .streams()
+                        .consumer::<u8>()
+                        .with_stream_id("u8")
+                        .shared("all")
+                        .build()
+                        .next()
+                        .await
+                        .is_some()
                 ),
                 "subscribed" => consumer().when().subscribed().await,
                 "online" => consumer().when().online().await,

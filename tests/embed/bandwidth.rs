@@ -106,9 +106,10 @@ fn streams_calls_and_writes_use_a_wide_link() {
     let mut loops = Loops::new(1_000, 1_000);
     let streamed = loops.stream(4);
 
-    let handler = loops.networks[1].functions().handler();
+    let handler = loops.networks[1].functions().handler().with_function_id("ignore");
     let _handler = handler.serve(|_: Bytes, _| async { Ok::<_, ()>(()) }).unwrap();
-    let caller = loops.networks[0].functions().caller::<Bytes, (), ()>().build();
+    let caller =
+        loops.networks[0].functions().caller::<Bytes, (), ()>().with_function_id("ignore").build();
     loops.ticks_for(caller.when().online());
     let called = loops.ticks_for(async move { caller.call(item()).await.unwrap() });
 

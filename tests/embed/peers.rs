@@ -52,8 +52,8 @@ fn bulk_data_passes_a_small_receive_buffer_in_both_directions() {
     let mut own = OwnLoop::new(Threads::Pool);
     let network = own.builder().with_bootstrap(peer.network.local().addr()).build().wait().unwrap();
     let echo = |request: Bytes, _| async move { Ok::<_, ()>(request) };
-    let _handler = peer.network.functions().handler().serve(echo).unwrap();
-    let caller = network.functions().caller::<Bytes, Bytes, ()>().build();
+    let _handler = peer.network.functions().handler().with_function_id("echo").serve(echo).unwrap();
+    let caller = network.functions().caller::<Bytes, Bytes, ()>().with_function_id("echo").build();
     for byte in 0..8 {
         let request = Bytes::from(vec![byte; 512 * 1024]);
         let expected = request.clone();

@@ -21,7 +21,8 @@ mod pictures {
     use mosaik::prelude::*;
 
     pub(super) async fn work(network: &Network) {
-        let mut pictures = network.streams().consumer::<String>().shared("resizers").build();
+        let pictures = network.streams().consumer::<String>().with_stream_id("pictures");
+        let mut pictures = pictures.shared("resizers").build();
         while let Some(picture) = pictures.next().await {
             if picture.repeated() {
                 println!("delivery {} of {}", picture.deliveries(), *picture);
@@ -43,7 +44,8 @@ mod pictures {
 fn each_picture_is_resized_and_a_repeat_is_marked() {
     for scenario in Scenario::all() {
         let mut site = Site::new(scenario);
-        let producer = site.servers[0].streams().produce::<String>();
+        let producer = site.servers[0].streams().producer::<String>().with_stream_id("pictures");
+        let producer = producer.build().expect("the first producer");
         site.start(|network| async move {
             pictures::work(&network).await;
             Ok(())
@@ -63,14 +65,14 @@ mod videos {
     use std::time::Duration;
 
     pub(super) fn open(network: &Network) -> anyhow::Result<Producer<String>> {
-        let producer = network.streams().producer::<String>().with_max_deliveries(5);
+        let producer = network.streams().producer::<String>().with_stream_id("videos").with_max_deliveries(5);
         let sink = |letter: DeadLetter<String>| eprintln!("{:?}: {}", letter.item(), letter.reason());
         Ok(producer.with_dead_letter_sink(sink).build()?)
     }
 
     pub(super) async fn work(network: &Network) {
         let minute = Duration::from_secs(60);
-        let worker = network.streams().consumer::<String>().shared("encoders");
+        let worker = network.streams().consumer::<String>().with_stream_id("videos").shared("encoders");
         let mut worker = worker.with_ack_timeout(minute).build();
         'jobs: while let Some(video) = worker.next().await {
             for part in 0..10 {

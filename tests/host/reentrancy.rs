@@ -78,7 +78,11 @@ async fn a_handler_may_own_the_last_network() {
     let functions = node.functions().clone();
     let closed = node.closed();
     let whoami = move |(), _| ready(Ok(node.local().id().to_string()));
-    let handler = functions.handler::<(), String, ()>().serve(whoami).expect("new");
+    let handler = functions
+        .handler::<(), String, ()>()
+        .with_function_id("whoami")
+        .serve(whoami)
+        .expect("new");
     assert_returns(move || drop(handler)).await;
     soon(closed).await;
 }
@@ -86,8 +90,8 @@ async fn a_handler_may_own_the_last_network() {
 #[tokio::test]
 async fn a_callers_condition_may_own_another_caller() {
     let [node] = nodes().await;
-    let inner = node.functions().caller::<u8, u8, ()>().build();
-    let outer = node.functions().caller::<(), (), ()>();
+    let inner = node.functions().caller::<u8, u8, ()>().with_function_id("inner").build();
+    let outer = node.functions().caller::<(), (), ()>().with_function_id("outer");
     let outer =
         outer.online_when(|when| when.with_predicate(move |_| inner.when().is_online())).build();
     assert_returns(move || drop(outer)).await;

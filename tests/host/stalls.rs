@@ -104,8 +104,13 @@ fn streams_callers_and_eventual_collections_expire() {
     cluster.wait(a.network.discovery().sync_with(b.addr())).expect("connected");
     let producer = a.network.streams().produce::<u32>();
     let _consumer = b.network.streams().consume::<u32>();
-    let caller = a.network.functions().caller::<(), (), ()>().build();
-    let _handler = b.network.functions().handler::<(), (), ()>().serve(async |(), _| Ok(()));
+    let caller = a.network.functions().caller::<(), (), ()>().with_function_id("ping").build();
+    let _handler = b
+        .network
+        .functions()
+        .handler::<(), (), ()>()
+        .with_function_id("ping")
+        .serve(async |(), _| Ok(()));
     let maps = [&a, &b].map(|node| eventual::Map::<u32, u32>::new(&node.network, "map"));
     let statuses = || [producer.is_online(), caller.when().is_online(), maps[0].status().synced];
     cluster.wait_until(|| statuses() == [true; 3]);

@@ -60,7 +60,7 @@ fn of_the_node(node: &Network) -> Loops {
 fn of_streams_and_functions(node: &Network) -> Loops {
     let streams = node.streams();
     let producer = streams.produce::<u8>();
-    let caller = node.functions().caller::<u8, u8, ()>().build();
+    let caller = node.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
     loops! {
         producer.clone() => |producer| producer.send(0);
         producer.clone() => |mut producer| producer.feed(0);
@@ -69,8 +69,8 @@ fn of_streams_and_functions(node: &Network) -> Loops {
         streams.consume::<u16>() => |mut consumer| consumer.next();
         streams.consume::<u16>() => |consumer| consumer.when().unsubscribed();
         node.clone() => |node| node.streams().consume::<u16>().next();
-        node.clone() => |node| node.streams().consumer::<u16>().shared("all").build().next();
-        streams.consumer::<u16>().shared("all").build() => |mut worker| worker.next();
+        node.clone() => |node| node.streams().consumer::<u16>().with_stream_id("u16").shared("all").build().next();
+        streams.consumer::<u16>().with_stream_id("u16").shared("all").build() => |mut worker| worker.next();
         [(); 2].map(|()| streams.consume::<u16>()) => |[mut a, mut b]| select(pin!(a.next()), pin!(b.next()));
         caller.clone() => |caller| caller.call(0);
         caller.clone() => |caller| caller.call_all(&0).count();

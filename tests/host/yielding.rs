@@ -76,7 +76,7 @@ async fn streams_yield() {
 async fn workers_yield() {
     let [from, to] = nodes().await;
     let producer = from.streams().produce::<u64>();
-    let worker = to.streams().consumer::<u64>().with_window(BACKLOG, 1 << 20);
+    let worker = to.streams().consumer::<u64>().with_stream_id("u64").with_window(BACKLOG, 1 << 20);
     let mut worker = worker.shared("workers").build();
     for item in 0..BACKLOG {
         soon(producer.send(item)).await.expect("sent");
@@ -261,9 +261,9 @@ async fn events_yield() {
 #[tokio::test]
 async fn calls_yield() {
     let [server, client] = nodes().await;
-    let caller = client.functions().caller::<(), u64, ()>().build();
+    let caller = client.functions().caller::<(), u64, ()>().with_function_id("count").build();
     assert_yields("call_all", async || caller.call_all(&()).count().await).await;
-    let handler = server.functions().handler::<(), u64, ()>();
+    let handler = server.functions().handler::<(), u64, ()>().with_function_id("count");
     let _handler = handler.serve_stream(|(), _| stream::iter(0..BACKLOG).map(Ok)).expect("new");
     soon(caller.when().online()).await;
     assert_yields("online", async || caller.when().online().await).await;
@@ -282,12 +282,16 @@ async fn handlers_yield() {
             Ok(other.is_finished())
         })
     };
-    let _streams = server.functions().handler::<(), bool, ()>().serve_stream(busy_stream);
-    let caller = client.functions().caller::<(), bool, ()>().build();
+    let _streams = server
+        .functions()
+        .handler::<(), bool, ()>()
+        .with_function_id("busy")
+        .serve_stream(busy_stream);
+    let caller = client.functions().caller::<(), bool, ()>().with_function_id("busy").build();
     let answers: Vec<_> = soon(caller.stream(()).collect()).await;
     assert!(matches!(answers.last(), Some(Ok(true))), "the response stream never yields");
 
-    let reader = server.functions().handler::<u64, (), ()>();
+    let reader = server.functions().handler::<u64, (), ()>().with_function_id("read");
     let _reads = reader.serve_upload(|mut requests, _| async move {
         requests.next().await;
         let other = tokio::spawn(async {});
@@ -297,6 +301,6 @@ async fn handlers_yield() {
         }
         if other.is_finished() { Ok(()) } else { Err(()) }
     });
-    let caller = client.functions().caller::<u64, (), ()>().build();
+    let caller = client.functions().caller::<u64, (), ()>().with_function_id("read").build();
     soon(caller.upload(stream::iter(0..BACKLOG))).await.expect("the upload yields");
 }

@@ -54,7 +54,8 @@ fn role() {
         }),
         _ => {
             let node = runtime.block_on(mosaik::Network::builder("mtu").build()).expect("a node");
-            let handler = node.functions().handler::<String, usize, ()>();
+            let handler =
+                node.functions().handler::<String, usize, ()>().with_function_id("length");
             let _handler = handler.serve(|text, _| async move { Ok(text.len()) }).expect("served");
             say("address", node.local().addr());
             told.iter().for_each(drop);
@@ -63,7 +64,7 @@ fn role() {
 }
 
 async fn call(node: &Network) -> Result<(), String> {
-    let caller = node.functions().caller::<String, usize, ()>().build();
+    let caller = node.functions().caller::<String, usize, ()>().with_function_id("length").build();
     soon(caller.when().available()).await;
     for mtu in ["1500", "1400"] {
         let status = Command::new("ip").args(["link", "set", "eth0", "mtu", mtu]).status();

@@ -21,7 +21,7 @@ pub async fn start() -> Result<Network, Box<dyn Error + Send + Sync>> {
     let store = <Store>::new(&network, "store");
     store.when().online().await;
     let functions = network.functions();
-    let double = functions.handler().serve(|number: u8, _| async move {
+    let double = functions.handler().with_function_id("double").serve(|number: u8, _| async move {
         number.checked_mul(2).ok_or_else(|| String::from("overflow"))
     })?;
     let streams = network.streams().clone();
@@ -43,7 +43,7 @@ pub async fn start() -> Result<Network, Box<dyn Error + Send + Sync>> {
         .with("eventual_vec", eventual::Vec::<u8>::new(&network, "vec"))
         .with("eventual_cell", eventual::Cell::<u8>::new(&network, "cell"))
         .with("eventual_counter", eventual::Counter::new(&network, "counter"))
-        .with("function", functions.caller::<u8, u8, String>().with_own(true).build())
+        .with("function", functions.caller::<u8, u8, String>().with_function_id("double").with_own(true).build())
         .with("stream", streams.produce::<u8>())
         .with_tail("stream", move || streams.consumer::<u8>().with_own(true).build())
         .creators(Audience::anybody())

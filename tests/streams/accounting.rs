@@ -149,7 +149,7 @@ impl Subscriber {
     fn draw(number: usize, node: &Network, rng: &mut Rng) -> Self {
         // The first one keeps a producer without the tag online.
         let follows_leader = number > 0 && rng.chance(500_000);
-        let builder = node.streams().consumer();
+        let builder = node.streams().consumer().with_stream_id("u64");
         let builder = if follows_leader { builder.require(leads) } else { builder };
         let handle = if rng.chance(400_000) {
             Handle::Worker(builder.shared(format!("group {number}")).build())

@@ -248,7 +248,12 @@ fn str_51_the_only_worker_gets_its_backlog_but_nothing_from_its_exclusion() -> a
         let nodes = sim.connected::<2>();
         set_leader(&mut sim, &nodes[1 - excluded], true);
         let producer = nodes[0].streams().producer().require(leads).lossy().build()?;
-        let worker = nodes[1].streams().consumer::<u32>().require(leads).with_window(1, 1_000);
+        let worker = nodes[1]
+            .streams()
+            .consumer::<u32>()
+            .with_stream_id("u32")
+            .require(leads)
+            .with_window(1, 1_000);
         let mut worker = worker.shared("workers").build();
         for (turn, leads) in (0..).zip([true, false, true]) {
             set_leader(&mut sim, &nodes[excluded], leads);
@@ -266,7 +271,9 @@ fn str_51_a_successor_with_a_late_tag_gets_the_backlog_of_its_group() -> anyhow:
     let mut sim = Cluster::empty(1);
     let [source, first, successor] = sim.connected();
     let producer = source.streams().producer().require(leads).lossy().build()?;
-    let join = |node: &Network| node.streams().consumer::<u32>().shared("workers").build();
+    let join = |node: &Network| {
+        node.streams().consumer::<u32>().with_stream_id("u32").shared("workers").build()
+    };
     set_leader(&mut sim, &first, true);
     sim.wait(join(&first).when().subscribed());
     let mut worker = join(&successor);
@@ -284,7 +291,8 @@ fn str_51_a_worker_gets_nothing_that_queued_up_during_its_exclusion() -> anyhow:
     let [source, node] = sim.connected();
     let producer = source.streams().producer().require(leads).with_tail(8, 1_000);
     let producer = producer.online_when(|peers| peers.minimum_of(0)).build()?;
-    let mut worker = node.streams().consumer::<u32>().shared("workers").build();
+    let mut worker =
+        node.streams().consumer::<u32>().with_stream_id("u32").shared("workers").build();
     for (leads, items) in [(true, 0..1), (false, 1..50), (true, 50..51)] {
         set_leader(&mut sim, &node, leads);
         send(&mut sim, &producer, items);
@@ -306,7 +314,7 @@ fn a_first_subscription_gets_nothing_from_the_send_queue_of_another_turn() -> an
         send(&mut sim, &producer, 0..50);
         set_leader(&mut sim, &slow, false);
         set_leader(&mut sim, &next, true);
-        let builder = next.streams().consumer::<u32>();
+        let builder = next.streams().consumer::<u32>().with_stream_id("u32");
         let mut items = if is_worker {
             builder.shared("workers").build().map(|job| job.confirm()).left_stream()
         } else {
@@ -324,7 +332,7 @@ fn str_51_a_worker_that_is_excluded_while_it_is_closed_gets_nothing_from_that_ti
     let mut sim = Cluster::empty(1);
     let [source, node] = sim.connected();
     let producer = source.streams().producer().require(leads).lossy().build()?;
-    let join = || node.streams().consumer::<u32>().shared("workers").build();
+    let join = || node.streams().consumer::<u32>().with_stream_id("u32").shared("workers").build();
     set_leader(&mut sim, &node, true);
     sim.wait(join().when().subscribed());
     for (turn, leads) in (0..).zip([true, false, true]) {

@@ -348,8 +348,14 @@ fn str_55_a_preference_or_a_second_worker_changes_nothing() -> anyhow::Result<()
     let [source, near, far] = near_and_far(&mut sim);
     let _all = near.streams().consume::<u32>();
     let mut preferring = far.streams().consumer().require(leads).prefer_lowest_rtt().build();
-    let join =
-        |node: &Network| node.streams().consumer::<u32>().require(leads).shared("workers").build();
+    let join = |node: &Network| {
+        node.streams()
+            .consumer::<u32>()
+            .with_stream_id("u32")
+            .require(leads)
+            .shared("workers")
+            .build()
+    };
     let mut jobs = futures::stream::select(join(&near), join(&far));
     let producer = source.streams().produce::<u32>();
     for first in [0, 2] {

@@ -53,7 +53,13 @@ impl Scene {
 }
 
 fn worker(node: &Node) -> Worker<u32> {
-    node.network.streams().consumer().with_window(JOBS.into(), 1 << 20).shared("workers").build()
+    node.network
+        .streams()
+        .consumer()
+        .with_stream_id("u32")
+        .with_window(JOBS.into(), 1 << 20)
+        .shared("workers")
+        .build()
 }
 
 fn take(cluster: &mut Cluster, worker: &mut Worker<u32>) -> Vec<Job<u32>> {

@@ -123,7 +123,13 @@ fn str_66_a_consumer_group_is_counted_once() {
         let mut site = Site::new();
         let (done, jobs) = mpsc::channel();
         let tasks = Vec::from_iter((0..workers).map(|_| {
-            let mut worker = site.far.streams().consumer::<u32>().shared("workers").build();
+            let mut worker = site
+                .far
+                .streams()
+                .consumer::<u32>()
+                .with_stream_id("u32")
+                .shared("workers")
+                .build();
             let events = worker.events();
             let done = done.clone();
             let task = site.sim.spawn(async move {
@@ -177,7 +183,8 @@ fn str_27_the_items_that_a_stalled_consumer_has_are_not_counted() -> anyhow::Res
 #[test]
 fn str_20_the_sink_of_a_dropped_producer_gets_the_jobs_that_were_never_offered() {
     let mut site = Site::new();
-    let _idle = site.far.streams().consumer::<u64>().shared("workers").build();
+    let _idle =
+        site.far.streams().consumer::<u64>().with_stream_id("u64").shared("workers").build();
     let (sink, returned) = mpsc::channel();
     let producer = site.source.streams().producer::<u64>().with_tail(8, 1_000);
     let producer =

@@ -155,8 +155,10 @@ fn str_61_a_local_pipeline_finishes() -> anyhow::Result<()> {
     let functions = site.service.functions();
     let _handler = functions
         .handler::<u32, u64, ()>()
+        .with_function_id("double")
         .serve(|item, _| async move { Ok(2 * u64::from(item)) })?;
-    let double = functions.caller::<u32, u64, ()>().with_own(true).build();
+    let double =
+        functions.caller::<u32, u64, ()>().with_function_id("double").with_own(true).build();
     let output = site.service.streams().produce::<u64>();
     let mut doubled = site.service.streams().consumer::<u64>().with_own(true).build();
     let stored = site.stored.clone();
@@ -200,7 +202,8 @@ fn str_60_endless_producers_do_not_prolong_the_shutdown() {
 fn str_60_workers_can_return_the_results_of_accepted_jobs() {
     let (mut site, input) = Site::new(0);
     let jobs = site.service.streams().produce::<u8>();
-    let mut worker = site.gateway.streams().consumer::<u8>().shared("workers").build();
+    let mut worker =
+        site.gateway.streams().consumer::<u8>().with_stream_id("u8").shared("workers").build();
     let results = site.source.clone();
     let _worker = site.sim.spawn(async move {
         while let Some(job) = worker.next().await {

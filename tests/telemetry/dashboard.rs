@@ -42,13 +42,17 @@ pub(crate) async fn busy_network() -> SocketAddr {
     discover_all(&nodes).await;
     let (producer, mut consumer) =
         (nodes[0].streams().produce::<u64>(), nodes[1].streams().consume::<u64>());
-    let handler = nodes[0].functions().handler().serve(|n: u64, _| async move { Ok::<_, ()>(n) });
-    let caller = nodes[1].functions().caller::<u64, u64, ()>().build();
+    let handler = nodes[0]
+        .functions()
+        .handler()
+        .with_function_id("echo")
+        .serve(|n: u64, _| async move { Ok::<_, ()>(n) });
+    let caller = nodes[1].functions().caller::<u64, u64, ()>().with_function_id("echo").build();
     let groups = counter::counters(&nodes);
     soon(groups[0].when().online()).await;
     soon(producer.when().subscribed()).await;
     let jobs = nodes[0].streams().produce::<u8>();
-    let worker = nodes[1].streams().consumer::<u8>().shared("workers").build();
+    let worker = nodes[1].streams().consumer::<u8>().with_stream_id("u8").shared("workers").build();
     soon(jobs.when().subscribed()).await;
     let visits = <collections::eventual::Counter>::new(&nodes[0], "visits");
     soon(visits.when().loaded()).await;

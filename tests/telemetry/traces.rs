@@ -214,7 +214,12 @@ async fn trc_02_items_and_jobs_carry_their_spans() {
     discover_all([a, b, c]).await;
     let producer = a.streams().produce::<String>();
     let mut consumer = b.streams().consume::<String>();
-    let mut worker = c.streams().consumer::<String>().shared("workers").build();
+    let mut worker = c
+        .streams()
+        .consumer::<String>()
+        .with_stream_id("alloc::string::String")
+        .shared("workers")
+        .build();
     eventually(|| producer.consumers().count() == 2).await;
     // Each item names the trace that it is sent in; every third is sent in none.
     let trace_of =
@@ -259,8 +264,9 @@ async fn trc_03_a_functions_spans_are_children_of_the_call() {
             group.execute(text.trim().parse().map_err(drop)?).await.map(drop).map_err(drop)
         }
     };
-    let _handler = nodes[0].functions().handler().serve(add).expect("served");
-    let caller = nodes[1].functions().caller::<String, (), ()>().build();
+    let _handler =
+        nodes[0].functions().handler().with_function_id("add").serve(add).expect("served");
+    let caller = nodes[1].functions().caller::<String, (), ()>().with_function_id("add").build();
     caller.call("1".into()).await.expect("answered without a trace");
     let in_parts = "2".to_owned() + &" ".repeat(100_000);
     caller.call(in_parts).instrument(info_span!("good")).await.expect("answered");

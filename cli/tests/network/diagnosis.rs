@@ -191,8 +191,10 @@ async fn a_stuck_consumer_and_worker_beside_a_healthy_consumer() {
     let (host, till, stock) = shop().await;
     let (orders, jobs) =
         (till.streams().produce(), till.streams().producer().with_tail(16, 1 << 20));
-    let (jobs, _worker) =
-        (jobs.build().unwrap(), stock.streams().consumer::<u8>().shared("w").build());
+    let (jobs, _worker) = (
+        jobs.build().unwrap(),
+        stock.streams().consumer::<u8>().with_stream_id("u8").shared("w").build(),
+    );
     let (mut read, _never_read) =
         (stock.streams().consume::<Order>(), stock.streams().consume::<Order>());
     tokio::spawn(async move { while jobs.send(1_u8).await.is_ok() {} });

@@ -52,13 +52,17 @@ async fn ins_02_a_report_lists_what_is_open_and_nothing_of_zones() {
     let _hidden = (
         streams.producer::<u8>().in_zone(&zone).build(),
         streams.consumer::<u8>().in_zone(&zone).build(),
-        functions.handler().in_zone(&zone).serve(|n: u8, _| async move { Ok::<_, ()>(n) }),
-        functions.caller::<u8, u8, ()>().in_zone(&zone).build(),
+        functions
+            .handler()
+            .with_function_id("echo")
+            .in_zone(&zone)
+            .serve(|n: u8, _| async move { Ok::<_, ()>(n) }),
+        functions.caller::<u8, u8, ()>().with_function_id("echo").in_zone(&zone).build(),
         Set::<u8>::new_with_config(&node, "s", CollectionConfig::default().in_zone(&zone)),
     );
     let _open = (
         streams.consume::<Order>(),
-        functions.caller::<u32, String, ()>().build(),
+        functions.caller::<u32, String, ()>().with_function_id("spell").build(),
         (
             Map::<String, u64>::new(&node, "m"),
             Set::<u32>::new(&node, "s"),

@@ -28,7 +28,7 @@ use mosaik_proto::{
 
 use super::{
     caller_state::CallerState,
-    definition::Origin,
+    definition::{FunctionDef, Origin},
     payload,
     registry::Registry,
     wait_conditions::{HandlerConditions, When},
@@ -415,7 +415,8 @@ impl<Req, Res, E> fmt::Debug for Caller<Req, Res, E> {
 #[must_use = "the caller is not created until `build()` is called"]
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
-    function: FunctionId,
+    /// `None` if the id is derived from the request and response types.
+    function: Option<FunctionId>,
     requirements: Requirements<'a>,
     ranking: Ranking,
     online_when: Condition,
@@ -429,7 +430,7 @@ pub struct Builder<'a, Req, Res, E = ()> {
 }
 
 impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
-    pub(super) fn new(registry: &'a Arc<Registry>, function: FunctionId) -> Self {
+    pub(super) fn new(registry: &'a Arc<Registry>, function: Option<FunctionId>) -> Self {
         Self {
             registry,
             function,
@@ -445,9 +446,9 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Sets the function id. Default: an id derived from the names of the request and response
-    /// types.
+    /// types. A function needs an id if both consist of primitives and types of `std` or `bytes`.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
-        self.function = crate::telemetry::id_names::declare(id);
+        self.function = Some(crate::telemetry::id_names::declare(id));
         self
     }
 
@@ -570,10 +571,20 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Creates the caller, which starts looking for handlers. This does not wait for one.
+    ///
+    /// # Panics
+    /// If the function [needs an id](Self::with_function_id) and has none.
     #[must_use]
+    #[track_caller]
     pub fn build(self) -> Caller<Req, Res, E> {
-        let layouts = Some(function_layouts::<Req, Res, E>(&self.function));
-        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(self.function);
+        if self.function.is_none()
+            && let Err(error) = FunctionDef::<Req, Res, E>::check_derived_id()
+        {
+            panic!("{error}");
+        }
+        let declared = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
+        let layouts = Some(function_layouts::<Req, Res, E>(&declared));
+        let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(declared);
         let Self { ranking, own, online_when, timeout, hedge, is_idempotent, .. } = self;
         let config = CallerConfig { function, demands, ranking, own: own == Some(true), layouts };
         let own = match own {

@@ -4,7 +4,8 @@ use std::{future::Future, marker::PhantomData, sync::Arc, time::Duration};
 
 use mosaik_proto::{PeerId, discovery::PeerEntry, ids::FunctionId};
 
-use crate::datum::Datum;
+use super::error::BuilderError;
+use crate::{datum::Datum, shared::common_types::is_common};
 
 /// Defines a function by its request, response and error types, and optionally an explicit id.
 #[derive(derive_more::Debug)]
@@ -16,7 +17,8 @@ pub struct FunctionDef<Req, Res, E = ()> {
 }
 
 impl<Req, Res, E> FunctionDef<Req, Res, E> {
-    /// Defines a function whose id is derived from its type names.
+    /// Defines a function whose id is derived from its type names. One of them must have a type
+    /// from another crate than `std` and `bytes` in it.
     #[must_use]
     pub const fn new() -> Self {
         Self { function_id: None, types: PhantomData }
@@ -35,6 +37,13 @@ impl<Req, Res, E> FunctionDef<Req, Res, E> {
             let names = [std::any::type_name::<Req>(), std::any::type_name::<Res>()];
             FunctionId::from(names.concat().as_str())
         })
+    }
+
+    /// FUN-31: fails if the type names are too common to identify a function.
+    pub(super) fn check_derived_id() -> Result<(), BuilderError> {
+        let (request, response) = (std::any::type_name::<Req>(), std::any::type_name::<Res>());
+        let is_distinct = !is_common(request) || !is_common(response);
+        is_distinct.ok_or(BuilderError::Unnamed { request, response })
     }
 }
 

@@ -165,7 +165,7 @@ impl<E: fmt::Debug> Error for CallError<E> {
 }
 
 /// The error returned when a handler cannot be started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuilderError {
     /// This node already serves the function. The existing handler is unchanged.
@@ -179,4 +179,21 @@ pub enum BuilderError {
         "the function cannot be advertised, so it is not served: {0}; serve fewer functions on this node"
     )]
     NotAdvertised(EntryError),
+    /// The function has no id, and its request and response consist of primitives and types of `std` or
+    /// `bytes`. It would share its calls with every unrelated function of those types.
+    // `unwrap` and `main` print the `Debug` form, so that has the remedy too.
+    #[debug("Unnamed({self})")]
+    #[error(
+        "the function `{request} -> {response}` needs a name, because any other function of these \
+         types would get its calls; add `with_function_id(\"{request}{response}\")` to keep the id \
+         that running nodes use, or in a new program a name that says what it does, on its handlers \
+         and callers"
+    )]
+    #[non_exhaustive]
+    Unnamed {
+        /// The name of the request type.
+        request: &'static str,
+        /// The name of the response type.
+        response: &'static str,
+    },
 }

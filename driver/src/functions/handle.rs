@@ -29,7 +29,7 @@ impl Functions {
     /// # }
     /// ```
     pub fn handler<Req: Datum, Res: Datum, E: Datum>(&self) -> handler::Builder<'_, Req, Res, E> {
-        handler::Builder::new(&self.registry, None)
+        handler::Builder::new(&self.registry, None, false)
     }
 
     /// Returns a builder for a handler of the given function definition.
@@ -37,7 +37,7 @@ impl Functions {
         &self,
         function: FunctionDef<Req, Res, E>,
     ) -> handler::Builder<'_, Req, Res, E> {
-        handler::Builder::new(&self.registry, Some(function.id()))
+        handler::Builder::new(&self.registry, Some(function.id()), function.function_id.is_some())
     }
 
     /// Returns a builder for a caller (an RPC client).
@@ -59,11 +59,11 @@ impl Functions {
         &self,
         function: FunctionDef<Req, Res, E>,
     ) -> caller::Builder<'_, Req, Res, E> {
-        caller::Builder::new(&self.registry, function.id())
+        caller::Builder::new(&self.registry, function.function_id)
     }
 
     /// Returns a builder for a caller of a type that implements [`Function`].
     pub fn caller_for<F: Function>(&self) -> caller::Builder<'_, F::Req, F::Res, F::Err> {
-        caller::Builder::new(&self.registry, F::signature())
+        caller::Builder::new(&self.registry, Some(F::signature()))
     }
 }

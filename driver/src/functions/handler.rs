@@ -72,7 +72,7 @@ impl<Req: Datum, Res: Datum, E: Datum> Handler<Req, Res, E> {
     #[must_use]
     pub fn own_caller(&self) -> Caller<Req, Res, E> {
         let me = self.registry.shared.me;
-        let caller = caller::Builder::new(&self.registry, self.declared).with_own(true);
+        let caller = caller::Builder::new(&self.registry, Some(self.declared)).with_own(true);
         let caller = caller.require(move |peer| peer.id() == me);
         self.zone.iter().fold(caller, caller::Builder::in_zone).build()
     }
@@ -96,6 +96,8 @@ impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
 pub struct Builder<'a, Req, Res, E = ()> {
     registry: &'a Arc<Registry>,
     function: Option<FunctionId>,
+    /// False if the id is derived from the request and response types alone.
+    is_named: bool,
     requirements: Requirements<'a>,
     max_concurrent: usize,
     keyed_timeout: Option<Duration>,
@@ -103,10 +105,15 @@ pub struct Builder<'a, Req, Res, E = ()> {
 }
 
 impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
-    pub(super) fn new(registry: &'a Arc<Registry>, function: Option<FunctionId>) -> Self {
+    pub(super) fn new(
+        registry: &'a Arc<Registry>,
+        function: Option<FunctionId>,
+        is_named: bool,
+    ) -> Self {
         Self {
             registry,
             function,
+            is_named,
             requirements: Requirements::new(&registry.shared),
             max_concurrent: usize::MAX,
             keyed_timeout: None,
@@ -115,9 +122,10 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     /// Sets the function id. Default: an id derived from the names of the request and response
-    /// types.
+    /// types. A function needs an id if both consist of primitives and types of `std` or `bytes`.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
         self.function = Some(crate::telemetry::id_names::declare(id));
+        self.is_named = true;
         self
     }
 
@@ -188,7 +196,8 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     /// timeout](Self::with_keyed_timeout).
     ///
     /// # Errors
-    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it.
+    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it, or if
+    /// the function [needs an id](Self::with_function_id).
     ///
     /// # Examples
     /// ```no_run
@@ -225,6 +234,7 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     where
         F: Function<Req = Req, Res = Res, Err = E>,
     {
+        self.is_named |= self.function.is_none();
         self.function = Some(self.function.unwrap_or_else(F::signature));
         let function = Arc::new(function);
         self.serve(move |request, context| {
@@ -234,6 +244,9 @@ impl<'a, Req: Datum, Res: Datum, E: Datum> Builder<'a, Req, Res, E> {
     }
 
     pub(super) fn start(self, form: Form, run: Run) -> Result<Handler<Req, Res, E>, BuilderError> {
+        if !self.is_named {
+            FunctionDef::<Req, Res, E>::check_derived_id()?;
+        }
         let declared = self.function.unwrap_or_else(|| FunctionDef::<Req, Res, E>::new().id());
         let layouts = function_layouts::<Req, Res, E>(&declared);
         let Resolved { id: function, demands, zone, .. } = self.requirements.resolve(declared);

@@ -29,7 +29,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// ends it. It is dropped when the caller cancels the call or disconnects.
     ///
     /// # Errors
-    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it.
+    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it, or if
+    /// the function [needs an id](Self::with_function_id).
     pub fn serve_stream<F, S>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Req, CallContext) -> S + Send + Sync + 'static,
@@ -59,7 +60,8 @@ impl<Req: Datum, Res: Datum, E: Datum> Builder<'_, Req, Res, E> {
     /// request. [`Requests`] describes what happens when an upload is aborted.
     ///
     /// # Errors
-    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it.
+    /// Returns [`BuilderError`] if this node already serves the function or cannot advertise it, or if
+    /// the function [needs an id](Self::with_function_id).
     pub fn serve_upload<F, Fut>(self, function: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         F: Fn(Requests<Req>, CallContext) -> Fut + Send + Sync + 'static,

@@ -125,7 +125,7 @@ pub enum TryRecvError {
 /// # Examples
 /// ```no_run
 /// # async fn example(network: mosaik::Network) {
-/// let mut consumer = network.streams().consume::<String>();
+/// let mut consumer = network.streams().consumer::<String>().with_stream_id("lines").build();
 /// while let Some(line) = consumer.next().await {
 ///     println!("{line}");
 /// }
@@ -270,7 +270,7 @@ impl<D: Datum> Consumer<D> {
     /// # Examples
     /// ```no_run
     /// # async fn example(network: &mosaik_driver::Network) {
-    /// let mut consumer = network.streams().consume::<String>();
+    /// let mut consumer = network.streams().consumer::<String>().with_stream_id("lines").build();
     /// while let Some(line) = consumer.next().await {
     ///     println!("{line}");
     /// }

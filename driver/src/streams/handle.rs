@@ -71,8 +71,11 @@ impl Streams {
     /// # Examples
     /// ```no_run
     /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-    /// let producer = network.streams().produce::<String>();
-    /// producer.send("hello".into()).await?; // Waits for a consumer.
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Greeting(String);
+    ///
+    /// let producer = network.streams().produce::<Greeting>();
+    /// producer.send(Greeting("hello".into())).await?; // Waits for a consumer.
     /// # Ok(())
     /// # }
     /// ```
@@ -107,8 +110,11 @@ impl Streams {
     /// # Examples
     /// ```no_run
     /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut consumer = network.streams().consume::<String>();
-    /// while let Some(text) = consumer.next().await {
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Greeting(String);
+    ///
+    /// let mut consumer = network.streams().consume::<Greeting>();
+    /// while let Some(Greeting(text)) = consumer.next().await {
     ///     println!("{text}");
     /// }
     /// # Ok(())
@@ -136,6 +142,6 @@ impl Streams {
     /// Configures a consumer of a defined stream.
     pub fn consumer_of<D: Datum>(&self, stream: StreamDef<D>) -> ConsumerBuilder<'_, D> {
         let id = stream.stream_id.unwrap_or_else(D::derived_stream_id);
-        ConsumerBuilder::new(&self.registry, id)
+        ConsumerBuilder::new(&self.registry, id, stream.stream_id.is_some())
     }
 }

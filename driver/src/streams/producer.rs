@@ -47,7 +47,7 @@ pub use super::error::Error;
 /// # Examples
 /// ```no_run
 /// # async fn example(network: mosaik::Network) -> Result<(), Box<dyn std::error::Error>> {
-/// let producer = network.streams().produce::<String>();
+/// let producer = network.streams().producer::<String>().with_stream_id("lines").build()?;
 /// producer.send("hello".to_owned()).await?; // Waits for the first consumer.
 /// # Ok(())
 /// # }
@@ -170,7 +170,7 @@ impl<D: Datum> Producer<D> {
     /// # Examples
     /// ```no_run
     /// # async fn example(network: &mosaik_driver::Network) -> Result<(), Box<dyn std::error::Error>> {
-    /// let producer = network.streams().produce::<String>();
+    /// let producer = network.streams().producer::<String>().with_stream_id("lines").build()?;
     /// producer.send("hello".to_owned()).await?; // Waits for the first consumer.
     /// producer.flush().await?; // Waits until the consumers have received it.
     /// # Ok(())

@@ -48,7 +48,8 @@ pub use self::builder::WorkerBuilder as Builder;
 /// # Examples
 /// ```no_run
 /// # async fn example(network: mosaik::Network) {
-/// let mut worker = network.streams().consumer::<String>().shared("printers").build();
+/// let jobs = network.streams().consumer::<String>().with_stream_id("documents");
+/// let mut worker = jobs.shared("printers").build();
 /// while let Some(job) = worker.next().await {
 ///     println!("{}", job.as_str());
 ///     job.confirm();
@@ -83,7 +84,8 @@ impl<D: Datum> Worker<D> {
     /// # Examples
     /// ```no_run
     /// # async fn example(network: &mosaik_driver::Network, resize: impl AsyncFn(&str) -> bool) {
-    /// let mut worker = network.streams().consumer::<String>().shared("resizers").build();
+    /// let jobs = network.streams().consumer::<String>().with_stream_id("pictures");
+    /// let mut worker = jobs.shared("resizers").build();
     /// while let Some(job) = worker.next().await {
     ///     if resize(job.as_str()).await {
     ///         job.confirm();

@@ -103,7 +103,8 @@ fn an_exposed_handler_keeps_its_checks_and_is_the_only_one_called() {
     simulate(|[service, other, tool]| async move {
         let _elsewhere = whoami(&other);
         let handler = whoami(&service);
-        let guarded = service.network.functions().handler().require(|_| false);
+        let guarded =
+            service.network.functions().handler().with_function_id("guarded").require(|_| false);
         let guarded = guarded.serve(|(): (), _| async { Ok::<_, ()>(()) }).unwrap();
         service.serve(service.api().with("whoami", &handler).with("guarded", guarded));
         let client = tool.client().with_timeout(5 * SECOND);

@@ -151,9 +151,9 @@ fn link_46_a_delegate_only_calls() {
         let replica = Counter::new(&guest.network, "counter");
         let _producer = service.streams().producer::<u8>().build().unwrap();
         let consumer = guest.network.streams().consumer::<u8>().build();
-        let handler = guest.network.functions().handler::<u8, u8, ()>();
+        let handler = guest.network.functions().handler::<u8, u8, ()>().with_function_id("echo");
         let _handler = handler.serve(|number, _| async move { Ok(number) }).unwrap();
-        let caller = service.functions().caller::<u8, u8, ()>().build();
+        let caller = service.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
         let is_subscribed = site.cluster.within(5 * SECOND, consumer.when().subscribed()).is_some();
         site.cluster.run_for(5 * SECOND).unwrap();
         let roles = [is_subscribed, replica.get() == 1, !caller.handlers().is_empty()];

@@ -78,12 +78,19 @@ fn json_12_a_call_returns_its_result_and_runs_once_for_a_key_through_any_client(
     simulate(|[handler, first, second, tool]| async move {
         let runs = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&runs);
-        let function = handler.network.functions().handler().serve(move |number: Option<u8>, _| {
-            counted.fetch_add(1, Ordering::Relaxed);
-            async move { number.ok_or_else(|| vec!["no number".to_owned()]) }
-        });
+        let function = handler.network.functions().handler().with_function_id("numbers").serve(
+            move |number: Option<u8>, _| {
+                counted.fetch_add(1, Ordering::Relaxed);
+                async move { number.ok_or_else(|| vec!["no number".to_owned()]) }
+            },
+        );
         for node in [&first, &second] {
-            let caller = node.network.functions().caller::<Option<u8>, u8, Vec<String>>().build();
+            let caller = node
+                .network
+                .functions()
+                .caller::<Option<u8>, u8, Vec<String>>()
+                .with_function_id("numbers")
+                .build();
             node.serve(node.api().with("echo", caller));
         }
         let steps = r#"
@@ -125,14 +132,23 @@ fn two_names_for_the_stream_of_one_type_are_refused() {
 fn a_call_has_the_timeout_of_its_client_unless_the_service_has_set_one() {
     simulate(|[service, tool]| async move {
         let host = service.host.clone();
-        let _function = service.network.functions().handler().serve(move |(): (), _| {
-            let done = host.sleep(45 * SECOND);
-            async move {
-                done.await;
-                Ok::<_, ()>(())
-            }
-        });
-        let caller = || service.network.functions().caller::<(), (), ()>().with_own(true);
+        let _function = service.network.functions().handler().with_function_id("sleep").serve(
+            move |(): (), _| {
+                let done = host.sleep(45 * SECOND);
+                async move {
+                    done.await;
+                    Ok::<_, ()>(())
+                }
+            },
+        );
+        let caller = || {
+            service
+                .network
+                .functions()
+                .caller::<(), (), ()>()
+                .with_function_id("sleep")
+                .with_own(true)
+        };
         let limited = caller().with_call_timeout(30 * SECOND).build();
         service.serve(service.api().with("slow", caller().build()).with("limited", limited));
         let steps = r#"

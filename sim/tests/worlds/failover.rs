@@ -52,15 +52,20 @@ fn one_call(
             async move {
                 let network = join(&host).await;
                 if id != CALLER {
-                    let _handler = network.functions().handler().serve(move |_: String, _| {
-                        outcome.lock().expect("no panic").ran.push(id);
-                        async move { Ok::<_, ()>("x".repeat(response)) }
-                    });
+                    let _handler = network.functions().handler().with_function_id("run").serve(
+                        move |_: String, _| {
+                            outcome.lock().expect("no panic").ran.push(id);
+                            async move { Ok::<_, ()>("x".repeat(response)) }
+                        },
+                    );
                     return host.stopping().await;
                 }
                 let preferred = host.endpoint_of(PREFERRED).id;
-                let caller =
-                    network.functions().caller::<String, String, ()>().with_idempotent(true);
+                let caller = network
+                    .functions()
+                    .caller::<String, String, ()>()
+                    .with_function_id("run")
+                    .with_idempotent(true);
                 let caller = caller.prefer(move |peer| u32::from(peer.id() != preferred)).build();
                 host.sleep(CALL_AT).await;
                 let answered = caller.call("x".repeat(request)).await.is_ok();
@@ -121,8 +126,11 @@ fn restart_with_clock_set_back(carrier: Carrier) -> Result<(), Failure> {
     let answered = Arc::new(Mutex::new(Instant::ZERO));
     world.spawn_node("seed", |host| async move {
         let network = join(&host).await;
-        let _handler =
-            network.functions().handler().serve(|n: u8, _| async move { Ok::<_, ()>(n) });
+        let _handler = network
+            .functions()
+            .handler()
+            .with_function_id("echo")
+            .serve(|n: u8, _| async move { Ok::<_, ()>(n) });
         host.stopping().await;
     });
     let shared = Arc::clone(&answered);
@@ -130,7 +138,14 @@ fn restart_with_clock_set_back(carrier: Carrier) -> Result<(), Failure> {
         let answered = Arc::clone(&shared);
         async move {
             let network = join(&host).await;
-            network.functions().caller::<u8, u8, ()>().build().call(1).await.expect("a response");
+            network
+                .functions()
+                .caller::<u8, u8, ()>()
+                .with_function_id("echo")
+                .build()
+                .call(1)
+                .await
+                .expect("a response");
             *answered.lock().expect("no panic") = host.world_now();
             host.stopping().await;
         }
@@ -159,8 +174,11 @@ fn link_05_a_guest_is_soon_connected_to_a_node_that_has_restarted() -> Result<()
     });
     let node = world.spawn_node("node", |host| async move {
         let network = join(&host).await;
-        let _handler =
-            network.functions().handler().serve(|n: u8, _| async move { Ok::<_, ()>(n) });
+        let _handler = network
+            .functions()
+            .handler()
+            .with_function_id("echo")
+            .serve(|n: u8, _| async move { Ok::<_, ()>(n) });
         host.stopping().await;
     });
     let answered = Arc::new(Mutex::new(false));
@@ -170,7 +188,8 @@ fn link_05_a_guest_is_soon_connected_to_a_node_that_has_restarted() -> Result<()
         async move {
             let builder = host.network("failover").with_bootstrap(host.endpoint_of(seed));
             let network = builder.with_tags(GUEST).build().await.expect("a node");
-            let caller = network.functions().caller::<u8, u8, ()>().build();
+            let caller =
+                network.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
             caller.call(1).await.expect("a response");
             host.sleep(CALL_AT).await;
             caller.call(2).await.expect("a response");

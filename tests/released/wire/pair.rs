@@ -1,4 +1,5 @@
-//! One node of each version: exclusion from a stream, named corridors, and a full member.
+//! One node of each version: exclusion from a stream, named corridors, a full member, and
+//! ids that only the release derives.
 
 use std::{io::BufRead, num::NonZeroU8, path::Path, time::Duration};
 
@@ -6,7 +7,8 @@ use mosaik::{
     collections::{Error::Refused, Map, eventual},
     discovery::{EndpointAddr, PeerEntry},
     groups::Rejection::MemoryFull,
-    streams::{Consumer, Corridor, Producer},
+    functions::{FunctionDef, Handler},
+    streams::{Consumer, Corridor, Producer, StreamDef},
     tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator, Zone},
     *,
 };
@@ -22,6 +24,15 @@ const FULL: u8 = 1;
 /// The tag that a selective consumer requires of its producer.
 const TAG: &str = "admitted";
 
+/// The release derives these ids from the types. The current version has the names that its refusals print.
+fn unnamed() -> (FunctionDef<u64, u64, String>, StreamDef<String>) {
+    if cfg!(feature = "writer") {
+        return (FunctionDef::new(), StreamDef::new());
+    }
+    let function = FunctionDef::with_function_id("u64u64".into());
+    (function, StreamDef::with_stream_id("alloc::string::String".into()))
+}
+
 pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
     for [first, full] in [[old, new], [new, old]] {
         let start =
@@ -32,7 +43,7 @@ pub fn run(old: &Path, new: &Path) -> Result<(), Failure> {
         for request in ["admit", "send 0", "receive 0", "exclude", "send 1", "admit", "gap"] {
             Member::all(&mut hosts, request)?;
         }
-        for request in ["send 2", "receive 2", "corridor", "memory"] {
+        for request in ["send 2", "receive 2", "corridor", "memory", "unnamed"] {
             Member::all(&mut hosts, request)?;
         }
     }
@@ -50,8 +61,12 @@ pub async fn host(number: u8) -> Result<(), Failure> {
         .build()
         .await?;
     let streams = network.streams();
+    let (function, jobs) = unnamed();
+    let add = move |n: u64, _| async move { Ok(n + u64::from(number)) };
     let mut host = Host {
         number,
+        _handler: network.functions().handler_of(function).serve(add)?,
+        jobs: streams.producer_of(jobs).build()?,
         producer: streams.produce(),
         selective: streams.consumer().require(|peer| peer.tags().contains(&TAG.into())).build(),
         plain: streams.consume(),
@@ -70,6 +85,8 @@ pub async fn host(number: u8) -> Result<(), Failure> {
 struct Host {
     number: u8,
     network: Network,
+    _handler: Handler<u64, u64, String>,
+    jobs: Producer<String>,
     producer: Producer<Item>,
     selective: Consumer<Item>,
     /// Keeps the other's producer online while `selective` refuses it.
@@ -103,6 +120,7 @@ impl Host {
                 until(|| [self.selective.missed(), self.producer.missed()] == [1, 1]).await
             }
             ("corridor", _) => self.use_corridor().await?,
+            ("unnamed", _) => self.use_unnamed().await?,
             ("memory", _) => self.write_until_refused().await,
             _ => return Err(format!("unknown request {request:?}").into()),
         }
@@ -130,6 +148,19 @@ impl Host {
         source.send((1, 21)).await?;
         assert_eq!(sink.next().await, Some((0, 42)));
         until(|| sink.missed() == 1).await;
+        Ok(())
+    }
+
+    /// FUN-31, STR-72: each host calls the other's function, and takes its job.
+    async fn use_unnamed(&self) -> Result<(), Failure> {
+        let (function, jobs) = unnamed();
+        let other = FULL - self.number;
+        let add = self.network.functions().caller_of(function).build();
+        assert_eq!(add.call(10).await?, 10 + u64::from(other));
+        let mut worker = self.network.streams().consumer_of(jobs).shared("workers").build();
+        self.jobs.send(self.number.to_string()).await?;
+        assert_eq!(worker.next().await.ok_or("the worker ended")?.confirm(), other.to_string());
+        self.jobs.flush().await?;
         Ok(())
     }
 

@@ -33,6 +33,8 @@ type OnOpen = Box<dyn FnOnce(&Arc<ConsumerState>) + Send + Sync>;
 #[debug("ConsumerBuilder {{ config: {:?}, .. }}", settings.config)]
 pub struct ConsumerBuilder<'a, D: Datum> {
     settings: Settings<'a>,
+    /// False if the id is derived from the item type.
+    pub(in crate::streams) is_named: bool,
     datum: PhantomData<fn() -> D>,
 }
 
@@ -46,8 +48,12 @@ struct Settings<'a> {
 }
 
 impl<'a, D: Datum> ConsumerBuilder<'a, D> {
-    pub(in crate::streams) fn new(registry: &'a Arc<Registry>, stream: StreamId) -> Self {
-        Self { settings: Settings::new(registry, stream), datum: PhantomData }
+    pub(in crate::streams) fn new(
+        registry: &'a Arc<Registry>,
+        stream: StreamId,
+        is_named: bool,
+    ) -> Self {
+        Self { settings: Settings::new(registry, stream), is_named, datum: PhantomData }
     }
 
     /// Subscribes only to producers that satisfy this predicate and all earlier ones.
@@ -93,7 +99,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// # Examples
     /// ```no_run
     /// # fn example(network: mosaik::Network, primary: mosaik::PeerId) {
-    /// let prices = network.streams().consumer::<u64>();
+    /// let prices = network.streams().consumer::<u64>().with_stream_id("prices");
     /// let prices = prices.prefer(move |peer| u32::from(peer.id() != primary)).build();
     /// # }
     /// ```
@@ -215,6 +221,7 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// Sets the stream id. Default: an id derived from the item type.
     pub fn with_stream_id(mut self, id: impl Into<StreamId>) -> Self {
         self.settings.config.stream = crate::telemetry::id_names::declare(id);
+        self.is_named = true;
         self
     }
 

@@ -1,12 +1,13 @@
 //! The builder that turns a consumer into a worker of a consumer group.
 
-use std::time::Duration;
+use std::{any::type_name, time::Duration};
 
 use mosaik_proto::{Digest, limits};
 
 use super::Worker;
 use crate::{
     datum::Datum,
+    shared::common_types::is_common,
     streams::{consumer::builder::ConsumerBuilder, job_queue::WorkerConfig},
 };
 
@@ -31,7 +32,8 @@ impl<'a, D: Datum> ConsumerBuilder<'a, D> {
     /// ```no_run
     /// # use mosaik_driver::Network;
     /// # async fn work(network: &Network, resize: impl AsyncFn(&String)) {
-    /// let mut worker = network.streams().consumer::<String>().shared("resizers").build();
+    /// let jobs = network.streams().consumer::<String>().with_stream_id("pictures");
+    /// let mut worker = jobs.shared("resizers").build();
     /// while let Some(picture) = worker.next().await {
     ///     resize(&picture).await;
     ///     picture.confirm();
@@ -61,9 +63,27 @@ impl<D: Datum> WorkerBuilder<'_, D> {
     /// Creates the worker, which subscribes to producers in the background as it discovers them.
     ///
     /// # Panics
-    /// If this node already has [`limits::STREAMS`] consumers.
+    /// If this node already has [`limits::STREAMS`] consumers, or if the stream has no
+    /// [id](ConsumerBuilder::with_stream_id) and its items consist of primitives and types of `std` or
+    /// `bytes`. The worker would then take the jobs of every unrelated stream of that type.
     #[must_use]
+    #[track_caller]
     pub fn build(self) -> Worker<D> {
+        if !self.consumer.is_named {
+            assert_distinct(type_name::<D>());
+        }
         Worker::of(self.consumer.open(Some(self.config)))
     }
+}
+
+/// STR-72: panics if the name of the item type is too common to identify a stream of jobs.
+#[track_caller]
+fn assert_distinct(item: &str) {
+    assert!(
+        !is_common(item),
+        "a consumer group's stream of `{item}` needs a name, because its workers would take the jobs \
+         of any other stream of this type; add `with_stream_id(\"{item}\")` to keep the id that running \
+         nodes use, or in a new program a name that says what the jobs are, on its producers and \
+         workers. In `stream!`, the name follows the type"
+    );
 }

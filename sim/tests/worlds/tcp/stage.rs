@@ -303,7 +303,8 @@ async fn flood(host: Host, network: Network, board: Board) {
 }
 
 async fn send_jobs(host: Host, network: Network) {
-    let producer = network.streams().produce::<u64>();
+    let producer = network.streams().producer::<u64>().with_stream_id("jobs");
+    let producer = producer.build().expect("the first producer");
     for number in 0..80 {
         producer.send(number).await.expect("the producer is open");
         host.sleep(Duration::from_millis(100)).await;
@@ -312,7 +313,8 @@ async fn send_jobs(host: Host, network: Network) {
 }
 
 async fn work(host: Host, network: Network, board: Board) {
-    let mut worker = network.streams().consumer::<u64>().shared("workers").build();
+    let mut worker =
+        network.streams().consumer::<u64>().with_stream_id("jobs").shared("workers").build();
     while let Some(job) = worker.next().await {
         assert_eq!(job.deliveries(), 1, "job {} runs once", *job);
         let (sleeper, board) = (host.clone(), board.clone());
