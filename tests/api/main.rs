@@ -9,6 +9,7 @@ mod function_streams;
 mod function_types;
 mod functions;
 mod glob_imports;
+mod idempotency_keys;
 mod ids;
 mod node_defaults;
 mod prelude;

@@ -82,13 +82,13 @@ fn fun_09_a_node_without_room_refuses_new_keys_until_others_are_old() {
             Err(Failure::NotAdmitted(refusal)) => assert_eq!((full, refusal.code), (0, code)),
             other => assert_eq!((full, other), (1, Err(Failure::Rejected(code)))),
         }
-        assert_eq!(result(&world, KEYS + 1), crate::ok("charge"));
+        assert_eq!(result(&world, KEYS + 1), ok("charge"));
         assert_eq!(world.ran.len() as u64, KEYS);
 
         world.run(20 * SECOND);
         world.call_once(KEYS + 2, "new", "new".into(), 30_000);
         world.run(SECOND);
-        assert_eq!(result(&world, KEYS + 2), crate::ok("new"));
+        assert_eq!(result(&world, KEYS + 2), ok("new"));
     }
 }
 
