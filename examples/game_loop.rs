@@ -17,7 +17,7 @@ fn main() -> Result<()> {
     driver.on_wake(move || drop(waker.wake()));
     let builder = driver.builder("game").with_data_dir(dir).with_bootstrap(seeds.as_str());
     let network = builder.with_founders(3).build().wait()?;
-    let mut moves = network.streams().consume::<u64>();
+    let mut moves = network.streams().consumer::<u64>().with_stream_id("moves").build();
     let scores = Map::<String, u64>::new(&network, "scores");
     let level = network.functions().caller::<u64, u64, ()>().with_function_id("level").build();
     let mut events = mio::Events::with_capacity(8);

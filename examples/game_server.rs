@@ -26,7 +26,7 @@ async fn main() -> anyhow::Result<()> {
         .with_founders(3)
         .build()
         .await?;
-    let moves = network.streams().produce::<u64>();
+    let moves = network.streams().producer::<u64>().with_stream_id("moves").build()?;
     let scores = Map::<String, u64>::new(&network, "scores");
     let level = |score: u64, _| async move { Ok::<_, ()>(score / 10) };
     let _handler = network.functions().handler().with_function_id("level").serve(level)?;

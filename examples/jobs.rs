@@ -58,10 +58,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn add(network: &Network, count: u64) -> Result<(), Box<dyn Error>> {
-    let mut results = network.streams().consume::<Done>();
+    let mut results = network.streams().consumer::<Done>().with_stream_id("results").build();
     // The sink must not block, so there is room for every job.
     let (dead, mut dead_letters) = tokio::sync::mpsc::channel(count.max(1) as usize);
-    let jobs = network.streams().producer::<Job>().with_max_deliveries(3);
+    let jobs = network.streams().producer::<Job>().with_stream_id("jobs").with_max_deliveries(3);
     let jobs =
         jobs.with_dead_letter_sink(move |letter: DeadLetter<Job>| drop(dead.try_send(letter)));
     let jobs = jobs.build()?;
@@ -90,9 +90,9 @@ async fn add(network: &Network, count: u64) -> Result<(), Box<dyn Error>> {
 }
 
 async fn work(network: &Network) -> Result<(), Box<dyn Error>> {
-    let results = network.streams().produce::<Done>();
+    let results = network.streams().producer::<Done>().with_stream_id("results").build()?;
     // Prefetch only one job, so that the others stay available to idle workers.
-    let jobs = network.streams().consumer::<Job>().with_window(1, 1 << 20);
+    let jobs = network.streams().consumer::<Job>().with_stream_id("jobs").with_window(1, 1 << 20);
     let mut jobs = jobs.shared("workers").with_ack_timeout(Duration::from_secs(10)).build();
     while let Some(job) = jobs.next().await {
         if job.repeated() {

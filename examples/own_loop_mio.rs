@@ -24,7 +24,7 @@ fn main() -> anyhow::Result<()> {
     driver.on_wake(move || drop(waker.wake()));
     let builder = driver.builder("game").with_secret_file("secret");
     let network = builder.with_bootstrap(seed).build().wait()?;
-    let mut moves = network.streams().consume::<u64>();
+    let mut moves = network.streams().consumer::<u64>().with_stream_id("moves").build();
     let config = CollectionConfig::default().non_voting();
     let score = Counter::new_with_config(&network, "score", config);
 

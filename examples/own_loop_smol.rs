@@ -13,7 +13,7 @@ fn main() -> anyhow::Result<()> {
     let seed = std::env::args().nth(1).unwrap_or_else(|| "seed.example:4400".into());
     let builder = Network::builder("game").with_secret_file("secret");
     let network = builder.with_bootstrap(seed).build().wait()?;
-    let mut moves = network.streams().consume::<u64>();
+    let mut moves = network.streams().consumer::<u64>().with_stream_id("moves").build();
     let config = CollectionConfig::default().non_voting();
     let score = Counter::new_with_config(&network, "score", config);
 

@@ -23,8 +23,8 @@ async fn run() -> Result<(), Box<dyn std::error::Error>> {
     // The nodes share only the network's name.
     let n0 = Network::new("my-app").await?;
     let n1 = Network::new("my-app").await?;
-    let producer = n0.streams().produce::<SensorReading>();
-    let mut consumer = n1.streams().consume::<SensorReading>();
+    let producer = n0.streams().producer().with_stream_id("readings").build()?;
+    let mut consumer = n1.streams().consumer::<SensorReading>().with_stream_id("readings").build();
 
     producer.send(SensorReading { temp: 21.5 }).await?; // waits for a consumer
     let reading = consumer.next().await.ok_or("the network has shut down")?;

@@ -30,7 +30,8 @@ async fn sensor(host: Host, lives: Arc<Mutex<u32>>) {
     };
     let network = host.network("weather").build().await.expect("a node");
     network.discovery().dial(host.endpoint_of(HostId(0))).await;
-    let producer = network.streams().produce::<Reading>();
+    let producer = network.streams().producer::<Reading>().with_stream_id("readings");
+    let producer = producer.build().expect("a producer");
     for number in 0.. {
         if producer.send((network.local().id(), life, number)).await.is_err() {
             return;
@@ -42,7 +43,7 @@ async fn sensor(host: Host, lives: Arc<Mutex<u32>>) {
 /// The program under test. It records the latest readings and checks that none is out of order.
 async fn monitor(host: Host, board: Board) {
     let network = host.network("weather").build().await.expect("a node");
-    let mut readings = network.streams().consume::<Reading>();
+    let mut readings = network.streams().consumer::<Reading>().with_stream_id("readings").build();
     while let Some((sensor, life, number)) = readings.next().await {
         let now = (life, number);
         let before = board.lock().expect("the lock is not poisoned").insert(sensor, now);

@@ -102,7 +102,8 @@ async fn inside(network: &Network, options: &Options) -> Result<(), Box<dyn Erro
     };
     let config = CollectionConfig::default().require_ticket(Arc::clone(&attested));
     let map = Map::<String, u64>::new_with_config(network, "attested", config);
-    let copies = network.streams().producer::<Copy>().with_kind(StreamKind::Lossy).build()?;
+    let copies = network.streams().producer::<Copy>().with_stream_id("copies");
+    let copies = copies.with_kind(StreamKind::Lossy).build()?;
     map.when().online().await;
     let me = format!("{}", network.local().id());
     let mut clock = interval(Duration::from_secs(1));
@@ -124,7 +125,8 @@ async fn outside(network: &Network, options: &Options) -> Result<(), Box<dyn Err
             return Err("--mrtd is required: it names the firmware of trusted machines".into());
         }
     };
-    let copies = network.streams().consumer::<Copy>().require_ticket(attested);
+    let copies =
+        network.streams().consumer::<Copy>().with_stream_id("copies").require_ticket(attested);
     let mut copies = copies.with_replay(Replay::Last(1)).build();
     println!("waiting for an attested node");
     while let Some(copy) = copies.next().await {

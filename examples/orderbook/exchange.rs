@@ -139,7 +139,8 @@ impl SnapshotMachine for Exchange {
 
 /// Opens a trader's stream, which keeps each order until a matcher confirms it, however late.
 pub fn trade(network: &Network) -> Result<Producer<Order>, producer::BuilderError<Order>> {
-    let orders = network.streams().producer().require(|peer| peer.has_tag("matcher"));
+    let orders = network.streams().producer().with_stream_id("orders");
+    let orders = orders.require(|peer| peer.has_tag("matcher"));
     orders.disconnect_lagging(false).with_repeatable_jobs(LEADER_SILENCE).build()
 }
 
@@ -168,7 +169,8 @@ pub async fn serve(network: &Network, group: &Group<Exchange>) -> Result<(), Err
 
 /// Commits the orders that have arrived as one batch, and then confirms them.
 async fn take_orders(network: &Network, group: &Group<Exchange>) {
-    let orders = network.streams().consumer::<Order>().require(|peer| peer.has_tag("trader"));
+    let orders = network.streams().consumer::<Order>().with_stream_id("orders");
+    let orders = orders.require(|peer| peer.has_tag("trader"));
     let mut orders = orders.with_window(WINDOW, 1 << 20).shared("matchers").build();
     let is_full = |it: &Exchange| it.last_fill() >= it.published + BACKLOG_MAX;
     while let Some(first) = orders.next().await {
@@ -196,8 +198,8 @@ async fn take_orders(network: &Network, group: &Group<Exchange>) {
 
 /// Sends fills and moves the cursor. These are two loops, because a flush waits for dead peers.
 async fn publish(network: &Network, group: &Group<Exchange>) {
-    let fills = network.streams().producer().with_tail(2 * BACKLOG_MAX, REPLAY_BYTES).build();
-    let fills = match fills {
+    let fills = network.streams().producer().with_stream_id("fills");
+    let fills = match fills.with_tail(2 * BACKLOG_MAX, REPLAY_BYTES).build() {
         Ok(fills) | Err(producer::BuilderError::AlreadyExists(fills)) => fills,
         Err(error) => panic!("{error}"),
     };
@@ -237,7 +239,8 @@ pub struct Subscriber {
 
 impl Subscriber {
     pub fn new(network: &Network) -> Self {
-        let fills = network.streams().consumer().require(|peer| peer.has_tag("leader"));
+        let fills = network.streams().consumer().with_stream_id("fills");
+        let fills = fills.require(|peer| peer.has_tag("leader"));
         Self { fills: fills.with_replay(Replay::Tail).build(), last: 0, missed: 0 }
     }
 

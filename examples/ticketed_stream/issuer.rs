@@ -15,7 +15,7 @@ use mosaik::{
 };
 use tokio::{sync::mpsc, time::interval};
 
-use crate::{Granted, READER, Revoked};
+use crate::{GRANTS, Granted, READER, REVOCATIONS, Revoked};
 
 /// Issues tickets to the peers named on stdin, and renews them until they are revoked or forgotten.
 pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), Box<dyn Error>> {
@@ -23,9 +23,10 @@ pub(crate) async fn issue(network: &Network, lifetime: Duration) -> Result<(), B
     println!("the key of this issuer is {}", key.verifying_key());
     let tickets = JwtTicketBuilder::new(key).expires_in(lifetime);
     // A lossy producer never blocks, and its replay buffer serves consumers that join later.
-    let grants =
-        network.streams().producer::<Granted>().lossy().with_tail(1_000, 1 << 20).build()?;
-    let lists = network.streams().producer::<Revoked>().lossy().build()?;
+    let grants = network.streams().producer::<Granted>().with_stream_id(GRANTS);
+    let grants = grants.lossy().with_tail(1_000, 1 << 20).build()?;
+    let lists =
+        network.streams().producer::<Revoked>().with_stream_id(REVOCATIONS).lossy().build()?;
     let (mut revoked, mut each_second) = (Revoked::default(), interval(Duration::from_secs(1)));
 
     // Renewals keep the token id, so one revocation covers all of a peer's tickets.

@@ -57,6 +57,8 @@ struct Revoked(Vec<Revocation>);
 #[derive(Clone, Serialize, Deserialize)]
 struct Reading(u64);
 
+const GRANTS: &str = "grants";
+const REVOCATIONS: &str = "revocations";
 const READINGS: &str = "readings";
 /// The tag with which a peer requests a ticket.
 const READER: Tag = id!("ticketed-stream.reader");
@@ -91,7 +93,8 @@ async fn produce(network: &Network, issuer: EdDsa) -> Result<(), Box<dyn Error>>
     let issued = Jwt::with_key(issuer).revocations(&revocations);
     // Accept revocations only from a peer that presents an issuer ticket.
     let from_issuer = issued.clone().require_claim("role", "issuer");
-    let mut lists = network.streams().consumer::<Revoked>().require_ticket(from_issuer).build();
+    let lists = network.streams().consumer::<Revoked>().with_stream_id(REVOCATIONS);
+    let mut lists = lists.require_ticket(from_issuer).build();
     let apply = |Revoked(all)| all.into_iter().try_for_each(|what| revocations.revoke(what));
     // This node has no data directory, so its list starts empty. It must serve nobody until it has
     // the current one, or a restart would admit revoked tickets.
@@ -126,7 +129,8 @@ async fn consume(network: &Network) -> Result<(), Box<dyn Error>> {
     let me = network.local().id();
     network.discovery().add_tags(READER)?;
     println!("{me} asks for a ticket");
-    let mut grants = network.streams().consumer::<Granted>().with_replay(Replay::Tail).build();
+    let grants = network.streams().consumer::<Granted>().with_stream_id(GRANTS);
+    let mut grants = grants.with_replay(Replay::Tail).build();
     let mut readings = network.streams().consumer::<Reading>().with_stream_id(READINGS).build();
     let mut events = readings.events();
     loop {

@@ -42,7 +42,8 @@ impl Servers {
         let storage = node().with_bootstrap(sender.local().addr().to_string());
         let storage = tokio.block_on(storage.build()).expect("a node");
         let score = Counter::new(&storage, "score");
-        let moves = sender.streams().produce::<u64>();
+        let moves = sender.streams().producer::<u64>().with_stream_id("moves");
+        let moves = moves.build().expect("a producer");
         tokio.spawn(async move {
             while moves.send(1).await.is_ok() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
