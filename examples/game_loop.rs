@@ -32,10 +32,8 @@ fn main() -> Result<()> {
         }
         if next_tick <= Instant::now() {
             next_tick += Duration::from_secs(1) / 60;
-            if saving.is_none() {
-                let start = |points| driver.spawn(save(scores.clone(), level.clone(), points));
-                saving = moves.try_recv().ok().map(start);
-            }
+            let start = |points| driver.spawn(save(scores.clone(), level.clone(), points));
+            saving = saving.or_else(|| moves.try_recv().ok().map(start));
             if let Some(result) = saving.as_mut().and_then(Task::try_take) {
                 println!("{}", result.unwrap_or_else(|error| format!("not saved: {error}")));
                 saving = None;
@@ -50,6 +48,7 @@ fn main() -> Result<()> {
 }
 
 async fn save(scores: Map<String, u64>, level: Caller<u64, u64>, points: u64) -> Result<String> {
+    scores.when().loaded().await; // `main` cannot wait for `open`, which needs its loop.
     loop {
         let old = scores.get("ada");
         let score = old.unwrap_or(0) + points;

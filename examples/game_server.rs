@@ -36,7 +36,8 @@ async fn main() -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(200)).await;
         // While no game is running, the move is dropped.
         let _ = moves.try_send(1);
-        let score = scores.get("ada");
+        // The map is not loaded until all three programs have started.
+        let Ok(score) = scores.try_get("ada") else { continue };
         if let Some(score) = score.filter(|_| score != shown) {
             println!("score {score}");
         }

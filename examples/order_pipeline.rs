@@ -58,6 +58,9 @@ enum Event {
     Shipped { order: u64, cents: i64 },
 }
 
+/// How long the log keeps an event, and so how long billing may be down.
+const RETENTION: Duration = Duration::from_hours(7 * 24);
+
 function!(Place = Order -> Result<(), String>, "shop.place", idempotent: true);
 
 #[derive(Clone)]
@@ -77,10 +80,14 @@ impl Shop {
         let config = if votes { config } else { config.non_voting() };
         let store = <Store>::writer_with_config(network, "shop", config);
         store.when().online().await;
+        let events = store.log::<Event>("events").await?;
+        if votes {
+            events.set_max_age(RETENTION).await?;
+        }
         Ok(Self {
             orders: store.map("orders"),
             shipments: store.queue("shipments").await?,
-            events: store.log("events").await?,
+            events,
             cursors: store.map("cursors"),
             revenue: store.counter("revenue"),
             store,

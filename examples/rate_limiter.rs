@@ -54,8 +54,9 @@ struct Limiter {
 
 impl Limiter {
     async fn new(network: &Network) -> anyhow::Result<Self> {
-        let (windows, busy) = (Map::new(network, "requests"), Set::new(network, "busy instances"));
-        windows.when().online().await;
+        let windows = Map::<(), Window>::open(network, "requests");
+        let busy = Set::<PeerId>::open(network, "busy instances");
+        let (windows, busy) = tokio::try_join!(windows, busy)?;
         let me = network.local().id();
         busy.insert_for(me, BUSY).await?;
         Ok(Self { me, windows: Arc::new(windows), busy: Arc::new(busy), share: Arc::default() })

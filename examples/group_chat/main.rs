@@ -116,7 +116,8 @@ async fn interrupted() -> io::Result<()> {
 async fn talk(network: &Network, args: &Args) -> io::Result<()> {
     // One collection names everybody who has ever joined, and one holds the messages.
     let people = Map::<PeerId, Person>::new(network, format!("{}/people", args.room));
-    let messages = eventual::Vec::<Message>::new(network, format!("{}/messages", args.room));
+    let messages = eventual::Vec::<Message>::open(network, format!("{}/messages", args.room));
+    let messages = messages.await.map_err(io::Error::other)?;
     let me = Person { name: args.nickname.clone(), color: args.color };
     people.insert(network.local().id(), me.clone()).await.map_err(io::Error::other)?;
     // Discovery knows who is here now: the peers whose entry has the room's tag.
@@ -125,7 +126,8 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
 
     let mut room = Room { screen: Screen::new(), shown: HashSet::new(), here: BTreeMap::new() };
     let (mut said, mut named) = (messages.changes(), people.changes());
-    messages.iter().try_for_each(|message| room.show(&message))?;
+    // This leaves out the messages of a newer program that do not decode.
+    messages.try_iter().flatten().try_for_each(|message| room.show(&message))?;
     let (mut typed, mut last) = (screen::lines(), None);
     loop {
         let came_or_went = network.discovery().catalog_changed();
@@ -137,6 +139,7 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
                 // A message from the other side of a partition is printed when it arrives.
                 Change::Inserted { value, .. } => room.show(&value)?,
                 Change::Reset { entries } => entries.iter().try_for_each(|it| room.show(&it.1))?,
+                Change::Undecodable { error } => room.screen.note(&format!("not shown: {error}"))?,
                 Change::Updated { .. } | Change::Removed { .. } => {}
             },
             line = typed.recv() => {
@@ -152,7 +155,7 @@ async fn talk(network: &Network, args: &Args) -> io::Result<()> {
             }
         }
     }
-    messages.iter().try_for_each(|message| room.show(&message))?;
+    messages.try_iter().flatten().try_for_each(|message| room.show(&message))?;
     if let Some(dot) = last
         && tokio::time::timeout(LINGER, messages.when().replicated(dot, 1)).await.is_err()
     {
