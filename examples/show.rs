@@ -10,8 +10,8 @@ struct SensorReading {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let network = Network::builder("my-app").with_data_dir("data/show").build().await?;
-    let mut readings =
-        network.streams().consumer::<SensorReading>().with_stream_id("readings").build();
+    let readings = network.streams().consumer::<SensorReading>();
+    let mut readings = readings.with_stream_id("readings").build();
     while let Some(reading) = readings.next().await {
         println!("{} degrees", reading.temp);
     }
