@@ -18,8 +18,9 @@
 //! let sensor = Network::new("my-app").await?;
 //! let display = Network::new("my-app").await?;
 //!
-//! let producer = sensor.streams().produce::<SensorReading>();
-//! let mut consumer = display.streams().consume::<SensorReading>();
+//! let producer = sensor.streams().producer().with_stream_id("readings").build()?;
+//! let readings = display.streams().consumer::<SensorReading>();
+//! let mut consumer = readings.with_stream_id("readings").build();
 //! producer.send(SensorReading { temp: 21.5 }).await?; // waits for a consumer
 //! assert_eq!(consumer.next().await.unwrap().temp, 21.5);
 //! # Ok(())

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mosaik_driver::groups::Group;
+use mosaik_driver::{Datum as _, groups::Group};
 use mosaik_proto::collections::{ranking, sequence};
 
 use crate::{
@@ -80,9 +80,11 @@ impl Batch {
     pub async fn commit(self, import: String, number: u64, ttl: Duration) -> Result<(), Error<()>> {
         let Self { step, imports } = self;
         let (store, _) = imports.0.store().expect("a sibling is in a store");
+        let stored = || imports.0.read(|entries| entries.by_key.get(&import).cloned());
+        let last = || u64::decode_or_none(&stored()?);
         // The replica may be behind. After a condition has failed, it has the number that caused that.
         loop {
-            let unchanged = match imports.get(&import) {
+            let unchanged = match last() {
                 Some(last) if last >= number => return Ok(()),
                 Some(last) => Condition::Is(import.clone(), last),
                 None => Condition::Absent(import.clone()),

@@ -7,8 +7,9 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    common_methods::{cell_reads, collection},
+    Changes, CollectionConfig, CollectionFromDef, Exchange, Value, Version, When,
+    common_methods::collection,
+    common_reads::cell_reads,
     content::cell::CellContent,
     handle::Handle,
     key::{EncodeError, encode_value},

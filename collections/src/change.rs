@@ -27,7 +27,6 @@ use crate::{
     content::{Content, RawChange, RawEntries},
     handle::Handle,
     subscriptions::{Subscriber, Subscriptions},
-    undecodable::skip,
 };
 
 /// The bytes of changes after which a [`Step`] ends, because each watcher decodes its own copy.
@@ -89,6 +88,16 @@ pub enum Change<K, V> {
         /// The version of this content.
         version: Version,
     },
+    /// An entry was written or removed, but does not decode as this program's type.
+    ///
+    /// A [`Reset`](Self::Reset) has the entries that decode, and is followed by this for each of the
+    /// others. A write that replaces an undecodable value is this followed by [`Inserted`](Self::Inserted).
+    Undecodable {
+        /// The entry, with its key if that decodes.
+        error: Undecodable,
+        /// The version of the change.
+        version: Version,
+    },
 }
 
 impl<K, V> Change<K, V> {
@@ -100,7 +109,15 @@ impl<K, V> Change<K, V> {
             | Self::Updated { version, .. }
             | Self::Removed { version, .. }
             | Self::Expired { version, .. }
-            | Self::Reset { version, .. } => *version,
+            | Self::Reset { version, .. }
+            | Self::Undecodable { version, .. } => *version,
+        }
+    }
+
+    fn into_result(self) -> Result<Self, Undecodable> {
+        match self {
+            Self::Undecodable { error, .. } => Err(error),
+            change => Ok(change),
         }
     }
 }
@@ -111,9 +128,6 @@ impl<K, V> Change<K, V> {
 ///
 /// A slow watcher never blocks writers. If it falls behind by more than its
 /// [backlog](Self::with_backlog), it receives a [`Change::Reset`] instead of the changes that it missed.
-///
-/// Entries that cannot be decoded are logged and skipped; [`with_errors`](Self::with_errors)
-/// reports them.
 ///
 /// # Cancel safety
 /// Dropping a pending `next()` loses no change.
@@ -137,7 +151,7 @@ struct Part<K, V> {
 }
 
 /// Changes of one version.
-type Batch<K, V> = VecDeque<Result<Change<K, V>, Undecodable>>;
+type Batch<K, V> = VecDeque<Change<K, V>>;
 
 impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// Lets this watcher fall behind by this many bytes of changes before it gets a [`Change::Reset`].
@@ -164,9 +178,18 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
     /// Use this if you store a version to resume from: `changes_since` does not repeat the rest of
     /// a version that was only partly read.
     pub fn by_version(self) -> impl Stream<Item = Vec<Change<K, V>>> + Send + Unpin {
-        let batches = self.by_version_with_errors();
-        let decoded = batches.map(|batch| batch.into_iter().filter_map(skip).collect::<Vec<_>>());
-        decoded.filter(|changes| future::ready(!changes.is_empty()))
+        let mut version = Vec::new();
+        let versions = stream::iter([self.unread]).chain(self.parts).filter_map(move |part| {
+            // A reset replaces a version that it interrupts.
+            if version.is_empty() || matches!(part.changes.front(), Some(Change::Reset { .. })) {
+                version = part.changes.into();
+            } else {
+                version.extend(part.changes);
+            }
+            let is_complete = !part.is_partial && !version.is_empty();
+            future::ready(is_complete.then(|| std::mem::take(&mut version)))
+        });
+        self.budget.limit(versions)
     }
 
     /// Returns [`Blocked::Deleted`] as an error if the collection was deleted, which ends the stream.
@@ -176,34 +199,18 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
         self.when.is_deleted().then_some(ReadError::Unavailable(Blocked::Deleted))
     }
 
-    /// Yields an error for each entry that does not decode, and continues.
-    ///
-    /// A [`Change::Reset`] has the entries that decode, and is followed by an error for each of the others.
-    /// A write that replaces an undecodable value is an error followed by [`Change::Inserted`].
+    /// Yields each [`Change::Undecodable`] as an error, and continues.
     pub fn with_errors(
         self,
     ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
-        let parts = stream::iter([self.unread]).chain(self.parts);
-        self.budget.limit(parts.flat_map(|part| stream::iter(part.changes)))
+        self.map(Change::into_result)
     }
 
     /// Combines [`by_version`](Self::by_version) and [`with_errors`](Self::with_errors).
     pub fn by_version_with_errors(
         self,
     ) -> impl Stream<Item = Vec<Result<Change<K, V>, Undecodable>>> + Send + Unpin {
-        let mut version = Vec::new();
-        let versions = stream::iter([self.unread]).chain(self.parts).filter_map(move |part| {
-            // A reset replaces a version that it interrupts.
-            if version.is_empty() || matches!(part.changes.front(), Some(Ok(Change::Reset { .. })))
-            {
-                version = part.changes.into();
-            } else {
-                version.extend(part.changes);
-            }
-            let is_complete = !part.is_partial && !version.is_empty();
-            future::ready(is_complete.then(|| std::mem::take(&mut version)))
-        });
-        self.budget.limit(versions)
+        self.by_version().map(|changes| changes.into_iter().map(Change::into_result).collect())
     }
 }
 
@@ -215,10 +222,8 @@ impl<K, V> Stream for Changes<K, V> {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
         ready!(self.budget.poll(cx));
         loop {
-            while let Some(change) = self.unread.changes.pop_front() {
-                if let Some(change) = skip(change) {
-                    return Poll::Ready(Some(change));
-                }
+            if let Some(change) = self.unread.changes.pop_front() {
+                return Poll::Ready(Some(change));
             }
             let next = self.parts.as_mut().poll_next(cx);
             match ready!(self.budget.track(next)) {
@@ -392,6 +397,11 @@ impl<C: Content> Watcher<C> {
     async fn next(&mut self) -> Option<Step<C>> {
         let mut caught_up = false;
         let mut was_woken = false;
+        let when = self.collection.when();
+        if !when.group().confirm_loaded() {
+            // COL-54: the program may read as soon as it sees a change.
+            select(when.group().loaded(), when.group().closed()).await;
+        }
         loop {
             if let Some(&(at, _)) = self.next.front() {
                 return Some(self.take_step(at));
@@ -521,10 +531,10 @@ fn reset<C: Content>(
     for (at, raw) in encoded {
         match C::decode(&at, &raw) {
             Ok(entry) => entries.push(entry),
-            Err(error) => batch.push_back(Err(error)),
+            Err(error) => batch.push_back(Change::Undecodable { error, version }),
         }
     }
-    batch.push_front(Ok(Change::Reset { entries, version }));
+    batch.push_front(Change::Reset { entries, version });
     batch
 }
 
@@ -533,23 +543,24 @@ pub(crate) fn decode<At, Raw, K, V>(
     version: Version,
     change: &mosaik_proto::collections::Change<At, Raw>,
     decode: Decode<At, Raw, K, V>,
-) -> impl Iterator<Item = Result<Change<K, V>, Undecodable>> + use<At, Raw, K, V> {
+) -> impl Iterator<Item = Change<K, V>> + use<At, Raw, K, V> {
     let decode = |raw: &Option<Raw>| Some(decode(&change.at, raw.as_ref()?));
+    let undecodable = |error| Change::Undecodable { error, version };
     let mut replaced = None;
     let change = match (decode(&change.before), decode(&change.after)) {
         (None, None) => None,
-        (_, Some(Err(error))) | (Some(Err(error)), None) => Some(Err(error)),
+        (_, Some(Err(error))) | (Some(Err(error)), None) => Some(undecodable(error)),
         (Some(Ok((_, from))), Some(Ok((key, to)))) => {
-            Some(Ok(Change::Updated { key, from, to, version }))
+            Some(Change::Updated { key, from, to, version })
         }
         (before, Some(Ok((key, value)))) => {
             replaced = before.and_then(Result::err);
-            Some(Ok(Change::Inserted { key, value, version }))
+            Some(Change::Inserted { key, value, version })
         }
         (Some(Ok((key, value))), None) if change.ended => {
-            Some(Ok(Change::Expired { key, value, version }))
+            Some(Change::Expired { key, value, version })
         }
-        (Some(Ok((key, value))), None) => Some(Ok(Change::Removed { key, value, version })),
+        (Some(Ok((key, value))), None) => Some(Change::Removed { key, value, version }),
     };
-    replaced.map(Err).into_iter().chain(change)
+    replaced.map(undecodable).into_iter().chain(change)
 }

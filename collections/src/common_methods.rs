@@ -118,9 +118,10 @@ macro_rules! collection {
             $(
             /// Watches the changes that the local replica applies after this call.
             ///
-            /// A replica that was just opened first replays its log or catches up, so the stream
-            /// then also yields old changes or a [`Change::Reset`](crate::Change::Reset). Await
-            /// [`sync`](Self::sync) before this call to see only new writes.
+            /// A replica that was just opened first replays its log or catches up. Once it is
+            /// [loaded](When::loaded), the stream yields those old changes or a
+            /// [`Change::Reset`](crate::Change::Reset). Await [`sync`](Self::sync) before this call
+            /// to see only new writes.
             pub fn changes(&self) -> Changes<$key, $value> {
                 $crate::change::watch(self.0.clone(), None)
             }
@@ -236,11 +237,36 @@ macro_rules! impl_into_iterator {
 macro_rules! constructors {
     ($name:ident [$($type:ident: $bound:ident),*] [$($constant:ident)?], $reader:ty, $writer:ty) => {
         impl<$($type: $bound,)* $(const $constant: u64,)?> $name<$($type,)* $($constant,)? true> {
+            /// Like [`new`](Self::new), for a program that reads next. It starts the replica at the
+            /// call, and resolves when that is [loaded](When::loaded).
+            ///
+            /// # Errors
+            /// [`OpenError`](crate::OpenError) with the reason if the replica cannot load, for example
+            /// because of its types, or if it has waited 30 s for other members. There is no limit
+            /// while it reads its storage or catches up.
+            pub fn open(network: &Network, store: impl Into<StoreId>) -> $crate::loading::Opening<$writer> {
+                Self::open_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`open`](Self::open), with the given configuration.
+            ///
+            /// # Errors
+            /// As [`open`](Self::open).
+            pub fn open_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $crate::loading::Opening<$writer> {
+                let writer = Self::writer_with_config(network, store, config);
+                $crate::loading::opening(writer.0.opened(), writer)
+            }
+
             /// Opens the collection for reading and writing. If it has a leader, this makes the
             /// node eligible to vote.
             ///
-            /// Returns immediately. The collection looks empty until it is [loaded](When::loaded),
-            /// and lacks the writes of other members until it has caught up; see [`When`].
+            /// Returns immediately, which suits a server that only exposes or writes the collection.
+            /// **Reads panic until it is [loaded](When::loaded)**, so a program that reads next
+            /// awaits [`open`](Self::open) instead.
             ///
             /// All handles on a node share one replica, which votes if any of them does. A node
             /// replicates up to 4,096 groups and Raft collections, or fewer if its tickets, streams
@@ -277,7 +303,7 @@ macro_rules! constructors {
                 config: impl Into<CollectionConfig>,
             ) -> $writer {
                 let (id, config) = config.into().resolve(store);
-                Self::open_writer(network, id, config)
+                <Self as CollectionFromDef>::open_writer(network, id, config)
             }
 
             /// Opens a read-only replica, which does not vote. The replica of an eventual collection
@@ -293,271 +319,34 @@ macro_rules! constructors {
                 config: impl Into<CollectionConfig>,
             ) -> $reader {
                 let (id, config) = config.into().resolve(store);
-                Self::open_reader(network, id, config)
+                <Self as CollectionFromDef>::open_reader(network, id, config)
+            }
+
+            /// Like [`reader`](Self::reader), but resolves when the replica is [loaded](When::loaded).
+            ///
+            /// # Errors
+            /// As [`open`](Self::open).
+            pub fn open_reader(
+                network: &Network,
+                store: impl Into<StoreId>,
+            ) -> $crate::loading::Opening<$reader> {
+                Self::open_reader_with_config(network, store, CollectionConfig::default())
+            }
+
+            /// Like [`open_reader`](Self::open_reader), with the given configuration.
+            ///
+            /// # Errors
+            /// As [`open`](Self::open).
+            pub fn open_reader_with_config(
+                network: &Network,
+                store: impl Into<StoreId>,
+                config: impl Into<CollectionConfig>,
+            ) -> $crate::loading::Opening<$reader> {
+                let reader = Self::reader_with_config(network, store, config);
+                $crate::loading::opening(reader.0.opened(), reader)
             }
         }
     };
 }
 
-/// Generates the read methods of [`Cell`](crate::Cell) and [`Once`](crate::Once).
-macro_rules! cell_reads {
-    () => {
-        /// Returns the value from the local replica, which may be stale or not have it yet.
-        ///
-        /// If the value cannot be decoded, logs an error and returns `None`;
-        /// [`try_get`](Self::try_get) returns the error instead.
-        #[must_use]
-        pub fn get(&self) -> Option<T> {
-            $crate::key::decode_value(&self.0.read(|content| content.register.get().cloned())?)
-        }
-
-        /// Alias of [`get`](Self::get).
-        #[doc(hidden)]
-        #[must_use]
-        pub fn read(&self) -> Option<T> {
-            self.get()
-        }
-
-        /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-        ///
-        /// # Errors
-        /// [`ReadError`] if the value does not decode or the collection is unavailable.
-        pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-            self.0.try_read(
-                |content| content.register.get().cloned(),
-                |value| $crate::undecodable::Entry::of(value).value(),
-            )
-        }
-
-        /// Returns `true` if the local replica has a value.
-        #[must_use]
-        pub fn is_some(&self) -> bool {
-            self.0.read(|content| content.register.get().is_some())
-        }
-
-        /// Returns `true` if the local replica has no value.
-        #[must_use]
-        pub fn is_none(&self) -> bool {
-            !self.is_some()
-        }
-
-        /// Alias of [`is_none`](Self::is_none).
-        #[doc(hidden)]
-        #[must_use]
-        pub fn is_empty(&self) -> bool {
-            self.is_none()
-        }
-    };
-}
-
-/// Generates the read methods that the Raft and the eventual `Map` share. The attributes are
-/// further documentation of `range`.
-macro_rules! map_reads {
-    ($($(#[$range_docs:meta])+ range)?) => {
-        /// Returns `true` if the local replica has no entries.
-        #[must_use]
-        pub fn is_empty(&self) -> bool {
-            self.len() == 0
-        }
-
-        /// Returns an iterator over a snapshot of the entries, in the [stored order](crate::Key) of
-        /// their keys. That is not the order of `Ord` for `Reverse`, paths, and types that serialize as
-        /// text, such as `DateTime`; use `range(..)` for those.
-        pub fn iter(&self) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, IS_WRITER> {
-            self.0.range(&.., None).filter_map($crate::key::decode_pair)
-        }
-
-        /// Returns an iterator over a snapshot of the keys, in the order of [`iter`](Self::iter).
-        pub fn keys(&self) -> impl DoubleEndedIterator<Item = K> + use<K, V, IS_WRITER> {
-            self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
-        }
-
-        /// Returns an iterator over a snapshot of the values, in the order of [`iter`](Self::iter).
-        pub fn values(&self) -> impl DoubleEndedIterator<Item = V> + use<K, V, IS_WRITER> {
-            self.0.range(&.., None).filter_map(|(_, value)| $crate::key::decode_value(&value))
-        }
-
-        /// Returns an iterator over a snapshot of the entries whose keys are in `range`, in the order
-        /// of `Ord`.
-        ///
-        /// The iterator is lazy, so it suits pagination: start each page after the last key of the
-        /// previous one. Unless the key consists of integers, strings and similar types of `std`, the
-        /// first call sorts all keys, and the replica keeps that index.
-        ///
-        $($(#[$range_docs])+)?
-        pub fn range<R: RangeBounds<K>>(
-            &self,
-            range: R,
-        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, R, IS_WRITER>
-        where
-            K: Ord,
-        {
-            self.0.range(&range, $crate::key_order::order_of()).filter_map($crate::key::decode_pair)
-        }
-
-        /// Like [`range`](Self::range), for the tuple keys that begin with `prefix`: their first element,
-        /// or a tuple of the first ones. It visits no other entries.
-        ///
-        /// # Examples
-        /// ```
-        /// # fn example(orders: mosaik_collections::Map<(String, u64, u32), String>) {
-        /// let latest: Vec<_> = orders.prefix("acme").rev().take(20).collect();
-        /// let of_one_day = orders.prefix(&(String::from("acme"), 20_270_131_u64)).count();
-        /// let of_january = orders.prefix_range("acme", 20_270_101..=20_270_131).count();
-        /// # }
-        /// ```
-        pub fn prefix<P>(
-            &self,
-            prefix: &P,
-        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, P, IS_WRITER>
-        where
-            P: ToOwned<Owned: $crate::Key> + ?Sized,
-            K: $crate::HasPrefix<P::Owned> + Ord,
-        {
-            self.prefix_range(prefix, ..)
-        }
-
-        /// Like [`prefix`](Self::prefix), for the keys whose next element is in `range`.
-        pub fn prefix_range<P, R>(
-            &self,
-            prefix: &P,
-            range: R,
-        ) -> impl DoubleEndedIterator<Item = (K, V)> + use<K, V, P, R, IS_WRITER>
-        where
-            P: ToOwned<Owned: $crate::Key> + ?Sized,
-            K: $crate::HasPrefix<P::Owned> + Ord,
-            R: RangeBounds<<K as $crate::HasPrefix<P::Owned>>::Next>,
-        {
-            let prefix = prefix.to_owned();
-            let place = |key: &K| $crate::prefix::place(key, &prefix, &range);
-            let bounds = || $crate::prefix::bounds(&prefix, &range);
-            self.0.scan(|index| index.select(&place), bounds).filter_map($crate::key::decode_pair)
-        }
-
-        /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode
-        /// instead of skipping it, and one first if the replica is unavailable or not loaded.
-        pub fn try_iter(
-            &self,
-        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, IS_WRITER> {
-            self.0.try_iter(&|| self.0.range(&.., None).map(Entry::pair))
-        }
-
-        /// Like [`range`](Self::range), with the errors of [`try_iter`](Self::try_iter).
-        pub fn try_range<R: RangeBounds<K>>(
-            &self,
-            range: R,
-        ) -> impl Iterator<Item = Result<(K, V), ReadError>> + use<K, V, R, IS_WRITER>
-        where
-            K: Ord,
-        {
-            self.0.try_iter(&|| self.0.range(&range, $crate::key_order::order_of()).map(Entry::pair))
-        }
-    };
-}
-
-/// Generates the read methods that the Raft and the eventual `Set` share.
-macro_rules! set_reads {
-    () => {
-        /// Returns `true` if the local replica has no elements.
-        #[must_use]
-        pub fn is_empty(&self) -> bool {
-            self.len() == 0
-        }
-
-        /// Returns an iterator over a snapshot of the elements, in their stored order. See
-        /// [`Map::iter`](crate::Map::iter).
-        pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
-            self.0.range(&.., None).filter_map(|(key, _)| $crate::key::decode_key(&key))
-        }
-
-        /// Returns a lazy iterator over a snapshot of the elements in `range`, in the order of `Ord`.
-        /// See [`Map::range`](crate::Map::range).
-        pub fn range<R: RangeBounds<T>>(
-            &self,
-            range: R,
-        ) -> impl DoubleEndedIterator<Item = T> + use<T, R, IS_WRITER>
-        where
-            T: Ord,
-        {
-            let entries = self.0.range(&range, $crate::key_order::order_of());
-            entries.filter_map(|(key, _)| $crate::key::decode_key(&key))
-        }
-
-        /// Like [`iter`](Self::iter), but yields an error for each element that does not decode
-        /// instead of skipping it, and one first if the replica is unavailable or not loaded.
-        pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-            self.0.try_iter(&|| self.0.range(&.., None).map(Entry::element))
-        }
-
-        /// Like [`range`](Self::range), with the errors of [`try_iter`](Self::try_iter).
-        pub fn try_range<R: RangeBounds<T>>(
-            &self,
-            range: R,
-        ) -> impl Iterator<Item = Result<T, ReadError>> + use<T, R, IS_WRITER>
-        where
-            T: Ord,
-        {
-            self.0.try_iter(&|| {
-                self.0.range(&range, $crate::key_order::order_of()).map(Entry::element)
-            })
-        }
-    };
-}
-
-/// Generates the read methods that the Raft and the eventual `Vec` share. The attributes are further
-/// documentation of `index_of`.
-macro_rules! vec_reads {
-    ($($(#[$index_docs:meta])+ index_of)?) => {
-        /// Returns `true` if the local replica has no values.
-        #[must_use]
-        pub fn is_empty(&self) -> bool {
-            self.len() == 0
-        }
-
-        /// Returns the first value, or `None` if the vector is empty.
-        #[must_use]
-        pub fn front(&self) -> Option<T> {
-            self.get(0)
-        }
-
-        /// Like [`front`](Self::front), but reports a failure instead of returning `None`.
-        ///
-        /// # Errors
-        /// [`ReadError`] if the value does not decode or the collection is unavailable.
-        pub fn try_front(&self) -> Result<Option<T>, ReadError> {
-            self.try_get(0)
-        }
-
-        /// Returns `true` if the vector contains `value`. Takes linear time.
-        #[must_use]
-        pub fn contains(&self, value: &T) -> bool
-        where
-            T: PartialEq,
-        {
-            self.index_of(value).is_some()
-        }
-
-        /// Returns the index of the first occurrence of `value`. Takes linear time.
-        ///
-        $($(#[$index_docs])+)?
-        #[must_use]
-        pub fn index_of(&self, value: &T) -> Option<u64>
-        where
-            T: PartialEq,
-        {
-            let mut values = self.0.entries().map(|(_, bytes)| decode_value::<T>(&bytes));
-            values.position(|found| found.as_ref() == Some(value)).map(|index| index as u64)
-        }
-
-        /// Like [`iter`](Self::iter), but yields an error for each value that does not decode
-        /// instead of skipping it.
-        pub fn try_iter(&self) -> impl Iterator<Item = Result<T, ReadError>> + use<T, IS_WRITER> {
-            self.0.try_iter(&|| self.0.entries().map(|(_, value)| Entry::of(&value).value()))
-        }
-    };
-}
-
-pub(crate) use {
-    cell_reads, collection, constructors, impl_feed, impl_into_iterator, map_reads, set_reads,
-    vec_reads,
-};
+pub(crate) use {collection, constructors, impl_feed, impl_into_iterator};

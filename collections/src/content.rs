@@ -16,12 +16,12 @@ use std::{any::Any, sync::Arc};
 use mosaik_driver::{
     Datum,
     groups::{Command, Here, Index, Upkeep},
-    internal::LockLease,
+    internal::{Gate, LockLease},
 };
 use mosaik_proto::{
     PeerId,
     collections::{
-        Change, Encoder, Expiry, Growth, State, Table, queue::Refusal, store::Kind,
+        Change, Encoder, Expiry, Growth, NetChange, State, Table, queue::Refusal, store::Kind,
         table::Condition,
     },
     inspect::JobQueue,
@@ -32,7 +32,8 @@ use serde::Serialize;
 use self::local_workers::LocalWorkers;
 use crate::{
     KeySelection, Undecodable,
-    key::{Difference, EncodeError},
+    key::Difference,
+    refusal::{self, Prepared},
     types::Types,
 };
 
@@ -73,7 +74,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     }
 
     /// Returns the response to a command that was not [admitted](Self::admits).
-    fn refused(_: Refusal) -> Option<Self::Answer> {
+    fn refuse(&mut self, _: Refusal) -> Option<Self::Answer> {
         None
     }
 
@@ -143,7 +144,7 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     }
 
     /// Predicts the change of [`bytes`](State::bytes) if the commands were applied now.
-    fn growth(&self, commands: Vec<Self::Command>) -> i64 {
+    fn growth(&self, commands: Vec<Self::Command>) -> NetChange {
         self.state().growth(commands)
     }
 
@@ -168,15 +169,24 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
         false
     }
 
-    /// Gives the keys of a command their stored spellings, and checks its priorities. Returns the
-    /// expected values that differ from the stored bytes.
-    fn prepare<'a>(&self, _: &'a mut Self::Command) -> Result<Vec<Difference<'a>>, EncodeError> {
+    /// Returns true if no command has to be prepared for the present content after all.
+    fn is_settled(&self) -> bool {
+        false
+    }
+
+    /// Gives the keys of a command their stored spellings, checks its priorities, and chooses its gated
+    /// form. Returns the expected values that differ from the stored bytes. It can be repeated.
+    fn prepare<'a>(&self, _: &'a mut Self::Command, _: Basis) -> Prepared<Vec<Difference<'a>>> {
         Ok(Vec::new())
     }
 
     /// Like [`prepare`](Self::prepare), for a condition of a transaction.
-    fn prepare_condition<'a>(&self, _: &'a mut Condition) -> Option<Difference<'a>> {
-        None
+    fn prepare_condition<'a>(
+        &self,
+        _: &'a mut Condition,
+        _: Basis,
+    ) -> Prepared<Option<Difference<'a>>> {
+        Ok(None)
     }
 
     /// Returns the memory that an encoded value uses, in bytes.
@@ -228,6 +238,25 @@ pub(crate) trait Content: Send + Sync + Sized + 'static {
     /// This member's timers for TTL and ephemeral entries, which are not part of a snapshot.
     fn expiry(&mut self) -> Option<&mut Expiry> {
         None
+    }
+}
+
+/// What a writer knows besides the content when it prepares a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Basis {
+    /// The index of the last command that the replica has applied.
+    pub(crate) at: Index,
+    pub(crate) gate: Gate,
+}
+
+impl Basis {
+    /// QUE-21: returns true if the command may have a gated form. Unless the content `has_passed` the gate
+    /// before, the write has to wait until the members were checked.
+    fn allows_gated(self, has_passed: bool) -> Prepared<bool> {
+        match self.gate {
+            Gate::Unchecked if !has_passed => Err(refusal::Refusal::Unchecked),
+            gate => Ok(has_passed || gate == Gate::Open),
+        }
     }
 }
 

@@ -1,16 +1,23 @@
 //! The replicated counter.
 
 use mosaik_driver::Network;
-use mosaik_proto::ids::{GroupId, StoreId};
+use mosaik_proto::{
+    collections::queue::Refusal,
+    ids::{GroupId, StoreId},
+};
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Version, When, common_methods::collection,
-    content::counter::CounterContent, handle::Handle, write::WriteFuture,
+    Changes, CollectionConfig, CollectionFromDef, Error, Version, When,
+    common_methods::collection,
+    content::counter::{CounterContent, Flagged},
+    handle::Handle,
+    reads::reads,
+    write::WriteFuture,
 };
 
 /// A replicated `i64` counter. All nodes that open a counter with the same name share it.
 ///
-/// Each successful addition is counted exactly once. The value saturates at the bounds of `i64`.
+/// Each successful addition is counted exactly once. One that would overflow fails.
 ///
 /// # Examples
 /// ```
@@ -34,10 +41,11 @@ pub type CounterReader = Counter<false>;
 collection!(Counter [] [], CounterReader, CounterWriter, () => i64);
 
 impl<const IS_WRITER: bool> Counter<IS_WRITER> {
-    /// Returns the value from the local replica, which may be stale.
-    #[must_use]
-    pub fn get(&self) -> i64 {
-        self.0.read(|sum| sum.0)
+    reads! {
+        /// Returns the value from the local replica, which may be stale.
+        fn get / try_get(&self) -> i64 {
+            self.0.view(CounterContent::value)
+        }
     }
 }
 
@@ -49,9 +57,12 @@ impl Counter<true> {
     /// [may give the write up](crate::WriteFuture#cancel-safety).
     ///
     /// # Errors
-    /// [`Error`](crate::Error) if the write fails, for example for lack of a quorum. The error
-    /// contains `delta`.
+    /// [`Error::Full`] if the value would overflow, and another [`Error`] if the write fails, for example
+    /// for lack of a quorum. The error contains `delta`.
     pub fn add(&self, delta: i64) -> WriteFuture<i64, (Version, i64)> {
-        self.0.call(delta, Ok(delta), |version, value, _| Ok((version, value)))
+        self.0.call(delta, Ok(Flagged::plain(delta)), |version, answer, delta| match answer {
+            Flagged { flag: true, .. } => Err(Error::of_refusal(Refusal::Overflow, delta)),
+            Flagged { value, .. } => Ok((version, value)),
+        })
     }
 }

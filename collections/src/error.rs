@@ -38,7 +38,8 @@ pub enum Error<T> {
     /// **The item was removed** at this version, but cannot be decoded. The error contains its
     /// bytes.
     Undecodable(Version, Undecodable),
-    /// A [queue](crate::Queue) or an [eventual](crate::eventual) collection has reached the limit that the text names.
+    /// A [queue](crate::Queue) or an [eventual](crate::eventual) collection has reached the limit that the text
+    /// names, or a [counter](crate::Counter) would overflow.
     Full(T, String),
     /// The item to replace is not in the [eventual vector](crate::eventual::Vec).
     NotFound(T),
@@ -51,9 +52,20 @@ pub enum Error<T> {
 
 impl<T> Error<T> {
     pub(crate) fn of_refusal(why: Refusal, input: T) -> Self {
-        let full = "the job queue is full; retry once workers have confirmed jobs, remove dead \
-                    letters, or raise `with_max_bytes`";
-        if why == Refusal::Full { Self::Full(input, full.into()) } else { Self::JobLost(input) }
+        match why {
+            Refusal::Full => {
+                let why = "the job queue is full; retry once workers have confirmed jobs, remove dead \
+                           letters, or raise `with_max_bytes`";
+                Self::Full(input, why.into())
+            }
+            Refusal::Overflow => Self::Full(input, "the counter would overflow `i64`".into()),
+            Refusal::Undecided => {
+                let why =
+                    "other nodes keep adding keys that may equal one that must be absent; retry";
+                Self::Unavailable(input, why.into())
+            }
+            _ => Self::JobLost(input),
+        }
     }
 
     fn name(&self) -> &'static str {

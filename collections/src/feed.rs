@@ -127,13 +127,13 @@ fn events<C: Content, K: Send + 'static, V: Send + 'static>(
     }
 }
 
-fn event<K, V>(change: Result<Change<K, V>, Undecodable>) -> FeedEvent<K, V> {
+fn event<K, V>(change: Change<K, V>) -> FeedEvent<K, V> {
     match change {
-        Ok(Change::Inserted { key, value, .. }) => FeedEvent::Inserted(key, value),
-        Ok(Change::Updated { key, to, .. }) => FeedEvent::Updated(key, to),
-        Ok(Change::Removed { key, value, .. }) => FeedEvent::Removed(key, value),
-        Ok(Change::Expired { key, value, .. }) => FeedEvent::Expired(key, value),
-        Ok(Change::Reset { .. }) => unreachable!("the change of one entry is no reset"),
-        Err(error) => FeedEvent::Undecodable(error),
+        Change::Inserted { key, value, .. } => FeedEvent::Inserted(key, value),
+        Change::Updated { key, to, .. } => FeedEvent::Updated(key, to),
+        Change::Removed { key, value, .. } => FeedEvent::Removed(key, value),
+        Change::Expired { key, value, .. } => FeedEvent::Expired(key, value),
+        Change::Reset { .. } => unreachable!("the change of one entry is no reset"),
+        Change::Undecodable { error, .. } => FeedEvent::Undecodable(error),
     }
 }

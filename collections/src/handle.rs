@@ -6,11 +6,11 @@ use futures_util::{FutureExt as _, future::Either};
 use mosaik_driver::{
     Datum, Network,
     groups::{self, Admin, Blocked, Group, GroupFuture, Index, Rejection, SyncError},
-    internal::{LocalMember, WriteOptions, WriteScope},
+    internal::{Gate, LocalMember, WriteOptions, WriteScope},
 };
 use mosaik_proto::{
     collections::{
-        Blob, Exchanged, Lease, Session,
+        Blob, Exchanged, Lease, Session, queue,
         store::Kind,
         table::{Command, Condition, Step},
     },
@@ -21,7 +21,7 @@ use crate::{
     CollectionConfig, Error, Exchange, Key, OpenError, ReadError, Undecodable, Value, Version,
     When,
     content::{
-        Content,
+        Basis, Content,
         map::{Entries, Snapshot},
     },
     delete::{DeleteError, delete_bound},
@@ -29,13 +29,15 @@ use crate::{
     key::{Difference, EncodeError, bounds_or_none, encode_key},
     key_index::KeyIndex,
     key_order::{Keys, Order},
+    loading::opened,
     origin::Origin,
     prefix::Bounds,
+    refusal::{Prepared, Refusal},
     replica::Replica,
-    store_binding::{Binding, Refusal, Typed},
+    store_binding::{Binding, Typed},
     store_machine::StoreMachine,
     store_reader::PartReader,
-    write::{Pending, WriteFuture, call, execute, finished, options, unsent, with_input},
+    write::{LOOKUPS, Pending, WriteFuture, call, execute, finished, options, unsent, with_input},
 };
 
 /// A handle to this node's replica of a collection. All handles on a node share one replica.
@@ -97,9 +99,12 @@ fn available(member: &LocalMember, when: &When) -> Result<(), ReadError> {
 
 /// COL-54: like [`Handle::available`], but also fails until the replica is loaded.
 pub(crate) fn readable(member: &LocalMember, when: &When) -> Result<(), ReadError> {
-    let is_loaded = when.group().is_loaded();
-    available(member, when)?;
-    if is_loaded { Ok(()) } else { Err(ReadError::Unavailable(Blocked::Loading)) }
+    if when.group().is_loaded() { available(member, when) } else { Err(unloaded(member, when)) }
+}
+
+#[cold]
+fn unloaded(member: &LocalMember, when: &When) -> ReadError {
+    available(member, when).err().unwrap_or(ReadError::Unavailable(Blocked::Loading))
 }
 
 impl<C: Content> Handle<C> {
@@ -253,36 +258,45 @@ impl<C: Content> Handle<C> {
         available(self.member(), &self.when)
     }
 
+    /// COL-54: like [`read`](Self::read), for a result that the program sees. Fails unless the content
+    /// is known.
+    #[inline]
+    pub(crate) fn view<R>(&self, f: impl FnOnce(&C) -> R) -> Result<R, ReadError> {
+        let result = match &self.location {
+            Location::Standalone(group) => group.read_loaded(|replica, _| f(replica.content())),
+            Location::Store(_, part, _) if part.has_other_types() => None,
+            Location::Store(group, _, reader) => group.read_loaded(|machine, _| {
+                machine.read(&reader.part(machine), |replica| f(replica.content()))
+            }),
+        };
+        result.ok_or_else(|| unloaded(self.member(), &self.when))
+    }
+
     /// Decodes the entry that `find` returns, outside the lock.
-    pub(crate) fn try_read<E, T>(
+    #[inline]
+    pub(crate) fn find<E, T>(
         &self,
         find: impl FnOnce(&C) -> Option<E>,
         decode: impl FnOnce(&E) -> Result<T, Undecodable>,
     ) -> Result<Option<T>, ReadError> {
-        if !self.group_when().is_loaded() {
-            readable(self.member(), &self.when)?;
-        }
-        match self.read(find) {
-            Some(entry) => Ok(Some(decode(&entry)?)),
-            None => self.available().map(|()| None),
-        }
+        Ok(self.view(find)?.as_ref().map(decode).transpose()?)
     }
 
     /// Returns a snapshot of all encoded entries, in order.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (C::At, C::Raw)> + use<C> {
-        self.read(C::entries)
+    pub(crate) fn entries(
+        &self,
+    ) -> Result<impl Iterator<Item = (C::At, C::Raw)> + use<C>, ReadError> {
+        self.view(C::entries)
     }
 
-    /// Yields `entries`, after an error if this replica is not [`readable`].
-    pub(crate) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
-        &self,
-        entries: &dyn Fn() -> I,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<C, T, I> {
-        readable(self.member(), &self.when)
-            .err()
-            .map(Err)
-            .into_iter()
-            .chain(entries().map(|entry| Ok(entry?)))
+    /// Returns true if the replica has started without stored data, and has never loaded.
+    pub(crate) fn is_blank(&self) -> bool {
+        matches!(self.view(|_| ()), Err(ReadError::Unavailable(Blocked::Loading)))
+            && self.member().started_blank()
+    }
+
+    pub(crate) fn opened(&self) -> GroupFuture<Result<(), OpenError>> {
+        opened(self.member(), &self.when)
     }
 
     /// The read barrier, which also fails if the collection was deleted or has incompatible types.
@@ -332,17 +346,24 @@ impl<C: Content> Handle<C> {
         let needs_replica = C::prepares() || C::compares(unprepared);
         let is_held = (needs_replica || self.store().is_some_and(|(_, part)| !part.is_declared()))
             && self.member().must_hold();
-        if needs_replica
-            && !is_held
-            && let Err(error) = self.prepare(unprepared)
-        {
-            *command = Err(error);
+        if !needs_replica || is_held {
+            return is_held;
         }
-        is_held
+        match self.prepare(unprepared, Gate::Unchecked) {
+            Ok(()) => false,
+            Err(Refusal::Encoding(error)) => {
+                *command = Err(error);
+                false
+            }
+            // The revision finds the same, and can report it.
+            Err(_) => true,
+        }
     }
 
-    fn prepare(&self, command: &mut C::Command) -> Result<(), EncodeError> {
-        self.read(|content| content.prepare(command))?.into_iter().for_each(Difference::resolve);
+    fn prepare(&self, command: &mut C::Command, gate: Gate) -> Prepared {
+        let differences =
+            self.read_at(|it, at| it.content().prepare(command, Basis { at, gate }))?;
+        differences.into_iter().for_each(Difference::resolve);
         Ok(())
     }
 
@@ -358,8 +379,7 @@ impl<C: Content> Handle<C> {
             return (options, Held::default());
         };
         let this = self.clone();
-        let held =
-            Held::new(command, &mut options, move |it| this.prepare(it).map_err(Refusal::Encoding));
+        let held = Held::new(command, &mut options, move |it, gate| this.prepare(it, gate));
         (options, held)
     }
 
@@ -468,13 +488,39 @@ impl<C: Content<Answer = Exchanged>> Handle<C> {
         input: T,
         command: Result<C::Command, EncodeError>,
     ) -> WriteFuture<T, Exchange> {
-        self.call(input, command, |version, exchanged, _| Ok(Exchange { version, exchanged }))
+        let result = |version, exchanged, _| Ok(Exchange { version, exchanged });
+        match command {
+            Ok(command) if C::prepares() && C::may_refuse(&command) => {
+                with_input(self.decide(command), input, move |it, input| result(it.0, it.1, input))
+            }
+            command => self.call(input, command, result),
+        }
+    }
+
+    /// COL-58: sends a command again, with a new lookup, while it is undecided.
+    fn decide(&self, command: C::Command) -> WriteFuture<(), (Version, Exchanged)> {
+        let this = self.clone();
+        let send = move || this.send_call(this.scope(), Ok(command.clone()));
+        let mut first = Some(send());
+        Box::pin(async move {
+            for _ in 0..LOOKUPS {
+                match first.take().unwrap_or_else(&send).await? {
+                    (_, Exchanged::Undecided) => {}
+                    decided => return Ok(decided),
+                }
+            }
+            Err(Error::of_refusal(queue::Refusal::Undecided, ()))
+        })
     }
 }
 
 impl<K: Key, V: Value> Handle<Entries<K, V>> {
     /// Returns the encoded entries of a range in this order, or else in the stored one.
-    pub(crate) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
+    pub(crate) fn range(
+        &self,
+        range: &impl RangeBounds<K>,
+        order: Option<Order<K>>,
+    ) -> Result<Snapshot, ReadError> {
         self.scan(|index| index.sorted(range, order), || bounds_or_none(range))
     }
 
@@ -483,8 +529,8 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
         &self,
         sorted: impl FnOnce(&KeyIndex<K, Blob>) -> Option<Keys>,
         stored: impl FnOnce() -> Bounds,
-    ) -> Snapshot {
-        self.read(|entries| entries.scan(sorted, stored))
+    ) -> Result<Snapshot, ReadError> {
+        self.view(|entries| entries.scan(sorted, stored))
     }
 
     /// Returns the spelling with which the entry of an encoded key is stored.

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use futures_util::FutureExt as _;
 use mosaik_driver::{
     Datum,
-    internal::{Revised, Revision, WriteOptions, lock, outlined},
+    internal::{Gate, Revised, Revision, WriteOptions, lock, outlined},
 };
-use mosaik_proto::limits;
+use mosaik_proto::{internal::abilities::GUARDED_WRITES, limits};
 
-use crate::{Error, store_binding::Refusal};
+use crate::{Error, refusal::Refusal};
 
 /// The reason why the revision of a held write has refused it. It is `None` for other writes.
 #[derive(Default)]
@@ -21,12 +21,12 @@ impl Held {
     pub(crate) fn new<T: Datum + Clone + Sync>(
         command: &T,
         options: &mut WriteOptions,
-        prepare: impl Fn(&mut T) -> Result<(), Refusal> + Send + Sync + 'static,
+        prepare: impl Fn(&mut T, Gate) -> Result<(), Refusal> + Send + Sync + 'static,
     ) -> Self {
         let queued = command.clone();
-        let revise = move || {
+        let revise = move |gate| {
             let mut command = queued.clone();
-            prepare(&mut command)?;
+            prepare(&mut command, gate)?;
             let encode =
                 |it: &T| outlined::encode(it).map_err(|error| Refusal::Encoding(error.into()));
             let bytes = encode(&command)?;
@@ -35,11 +35,13 @@ impl Held {
         };
         let refusal = Arc::new(Mutex::new(None));
         let held = Self(Some(Arc::clone(&refusal)));
-        options.revision = Some(Revision(Arc::new(move || {
-            revise().unwrap_or_else(|why| {
+        options.revision = Some(Revision(Arc::new(move |gate| match revise(gate) {
+            Ok(revised) => revised,
+            Err(Refusal::Unchecked) => Revised::Needs(GUARDED_WRITES),
+            Err(why) => {
                 *lock(&refusal) = Some(why);
                 Revised::Refused
-            })
+            }
         })));
         held
     }

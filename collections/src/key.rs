@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mosaik_driver::{Datum, internal::outlined};
 use mosaik_proto::collections::Blob;
 
-use crate::{prefix, undecodable::log_skipped};
+use crate::prefix;
 
 /// A type that can be stored in a collection: any cloneable [`Datum`].
 pub trait Value: Datum + Clone + Sync {}
@@ -94,9 +94,9 @@ pub(crate) fn bounds_or_none<K: Key>(range: &impl RangeBounds<K>) -> (Bound<Blob
     })
 }
 
-/// Decodes a key. Logs the error and returns `None` on failure.
+/// Decodes a key for an index, which leaves out those of other versions of the program.
 pub(crate) fn decode_key<K: Datum>(bytes: &[u8]) -> Option<K> {
-    known(K::decode_ordered(bytes))
+    K::decode_ordered(bytes).ok()
 }
 
 /// Encodes a value. Fails unless it decodes, which can depend on the value and not only on its type.
@@ -155,18 +155,9 @@ fn always_decodes<T: 'static>() -> bool {
     known.contains(&TypeId::of::<T>())
 }
 
-/// Decodes a value. Logs the error and returns `None` on failure.
-pub(crate) fn decode_value<V: Datum>(bytes: &[u8]) -> Option<V> {
-    known(V::decode(bytes))
-}
-
-/// Decodes an entry. Logs the error and returns `None` on failure.
-pub(crate) fn decode_pair<K: Datum, V: Datum>((key, value): (Blob, Blob)) -> Option<(K, V)> {
-    Some((decode_key(&key)?, decode_value(&value)?))
-}
-
-fn known<T, E: std::fmt::Display>(decoded: Result<T, E>) -> Option<T> {
-    decoded.inspect_err(|error| log_skipped(&format_args!("{}: {error}", type_name::<T>()))).ok()
+/// Returns true if the bytes are those of `value`. What does not decode equals no value of this program.
+pub(crate) fn is_value<V: Datum + PartialEq>(bytes: &[u8], value: &V) -> bool {
+    V::decode_or_none(bytes).is_some_and(|stored| stored == *value)
 }
 
 /// An expected value whose bytes differ from the stored ones. Members compare bytes, and another

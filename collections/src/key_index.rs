@@ -57,6 +57,16 @@ struct Unapplied {
 }
 
 impl<K: Key, R> Extra<K, R> {
+    /// Keys that do not decode have only a stored order. They come last, for the read to report.
+    fn with_undecodable(&self, keys: Keys, stored: impl FnOnce() -> Option<Bounds>) -> Keys {
+        if self.undecodable.is_empty() {
+            return keys;
+        }
+        let stored = stored();
+        let is_within = |bytes: &&Blob| stored.as_ref().is_none_or(|it| it.contains(*bytes));
+        Box::new(keys.chain(Vec::from_iter(self.undecodable.iter().filter(is_within).cloned())))
+    }
+
     /// Notes a write after which a key exists or not. Returns the spelling that it has to use.
     fn note(&self, key: K, spelling: Blob, is_stored: bool, will_exist: bool) -> Blob {
         let mut unapplied = lock(&self.unapplied);
@@ -131,22 +141,21 @@ impl<K: Key, R: Clone> KeyIndex<K, R> {
         order: Option<Order<K>>,
     ) -> Option<Keys> {
         let (extra, sorted) = self.extra.as_ref().zip(self.in_order(order))?;
-        // Keys that do not decode have only a stored order. They come last, for `try_range` to report.
-        let stored = bounds(range).ok();
-        let undecodable = extra
-            .undecodable
-            .iter()
-            .filter(|bytes| stored.as_ref().is_none_or(|it| it.contains(*bytes)));
-        let undecodable = Vec::from_iter(undecodable.cloned());
-        Some(Box::new(sorted.range(range.start_bound(), range.end_bound()).chain(undecodable)))
+        let keys = sorted.range(range.start_bound(), range.end_bound());
+        Some(extra.with_undecodable(keys, || bounds(range).ok()))
     }
 
     /// Returns the keys that `place` selects by their `Ord`, or `None` if the stored order serves.
-    pub(crate) fn select(&self, place: &dyn Fn(&K) -> Ordering) -> Option<Keys>
+    pub(crate) fn select(
+        &self,
+        place: &dyn Fn(&K) -> Ordering,
+        stored: impl FnOnce() -> Bounds,
+    ) -> Option<Keys>
     where
         K: Ord,
     {
-        Some(self.in_order(order_of())?.select(place))
+        let (extra, sorted) = self.extra.as_ref().zip(self.in_order(order_of()))?;
+        Some(extra.with_undecodable(sorted.select(place), || Some(stored())))
     }
 
     /// Like [`sorted`](Self::sorted) in the [known order](known_order), for JSON access.

@@ -19,7 +19,7 @@ use self::claim::Claim;
 pub use self::guard::LockGuard;
 use crate::{
     CollectionConfig, CollectionFromDef, Error, Version, When, common_methods::collection,
-    content::lock::LockContent, handle::Handle,
+    content::lock::LockContent, handle::Handle, reads::reads,
 };
 
 /// A distributed lock. All nodes that open a lock with the same name share it.
@@ -68,28 +68,29 @@ pub(crate) struct Settings {
 }
 
 impl<const IS_WRITER: bool> Lock<IS_WRITER> {
-    /// Returns true if the lock is held according to the local replica, which may be stale.
-    #[must_use]
-    pub fn is_locked(&self) -> bool {
-        self.holder().is_some() || self.0.deleted_lease().is_some()
-    }
+    reads! {
+        /// Returns true if the lock is held according to the local replica, which may be stale.
+        fn is_locked / try_is_locked(&self) -> bool {
+            Ok(self.0.deleted_lease().is_some() || self.0.view(holder)?.is_some())
+        }
 
-    /// Returns the node that holds the lock according to the local replica.
-    #[must_use]
-    pub fn holder(&self) -> Option<PeerId> {
-        self.0.read(|content| {
-            let (key, leased) = content.first.as_ref()?;
-            match leased.lease {
-                Lease::While(session) => Some(session.peer),
-                Lease::For(_) => Some(wire::decode_first(content.table.get(key)?).ok()?.0),
-            }
-        })
-    }
+        /// Returns the node that holds the lock according to the local replica.
+        fn holder / try_holder(&self) -> Option<PeerId> {
+            self.0.view(holder)
+        }
 
-    /// Returns the number of callers that wait for the lock according to the local replica.
-    #[must_use]
-    pub fn waiters(&self) -> usize {
-        self.0.read(|content| content.order.claims().saturating_sub(1))
+        /// Returns the number of callers that wait for the lock according to the local replica.
+        fn waiters / try_waiters(&self) -> usize {
+            self.0.view(|content| content.order.claims().saturating_sub(1))
+        }
+    }
+}
+
+fn holder(content: &LockContent) -> Option<PeerId> {
+    let (key, leased) = content.first.as_ref()?;
+    match leased.lease {
+        Lease::While(session) => Some(session.peer),
+        Lease::For(_) => Some(wire::decode_first(content.table.get(key)?).ok()?.0),
     }
 }
 

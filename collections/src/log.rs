@@ -18,15 +18,18 @@ use crate::{
     handle::{Handle, sync_for_write},
     key::{EncodeError, encode_value},
     queue::millis,
+    reads::{is_empty, reads},
     write::WriteFuture,
 };
 
-/// A bounded, replicated log of events, which any number of consumers read at their own pace.
+/// A replicated log of events, which any number of consumers read at their own pace.
 ///
 /// Each entry has an *offset*. Offsets increase, but are not consecutive. They start at the time in
-/// microseconds, so that they are not reused even after the loss of all copies. When the log exceeds its
-/// [size](Self::set_max_bytes) or [age](Self::set_max_age), the oldest entries are removed, and a reader
-/// that had not reached them gets [`LogError::Trimmed`]. Every member keeps all entries in memory.
+/// microseconds, so that they are not reused even after the loss of all copies.
+///
+/// Every member keeps all entries in memory. Without a limit, the log grows until the memory or the disk
+/// refuses appends. Beyond a limit by [size](Self::set_max_bytes) or [age](Self::set_max_age), the oldest
+/// entries are removed, and a reader that had not reached them gets [`LogError::Trimmed`].
 ///
 /// # Examples
 /// ```
@@ -34,6 +37,7 @@ use crate::{
 /// use mosaik::collections::Log;
 ///
 /// let events = Log::<String>::new(&network, "events");
+/// events.set_max_age(std::time::Duration::from_hours(24 * 30)).await?;
 /// events.append("order 7 was placed".into()).await?;
 ///
 /// let mut entries = events.read_after(None);
@@ -63,55 +67,50 @@ impl<T: Value, const IS_WRITER: bool> Log<T, IS_WRITER> {
         LogEntries::new(self.0.clone(), offset, None)
     }
 
-    /// Returns how far a consumer that has read up to `offset` is behind: the number of later entries
-    /// in the local replica. Offsets have gaps, so their difference does not say that.
-    #[must_use]
-    #[doc(alias = "lag")]
-    pub fn count_after(&self, offset: Option<u64>) -> usize {
-        self.0.read(|content| content.log.count_after(offset.unwrap_or(0)))
+    is_empty! {
+        /// Returns true if the local replica has no entries.
+        len / try_len == 0
     }
 
-    /// Returns the offset of the oldest entry in the local replica.
-    #[must_use]
-    pub fn first_offset(&self) -> Option<u64> {
-        self.0.read(|content| content.log.after(0).next().map(|(offset, _)| offset))
-    }
+    reads! {
+        /// Returns how far a consumer that has read up to `offset` is behind: the number of later entries
+        /// in the local replica. Offsets have gaps, so their difference does not say that.
+        #[doc(alias = "lag")]
+        fn count_after / try_count_after(&self, offset: Option<u64>) -> usize {
+            self.0.view(|content| content.log.count_after(offset.unwrap_or(0)))
+        }
 
-    /// Returns the offset of the last append that the local replica has applied, even if its entry
-    /// was trimmed.
-    #[must_use]
-    pub fn last_offset(&self) -> Option<u64> {
-        Some(self.0.read(|content| content.log.last_offset())).filter(|offset| *offset > 0)
-    }
+        /// Returns the offset of the oldest entry in the local replica.
+        fn first_offset / try_first_offset(&self) -> Option<u64> {
+            self.0.view(|content| content.log.after(0).next().map(|(offset, _)| offset))
+        }
 
-    /// Returns the number of entries in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(|content| content.log.len())
-    }
+        /// Returns the offset of the last append that the local replica has applied, even if its entry
+        /// was trimmed.
+        fn last_offset / try_last_offset(&self) -> Option<u64> {
+            self.0.view(|content| Some(content.log.last_offset()).filter(|offset| *offset > 0))
+        }
 
-    /// Returns true if the local replica has no entries.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+        /// Returns the number of entries in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(|content| content.log.len())
+        }
 
-    /// Returns the size of the local replica: the encoded values, and 48 bytes per entry.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.0.read(|content| content.log.entry_bytes())
-    }
+        /// Returns the size of the local replica: the encoded values, and 48 bytes per entry.
+        fn bytes / try_bytes(&self) -> u64 {
+            self.0.view(|content| content.log.entry_bytes())
+        }
 
-    /// Returns the limit of [`bytes`](Self::bytes), according to the local replica.
-    #[must_use]
-    pub fn max_bytes(&self) -> u64 {
-        self.0.read(|content| content.log.max_bytes())
-    }
+        /// Returns the limit of [`bytes`](Self::bytes) according to the local replica, or `u64::MAX` if
+        /// there is none.
+        fn max_bytes / try_max_bytes(&self) -> u64 {
+            self.0.view(|it| if it.log.exists() { it.log.max_bytes() } else { u64::MAX })
+        }
 
-    /// Returns the [limit by age](Log::set_max_age), according to the local replica.
-    #[must_use]
-    pub fn max_age(&self) -> Option<Duration> {
-        self.0.read(|content| content.log.max_age_ms()).map(Duration::from_millis)
+        /// Returns the [limit by age](Log::set_max_age), according to the local replica.
+        fn max_age / try_max_age(&self) -> Option<Duration> {
+            self.0.view(|content| content.log.max_age_ms().map(Duration::from_millis))
+        }
     }
 
     /// Like [`read_after`](Log::read_after), but is not woken by the writes to other collections.
@@ -167,7 +166,8 @@ impl<T: Value> Log<T, true> {
     }
 
     /// Sets the size beyond which the oldest entries are removed, and removes them. The newest entry
-    /// stays whatever its size. The limit is replicated, and is 256 MiB at first.
+    /// stays whatever its size. The limit is replicated, and `u64::MAX` lifts it. There is none at
+    /// first, but a log that mosaik 0.2.0 has created has one of 256 MiB.
     ///
     /// # Cancel safety
     /// Large removals take several writes. If the future is dropped, later appends complete them.
@@ -179,7 +179,7 @@ impl<T: Value> Log<T, true> {
     }
 
     /// Sets the age beyond which entries are removed, or with `None` lifts that limit. It is replicated, and
-    /// there is none at first. The limit of [`set_max_bytes`](Self::set_max_bytes) still applies.
+    /// there is none at first. A limit [by size](Self::set_max_bytes) applies too, if there is one.
     ///
     /// An entry ages like one with a [TTL](crate::Map::insert_for): it is never removed early, restarts do
     /// not keep it alive, and time during which all writers are down does not count. It stays for up to a

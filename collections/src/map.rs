@@ -12,12 +12,13 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Transaction, Value,
-    Version, When,
-    common_methods::{collection, impl_into_iterator, map_reads},
+    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Transaction, Value, Version, When,
+    common_methods::{collection, impl_into_iterator},
+    common_reads::map_reads,
     content::map::{Entries, ttl_step},
     handle::Handle,
-    key::{EncodeError, decode_value, encode_key, encode_value, search_key},
+    key::{EncodeError, encode_key, encode_value, search_key},
+    reads::reads,
     undecodable::Entry,
     write::WriteFuture,
 };
@@ -53,12 +54,6 @@ collection!(Map [K: Key, V: Value] [], MapReader<K, V>, MapWriter<K, V>, K => V)
 impl_into_iterator!(Map [K: Key, V: Value] (K, V));
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// Returns the number of entries in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(Entries::len)
-    }
-
     map_reads! {
         /// # Examples
         /// ```
@@ -75,50 +70,36 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         range
     }
 
-    /// Returns `true` if the local replica contains `key`.
-    pub fn contains_key<Q>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        self.0.read(|entries| entries.by_key.get(key).is_some())
-    }
+    reads! {
+        /// Returns the number of entries in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(Entries::len)
+        }
 
-    /// Returns the value of `key` from the local replica, which may be stale. Call
-    /// [`sync`](Self::sync) first for a linearizable read.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    ///
-    /// # Examples
-    /// ```
-    /// # use mosaik_collections::*;
-    /// # async fn example(scores: MapReader<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
-    /// scores.sync().await?;
-    /// println!("{:?}", scores.get("alice"));
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn get<Q>(&self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let value = self.0.read(|entries| entries.by_key.get(key).cloned())?;
-        decode_value(&value)
-    }
+        /// Returns `true` if the local replica contains `key`.
+        fn contains_key / try_contains_key[Q](&self, key: &Q) -> bool
+        where [K: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.view(|entries| entries.by_key.get(key).is_some())
+        }
 
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let find = |entries: &Entries<K, V>| entries.by_key.get(key).cloned();
-        self.0.try_read(find, |value| Entry::of(value).value())
+        /// Returns the value of `key` from the local replica, which may be stale. Call
+        /// [`sync`](Self::sync) first for a linearizable read.
+        ///
+        /// # Examples
+        /// ```
+        /// # use mosaik_collections::*;
+        /// # async fn example(scores: MapReader<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+        /// scores.sync().await?;
+        /// println!("{:?}", scores.get("alice"));
+        /// # Ok(())
+        /// # }
+        /// ```
+        fn get / try_get[Q](&self, key: &Q) -> Option<V>
+        where [K: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.find(|entries| entries.by_key.get(key).cloned(), |it| Entry::of(it).value())
+        }
     }
 
     /// Returns the lease of an entry and what is left of its TTL, or `None` if the key is absent.

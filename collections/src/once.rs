@@ -12,11 +12,8 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Exchange, ReadError, Value, Version, When,
-    common_methods::{cell_reads, collection},
-    content::cell::CellContent,
-    handle::Handle,
-    key::encode_value,
-    write::WriteFuture,
+    common_methods::collection, common_reads::cell_reads, content::cell::CellContent,
+    handle::Handle, key::encode_value, reads::fail, write::WriteFuture,
 };
 
 /// A replicated value that can be written once: the first committed write wins. All nodes that open
@@ -49,8 +46,8 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
 
     /// Waits until the local replica has the value, and returns it. Cancel safe.
     ///
-    /// Never resolves if the value cannot be decoded; [`try_await_value`](Self::try_await_value)
-    /// returns an error instead.
+    /// # Panics
+    /// If the value does not decode. [`try_await_value`](Self::try_await_value) returns an error instead.
     ///
     /// # Examples
     /// ```
@@ -62,17 +59,19 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     /// ```
     pub async fn await_value(&self) -> T {
         self.0.member().budget().proceed().await;
+        self.when().readable().await;
         loop {
             // Subscribe before reading, so that no write is missed in between.
             let updated = self.when().updated();
-            if let Some(value) = self.get() {
-                return value;
+            match self.try_get() {
+                Ok(None) | Err(ReadError::Unavailable(_)) => _ = updated.await,
+                Ok(Some(value)) => return value,
+                Err(error) => fail(&error, "await_value"),
             }
-            updated.await;
         }
     }
 
-    /// Like [`await_value`](Self::await_value), but returns an error instead of waiting forever.
+    /// Like [`await_value`](Self::await_value), but neither panics nor waits for a replica that is unavailable.
     ///
     /// # Errors
     /// [`ReadError`] if the value cannot be decoded or the collection is unavailable.

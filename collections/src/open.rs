@@ -24,10 +24,13 @@ use crate::{
 /// The time between two attempts to create a collection while the other members start.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// A queue or a log could not be opened in a store. It is safe to retry.
+/// A collection could not be opened. It is safe to retry.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
+    /// The replica has not [loaded](When::loaded), for this reason. Nothing changed.
+    #[error("the collection was not opened, because it has not loaded: {0}")]
+    NotLoaded(Blocked),
     /// The store has lost its quorum or cannot be read, or the types of the collection are incompatible with its data.
     #[error("the collection was not opened: {0}")]
     Unavailable(SyncError),
@@ -118,7 +121,8 @@ impl Creation<'_> {
     }
 
     async fn attempt(&self) -> Result<(), OpenError> {
-        if (self.exists)() {
+        let is_ready = || (self.exists)() && self.when.group().confirm_loaded();
+        if is_ready() {
             return Ok(());
         }
         // A node that restarts from its data directory finds the effect without a quorum.
@@ -132,7 +136,7 @@ impl Creation<'_> {
             Either::Left(_) => Ok(()),
             Either::Right((synced, _)) => synced,
         };
-        if (self.exists)() {
+        if is_ready() {
             return Ok(());
         }
         synced.map_err(OpenError::Unavailable)?;

@@ -5,7 +5,7 @@ use std::{borrow::Borrow, hash::Hash, ops::RangeBounds};
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
-        Exchanged,
+        Blob, Exchanged,
         ranking::{Came, Command, Ranked},
     },
     ids::{GroupId, StoreId},
@@ -17,8 +17,9 @@ use crate::{
     common_methods::collection,
     content::priority_queue::{QueueContent, decoded},
     handle::Handle,
-    key::{EncodeError, bounds, decode_key, decode_value, encode_key, encode_value, search_key},
-    undecodable::{self, skip},
+    key::{EncodeError, bounds, encode_key, encode_value, search_key},
+    reads::{is_empty, iterators, reads},
+    undecodable,
     write::WriteFuture,
 };
 
@@ -72,170 +73,102 @@ collection!(PriorityQueue [P: OrderedKey, K: Key, V: Value] [CAP], PriorityQueue
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
-    /// Returns the number of entries in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(|content| content.ranking.len())
-    }
-
-    /// Returns `true` if the local replica has no entries.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Returns the maximum number of entries.
     #[must_use]
     pub const fn capacity(&self) -> u64 {
         CAP
     }
 
-    /// Returns `true` if the local replica contains `key`.
-    pub fn contains_key<Q>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        self.0.read(|content| content.by_key.get(key).is_some())
+    is_empty! {
+        /// Returns `true` if the local replica has no entries.
+        len / try_len == 0
     }
 
-    /// Returns the value of `key` from the local replica.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    pub fn get<Q>(&self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let value = self.0.read(|content| Some(content.by_key.get(key)?.1.clone()))?;
-        decode_value(&value)
+    reads! {
+        /// Returns the number of entries in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(|content| content.ranking.len())
+        }
+
+        /// Returns `true` if the local replica contains `key`.
+        fn contains_key / try_contains_key[Q](&self, key: &Q) -> bool
+        where [K: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.view(|content| content.by_key.get(key).is_some())
+        }
+
+        /// Returns the value of `key` from the local replica.
+        fn get / try_get[Q](&self, key: &Q) -> Option<V>
+        where [K: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.find(|content| content.by_key.get(key).cloned(), |it| unkeyed(it).value())
+        }
+
+        /// Returns the priority of `key` from the local replica.
+        fn get_priority / try_get_priority[Q](&self, key: &Q) -> Option<P>
+        where [K: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.find(|content| content.by_key.get(key).cloned(), |it| unkeyed(it).priority())
+        }
+
+        /// Returns the entry with the lowest priority, without removing it.
+        fn get_min / try_get_min(&self) -> Option<Entry<P, K, V>> {
+            self.0.find(|content| content.end(false), decoded)
+        }
+
+        /// Returns the entry with the highest priority, without removing it.
+        fn get_max / try_get_max(&self) -> Option<Entry<P, K, V>> {
+            self.0.find(|content| content.end(true), decoded)
+        }
+
+        /// Returns the lowest priority, or `None` if the queue is empty.
+        fn min_priority / try_min_priority(&self) -> Option<P> {
+            self.0.find(|content| content.end(false), |it| keyed(it).priority())
+        }
+
+        /// Returns the highest priority, or `None` if the queue is empty.
+        fn max_priority / try_max_priority(&self) -> Option<P> {
+            self.0.find(|content| content.end(true), |it| keyed(it).priority())
+        }
     }
 
-    /// Returns the priority of `key` from the local replica.
-    pub fn get_priority<Q>(&self, key: &Q) -> Option<P>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let priority = self.0.read(|content| Some(content.by_key.get(key)?.0.clone()))?;
-        decode_key(&priority)
-    }
+    iterators! {
+        /// Returns an iterator over a snapshot of the entries, lowest priority first.
+        fn iter / try_iter(&self)
+            -> impl Iterator<Item = Entry<P, K, V>> + use<P, K, V, CAP, IS_WRITER>
+        {
+            Ok(self.snapshot(false)?.map(|ranked| decoded(&ranked)))
+        }
 
-    fn end(&self, highest: bool) -> Option<Ranked> {
-        self.0.read(|content| content.end(highest))
-    }
-
-    /// Returns the entry with the lowest priority, without removing it.
-    #[must_use]
-    pub fn get_min(&self) -> Option<(P, K, V)> {
-        skip(decoded(&self.end(false)?))
-    }
-
-    /// Returns the entry with the highest priority, without removing it.
-    #[must_use]
-    pub fn get_max(&self) -> Option<(P, K, V)> {
-        skip(decoded(&self.end(true)?))
-    }
-
-    /// Returns the lowest priority, or `None` if the queue is empty.
-    #[must_use]
-    pub fn min_priority(&self) -> Option<P> {
-        decode_key(&self.end(false)?.priority)
-    }
-
-    /// Returns the highest priority, or `None` if the queue is empty.
-    #[must_use]
-    pub fn max_priority(&self) -> Option<P> {
-        decode_key(&self.end(true)?.priority)
-    }
-
-    /// Returns an iterator over a snapshot of the entries, lowest priority first.
-    pub fn iter(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.iter_asc()
+        /// Returns an iterator over a snapshot of the entries, highest priority first.
+        fn iter_desc / try_iter_desc(&self)
+            -> impl Iterator<Item = Entry<P, K, V>> + use<P, K, V, CAP, IS_WRITER>
+        {
+            Ok(self.snapshot(true)?.map(|ranked| decoded(&ranked)))
+        }
     }
 
     /// Alias of [`iter`](Self::iter).
     #[doc(hidden)]
+    #[track_caller]
     pub fn iter_asc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.snapshot(false).filter_map(|ranked| skip(decoded(&ranked)))
-    }
-
-    /// Returns an iterator over a snapshot of the entries, highest priority first.
-    pub fn iter_desc(&self) -> impl Iterator<Item = (P, K, V)> + use<P, K, V, CAP, IS_WRITER> {
-        self.snapshot(true).filter_map(|ranked| skip(decoded(&ranked)))
-    }
-
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let find = |content: &QueueContent<P, K, V, CAP>| content.by_key.get(key).cloned();
-        self.0.try_read(find, |(priority, value)| {
-            undecodable::Entry { priority: Some(priority), key: None, value }.value()
-        })
-    }
-
-    /// Like [`get_priority`](Self::get_priority), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the priority does not decode or the collection is unavailable.
-    pub fn try_get_priority<Q>(&self, key: &Q) -> Result<Option<P>, ReadError>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let find = |content: &QueueContent<P, K, V, CAP>| content.by_key.get(key).cloned();
-        self.0.try_read(find, |(priority, value)| {
-            undecodable::Entry { priority: Some(priority), key: None, value }.priority()
-        })
-    }
-
-    /// Like [`get_min`](Self::get_min), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the entry does not decode or the collection is unavailable.
-    pub fn try_get_min(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
-        self.0.try_read(|content| content.end(false), decoded)
-    }
-
-    /// Like [`get_max`](Self::get_max), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the entry does not decode or the collection is unavailable.
-    pub fn try_get_max(&self) -> Result<Option<Entry<P, K, V>>, ReadError> {
-        self.0.try_read(|content| content.end(true), decoded)
-    }
-
-    /// Like [`iter`](Self::iter), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter(
-        &self,
-    ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
-    {
-        self.0.try_iter(&|| self.snapshot(false).map(|ranked| decoded(&ranked)))
-    }
-
-    /// Like [`iter_desc`](Self::iter_desc), but yields an error for each entry that does not decode instead of
-    /// skipping it.
-    pub fn try_iter_desc(
-        &self,
-    ) -> impl Iterator<Item = Result<Entry<P, K, V>, ReadError>> + use<P, K, V, CAP, IS_WRITER>
-    {
-        self.0.try_iter(&|| self.snapshot(true).map(|ranked| decoded(&ranked)))
+        self.iter()
     }
 
     fn snapshot(
         &self,
         descending: bool,
-    ) -> impl Iterator<Item = Ranked> + use<P, K, V, CAP, IS_WRITER> {
-        self.0.read(|content| content.ranking.clone()).into_pages(descending).flatten()
+    ) -> Result<impl Iterator<Item = Ranked> + use<P, K, V, CAP, IS_WRITER>, ReadError> {
+        Ok(self.0.view(|content| content.ranking.clone())?.into_pages(descending).flatten())
     }
+}
+
+fn unkeyed((priority, value): &(Blob, Blob)) -> undecodable::Entry<'_> {
+    undecodable::Entry { priority: Some(priority), key: None, value }
+}
+
+fn keyed(Ranked { priority, key, value }: &Ranked) -> undecodable::Entry<'_> {
+    undecodable::Entry { priority: Some(priority), key: Some(key), value }
 }
 
 type Entry<P, K, V> = (P, K, V);

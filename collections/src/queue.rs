@@ -30,6 +30,7 @@ use crate::{
     feed::{FeedSince, typed_feed},
     handle::Handle,
     key::EncodeError,
+    reads::{is_empty, reads},
     store_transaction::encoded,
     write::WriteFuture,
 };
@@ -116,31 +117,29 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
 }
 
 impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
-    /// Counts the jobs and workers in the local replica, which may be stale.
-    #[must_use]
-    pub fn stats(&self) -> QueueStats {
-        let now = self.0.member().wall_time();
-        self.0.read(|jobs| QueueStats::new(&jobs.queue, now))
+    is_empty! {
+        /// Returns true if the local replica has no jobs other than dead letters.
+        len / try_len == 0
     }
 
-    /// Returns the number of unconfirmed jobs in the local replica, without dead letters.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        let counts = self.0.read(|jobs| jobs.queue.counts());
-        (counts.ready + counts.delayed + counts.blocked + counts.running) as usize
-    }
+    reads! {
+        /// Counts the jobs and workers in the local replica, which may be stale.
+        fn stats / try_stats(&self) -> QueueStats {
+            let now = self.0.member().wall_time();
+            self.0.view(|jobs| QueueStats::new(&jobs.queue, now))
+        }
 
-    /// Returns true if the local replica has no jobs other than dead letters.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
+        /// Returns the number of unconfirmed jobs in the local replica, without dead letters.
+        fn len / try_len(&self) -> usize {
+            let counts = self.0.view(|jobs| jobs.queue.counts())?;
+            Ok((counts.ready + counts.delayed + counts.blocked + counts.running) as usize)
+        }
 
-    /// Returns the jobs that were rejected or have used up their deliveries, by ascending id. They
-    /// stay until they are [revived](Queue::revive) or [removed](Queue::remove).
-    #[must_use]
-    pub fn dead_letters(&self) -> Vec<DeadLetter<T>> {
-        self.0.entries().map(|(_, dead)| DeadLetter::new(&dead)).collect()
+        /// Returns the jobs that were rejected or have used up their deliveries, by ascending id. They
+        /// stay until they are [revived](Queue::revive) or [removed](Queue::remove).
+        fn dead_letters / try_dead_letters(&self) -> Vec<DeadLetter<T>> {
+            Ok(self.0.entries()?.map(|(_, dead)| DeadLetter::new(&dead)).collect())
+        }
     }
 
     /// Watches the dead letters, as [`Map::changes`](crate::Map::changes) watches entries.

@@ -18,7 +18,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     Digest, PeerId,
-    collections::{Change, Decoder, Growth, RestoreError, State, journal::Journal},
+    collections::{Change, Decoder, Growth, NetChange, RestoreError, State, journal::Journal},
     ids::UniqueId,
     inspect::Topic,
     internal::{encoded_len, invariants::Check, journal::ChangeSize},
@@ -136,7 +136,7 @@ impl<C: Content> Replica<C> {
     ) -> Option<C::Answer> {
         match self.content.admits(std::slice::from_ref(&command)) {
             Ok(()) => self.apply_admitted(command, context),
-            Err(why) => C::refused(why),
+            Err(why) => self.content.refuse(why),
         }
     }
 
@@ -220,7 +220,7 @@ impl<C: Content> StateMachine for Replica<C> {
     type QueryResult = ();
     type StateSync = SnapshotSync<Self>;
 
-    const GROWTH: Option<fn(&Self, &C::Command) -> i64> =
+    const GROWTH: Option<fn(&Self, &C::Command) -> NetChange> =
         Some(|replica, command| replica.content.growth(copied(command)));
     const HAS_BUILTIN_COMMANDS: bool = true;
 

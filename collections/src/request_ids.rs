@@ -5,7 +5,7 @@
 //! applies its command, and the other is *overtaken*, and begins again from the new record.
 
 pub(crate) mod forgetting;
-mod table;
+pub(crate) mod table;
 
 use std::{
     cell::RefCell,
@@ -81,12 +81,12 @@ pub struct RequestId {
     pub retention: Retention,
 }
 
-/// When a record is evicted from a map that is not full. The number is stored.
+/// When a record is evicted from a map that has few of its kind. The number is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
     /// After its deadline.
     Brief = 1,
-    /// Never.
+    /// Never. Otherwise it is kept for ten minutes after its deadline, whatever their number.
     Lasting = 2,
     /// An hour after its deadline.
     Hour = 3,
@@ -200,25 +200,31 @@ impl Attempt {
         state.is_overtaken
     }
 
-    /// Evicts old records if that is due. Returns false if there is no room for this request.
+    /// Evicts old records if that is due. Returns false if there are too many random ids for this request.
     ///
     /// # Errors
     /// If the eviction fails. The request has changed nothing.
-    pub async fn make_room(&self) -> Result<bool, Error<()>> {
+    pub async fn make_room(&self, free_bytes: u64) -> Result<bool, Error<()>> {
         if self.has_record() {
             return Ok(true);
         }
-        let now = self.group().member().wall_time();
-        match self.read(|table| table::eviction(table, now)) {
+        let (now, is_short) = (self.group().member().wall_time(), !self.fits(free_bytes, true));
+        let is_full = self.0.request.retention != Retention::Lasting && self.read(table::is_full);
+        match self.read(|table| table::eviction(table, now, is_short)) {
             Some(eviction) => execute(self.group(), eviction).await.map(|()| true),
-            None => Ok(!self.read(table::is_full)),
+            None => Ok(!is_full),
         }
     }
 
-    /// JSON-43: returns false if its record would enlarge the map beyond what this free memory allows.
+    /// JSON-43: returns false if the record of a key would enlarge the map beyond what this free memory
+    /// and the other members allow. A request that `stores` no data has a reserve.
     #[must_use]
-    pub fn fits(&self, free_bytes: u64) -> bool {
-        self.has_record() || self.read(|table| table::may_add(table, free_bytes))
+    pub fn fits(&self, free_bytes: u64, stores: bool) -> bool {
+        if self.0.request.retention != Retention::Lasting || self.has_record() {
+            return true;
+        }
+        let room_bytes = self.group().member().room_bytes();
+        self.read(|table| table::may_add_key(table, free_bytes, room_bytes, stores))
     }
 
     /// Makes the next write return the result of the command with this version, and send nothing.
@@ -233,6 +239,9 @@ impl Attempt {
     pub fn take_applied(&self) -> Option<Applied> {
         let (version, response) = self.take_replay()?;
         let exchanged = response.and_then(|response| Exchanged::decode(&response).ok());
+        if exchanged == Some(Exchanged::Undecided) {
+            return None;
+        }
         let matched = exchanged.map(|exchanged| exchanged == Exchanged::Yes);
         Some(Applied { version, note: self.state().note, matched })
     }

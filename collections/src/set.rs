@@ -9,11 +9,13 @@ use mosaik_proto::{
 };
 
 use crate::{
-    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, ReadError, Version, When,
-    common_methods::{collection, impl_into_iterator, set_reads},
+    Changes, CollectionConfig, CollectionFromDef, Exchange, Key, Version, When,
+    common_methods::{collection, impl_into_iterator},
+    common_reads::set_reads,
     content::map::{Entries, ttl_step},
     handle::Handle,
     key::{encode_key, search_key},
+    reads::reads,
     undecodable::Entry,
     write::WriteFuture,
 };
@@ -47,29 +49,27 @@ collection!(Set [T: Key] [], SetReader<T>, SetWriter<T>, T => ());
 impl_into_iterator!(Set [T: Key] T);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// Returns the number of elements in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(Entries::len)
-    }
-
     set_reads!();
 
-    /// Returns `true` if the local replica contains `element`.
-    pub fn contains<Q>(&self, element: &Q) -> bool
-    where
-        T: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        self.0.read(|entries| entries.by_key.get(element).is_some())
-    }
+    reads! {
+        /// Returns the number of elements in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(Entries::len)
+        }
 
-    /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
-    #[must_use]
-    pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
-        let mut mine = self.0.entries().map(|(key, _)| other.0.stored_key(key));
-        let others = other.0.read(|entries| entries.table.clone());
-        mine.all(|key| others.get(&key).is_some())
+        /// Returns `true` if the local replica contains `element`.
+        fn contains / try_contains[Q](&self, element: &Q) -> bool
+        where [T: Borrow<Q>, Q: Hash + Eq + ?Sized]
+        {
+            self.0.view(|entries| entries.by_key.get(element).is_some())
+        }
+
+        /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
+        fn is_subset / try_is_subset[const W: bool](&self, other: &Set<T, W>) -> bool {
+            let mut mine = self.0.entries()?.map(|(key, _)| other.0.stored_key(key));
+            let others = other.0.view(|entries| entries.table.clone())?;
+            Ok(mine.all(|key| others.get(&key).is_some()))
+        }
     }
 
     /// Returns a handle that treats the elements as keys.

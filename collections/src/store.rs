@@ -23,6 +23,7 @@ use crate::{
     content::Content,
     delete::delete_named,
     handle::{Handle, sync},
+    loading::{Opening, opened, opening},
     lock::Settings as LockSettings,
     origin::Origin,
     pruning::prune,
@@ -66,8 +67,30 @@ pub type StoreWriter = Store<true>;
 pub type StoreReader = Store<false>;
 
 impl Store<true> {
-    /// Opens the store for reading and writing. Returns immediately; the store looks empty until it
-    /// is [loaded](When::loaded) or [online](When::online).
+    /// Like [`new`](Self::new), for a program that reads next. It starts the replica at the call, and
+    /// resolves when that is [loaded](When::loaded), and with it every collection of the store.
+    ///
+    /// # Errors
+    /// As [`Map::open`].
+    pub fn open(network: &Network, store: impl Into<StoreId>) -> Opening<Self> {
+        Self::open_with_config(network, store, CollectionConfig::default())
+    }
+
+    /// Like [`open`](Self::open), with the given configuration.
+    ///
+    /// # Errors
+    /// As [`Map::open`].
+    pub fn open_with_config(
+        network: &Network,
+        store: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> Opening<Self> {
+        Self::writer_with_config(network, store, config).loaded()
+    }
+
+    /// Opens the store for reading and writing. Returns immediately, which suits a server that only
+    /// exposes or writes it. **Reads of its collections panic until it is [loaded](When::loaded)**, so a
+    /// program that reads next awaits [`open`](Self::open) instead.
     pub fn new(network: &Network, store: impl Into<StoreId>) -> Self {
         Self::writer(network, store)
     }
@@ -159,7 +182,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         config: impl Into<CollectionConfig>,
     ) -> StoreWriter {
         let (id, config) = config.into().resolve(store);
-        Self::open_writer(network, id, config)
+        Store::start(network, id, config)
     }
 
     /// Opens a read-only replica of the store, which does not vote. Call it as
@@ -187,7 +210,31 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         config: impl Into<CollectionConfig>,
     ) -> StoreReader {
         let (id, config) = config.into().resolve(store);
-        Self::open_reader(network, id, config)
+        Store::start(network, id, config)
+    }
+
+    /// Like [`reader`](Self::reader), but resolves when the replica is [loaded](When::loaded).
+    ///
+    /// # Errors
+    /// As [`Map::open`].
+    pub fn open_reader(network: &Network, store: impl Into<StoreId>) -> Opening<StoreReader> {
+        Self::reader(network, store).loaded()
+    }
+
+    /// Like [`open_reader`](Self::open_reader), with the given configuration.
+    ///
+    /// # Errors
+    /// As [`Map::open`].
+    pub fn open_reader_with_config(
+        network: &Network,
+        store: impl Into<StoreId>,
+        config: impl Into<CollectionConfig>,
+    ) -> Opening<StoreReader> {
+        Self::reader_with_config(network, store, config).loaded()
+    }
+
+    fn loaded(self) -> Opening<Self> {
+        opening(opened(self.group.member(), &self.when), self)
     }
 
     /// Opens the map `name` in this store. Maps with different type names are different maps.
@@ -305,7 +352,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
     /// a quorum. Otherwise `admin().status().blocked` has the reason.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.group.is_online()
+        self.admin().is_online()
     }
 
     /// Gives back the disk space of overwritten and removed entries now, on every connected member.
@@ -326,7 +373,7 @@ impl<const IS_WRITER: bool> Store<IS_WRITER> {
         self.group.id()
     }
 
-    fn open(network: &Network, store: StoreId, mut config: CollectionConfig) -> Self {
+    fn start(network: &Network, store: StoreId, mut config: CollectionConfig) -> Self {
         let group = Origin::new(network, store, config.clone(), IS_WRITER).join_store();
         // JSON-34: topics have the store's requirements, whichever handle serves them.
         if let Some(first) = group.read(|machine| machine.handles().config.get().cloned()) {
@@ -359,11 +406,11 @@ impl<const IS_WRITER: bool> CollectionFromDef for Store<IS_WRITER> {
     type Writer = StoreWriter;
 
     fn open_reader(network: &Network, id: StoreId, config: CollectionConfig) -> StoreReader {
-        Store::open(network, id, config)
+        Store::start(network, id, config)
     }
 
     fn open_writer(network: &Network, id: StoreId, config: CollectionConfig) -> StoreWriter {
-        Store::open(network, id, config)
+        Store::start(network, id, config)
     }
 }
 

@@ -13,7 +13,7 @@ use futures_util::future::select_all;
 use mosaik_driver::{
     Datum,
     groups::{Group, GroupFuture, Index},
-    internal::{Versioned, lock, name_conflict, outlined},
+    internal::{Gate, Versioned, lock, name_conflict, outlined},
 };
 use mosaik_proto::{
     Short,
@@ -28,7 +28,7 @@ use mosaik_proto::{
 
 use crate::{
     catalog::{Declaration, Lookup},
-    key::EncodeError,
+    refusal::{Prepared, Refusal},
     store_handles::{Generation, StoreHandles},
     store_machine::{Command, StoreMachine, backlog::Ended},
     store_waiters::Subject,
@@ -124,6 +124,13 @@ impl Binding {
             return None;
         }
         self.group.read(|machine| self.resolve(machine)).err()
+    }
+
+    /// Returns true if the collection exists with types that these cannot read.
+    #[inline]
+    pub(crate) fn has_other_types(&self) -> bool {
+        let is_bound = self.bound_in.load(Relaxed) == self.handles.resets.load(Relaxed);
+        !is_bound && self.generation.deleted().is_none() && self.mismatch().is_some()
     }
 
     /// A value that changes when this collection is written or its replica is replaced.
@@ -351,14 +358,6 @@ pub(crate) struct Typed {
     /// `None` for a kind that has no index.
     pub(crate) convert: Option<fn(&Binding) -> Option<Ended>>,
     pub(crate) prepares: bool,
-    pub(crate) prepare: fn(&Binding, &mut Bytes) -> Result<(), EncodeError>,
-    pub(crate) prepare_condition: fn(&Binding, &mut Condition),
-}
-
-/// The reason why a write failed before it was submitted.
-pub(crate) enum Refusal {
-    Encoding(EncodeError),
-    Mismatch(String),
-    TooLarge(usize),
-    Deleted,
+    pub(crate) prepare: fn(&Binding, &mut Bytes, Gate) -> Prepared,
+    pub(crate) prepare_condition: fn(&Binding, &mut Condition, Gate) -> Prepared,
 }

@@ -36,7 +36,7 @@ use mosaik_driver::{
 use mosaik_proto::{
     Digest, PeerId,
     collections::{
-        Decoder, Encoder, Exchanged, Expiry, Growth, RestoreError, State, Table,
+        Decoder, Encoder, Exchanged, Expiry, Growth, NetChange, RestoreError, State, Table,
         queue::{self, Refusal},
         store::{Kind, Part},
         table::Condition,
@@ -69,6 +69,7 @@ use crate::{
     },
     key::Raw,
     replica::{Recent, Replica},
+    request_ids::table as request_table,
     store_handles::StoreHandles,
     store_waiters::Subject,
     types::Types,
@@ -126,7 +127,7 @@ trait AnyReplica: Any + Send + Sync {
     fn keyed_count(&self) -> usize;
     fn entries_in(&self, command: &[u8]) -> usize;
     fn adds_data(&self, command: &[u8]) -> bool;
-    fn growth(&self, commands: &[&[u8]]) -> i64;
+    fn growth(&self, commands: &[&[u8]]) -> NetChange;
     fn workers(&mut self) -> Option<&mut Arc<LocalWorkers>>;
     fn written(&self) -> Index;
     fn applied(&self) -> u64;
@@ -215,7 +216,7 @@ impl<C: Content> AnyReplica for Replica<C> {
         outlined::decode::<C::Command>(command).is_ok_and(|command| C::State::adds_data(&command))
     }
 
-    fn growth(&self, commands: &[&[u8]]) -> i64 {
+    fn growth(&self, commands: &[&[u8]]) -> NetChange {
         let commands =
             commands.iter().filter_map(|command| outlined::decode::<C::Command>(command).ok());
         self.content().growth(commands.collect())
@@ -490,6 +491,8 @@ impl StoreMachine {
             }
         }
         let actual = |part: &Part| moved.iter().find(|it| it.0 == *part).map_or(*part, |it| it.1);
+        let decided =
+            self.confirm_absent(when.iter().map(|(part, it)| (actual(part), it)), context);
         let (session, parts) = (self.session, self.parts());
         let holds = when.iter().all(|(part, condition)| match parts.get(&actual(part)) {
             Some(replica) => replica.holds(condition),
@@ -498,7 +501,9 @@ impl StoreMachine {
             None => untyped(part.kind, 0, session).holds(condition),
         });
         let steps = if holds { then } else { or_else };
-        if let Err(refusal) = self.admit(steps.iter().map(|(part, it)| (actual(part), &it[..]))) {
+        let addressed = steps.iter().map(|(part, it)| (actual(part), &it[..]));
+        let decided = if holds { decided } else { Ok(()) };
+        if let Err(refusal) = decided.and_then(|()| self.admit(addressed, context)) {
             return Some(refusal);
         }
         let mut last = None;
@@ -550,7 +555,7 @@ impl StateMachine for StoreMachine {
     type QueryResult = ();
     type StateSync = SnapshotSync<Self>;
 
-    const GROWTH: Option<fn(&Self, &Command) -> i64> = Some(Self::growth);
+    const GROWTH: Option<fn(&Self, &Command) -> NetChange> = Some(Self::growth);
 
     fn signature(&self) -> UniqueId {
         store_types().signature()
@@ -586,8 +591,11 @@ impl StateMachine for StoreMachine {
             here.erase_through(since);
         }
         self.parts().upkeep(here, |part, replica| {
-            if [Part::REQUESTS, Part::SESSIONS].contains(&part) {
+            if part == Part::SESSIONS {
                 return Upkeep::default();
+            }
+            if let Some(requests) = replica.table().filter(|_| part == Part::REQUESTS) {
+                return request_table::upkeep(requests, here, since);
             }
             let write = |command| Command::Write(part, command).since(since);
             let envelope = |command| encoded(&write(command));

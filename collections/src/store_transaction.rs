@@ -1,6 +1,12 @@
 //! Transactions across the collections of a store.
 
-use std::{fmt, future::IntoFuture, sync::Arc, vec::Vec};
+use std::{
+    fmt,
+    future::IntoFuture,
+    ops::ControlFlow::{self, Break, Continue},
+    sync::Arc,
+    vec::Vec,
+};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -11,7 +17,7 @@ use mosaik_driver::{
 };
 use mosaik_proto::{
     collections::{
-        Exchanged, register, sequence,
+        Exchanged, queue, register, sequence,
         store::{Kind, Part},
         table,
     },
@@ -21,15 +27,16 @@ use mosaik_proto::{
 use crate::{
     Cell, ClientClaim, Condition, Counter, Error, Exchange, Key, LockGuard, Log, Map, Set, Step,
     Value, Version,
-    content::Content,
+    content::{Content, counter::Flagged},
     handle::Handle,
     held::Held,
     key::{EncodeError, encode_command},
+    refusal::Refusal,
     request_ids::Attempt,
-    store_binding::{Binding, Refusal},
+    store_binding::Binding,
     store_machine::{Command, StoreMachine},
     store_typed::Targets,
-    write::{WriteFuture, is_store_refusal, store_result, unsent, with_input},
+    write::{LOOKUPS, WriteFuture, is_store_refusal, store_result, unsent, with_input},
 };
 
 /// A collection that a [`StoreTransaction`] can change.
@@ -168,7 +175,7 @@ impl Transactional for Counter<true> {
     type Step = i64;
 
     fn step(&self, by: i64) -> Encoded {
-        encoded(&self.0, Ok(by))
+        encoded(&self.0, Ok(Flagged::plain(by)))
     }
 }
 
@@ -248,11 +255,12 @@ impl Inner {
         let mut targets = Targets::default();
         let mut command = self.command(&mut targets)?;
         attempt.inspect(|attempt| attempt.record(&mut command));
-        let held = if self.group.member().must_hold() {
-            targets.hold(&command, options)
-        } else {
-            targets.prepare(&mut command)?;
-            Held::default()
+        let must_hold = self.group.member().must_hold();
+        let prepared =
+            if must_hold { Err(Refusal::Unchecked) } else { targets.prepare(&mut command) };
+        let held = match prepared {
+            Err(Refusal::Unchecked) => targets.hold(&command, options),
+            prepared => prepared.map(|()| Held::default())?,
         };
         Ok((command, held))
     }
@@ -359,10 +367,29 @@ impl StoreTransaction {
     ///
     /// # Errors
     /// [`Error`] if the write fails, for example for lack of a quorum. [`Error::Encoding`] if a
-    /// collection does not belong to this store. [`Error::Full`] if a queue has no room for a job,
+    /// collection does not belong to this store. [`Error::Full`] if a queue has no room for a job
+    /// or a counter would overflow,
     /// and [`Error::JobLost`] if a job to confirm or fail was lost. The error contains the transaction, so that it can
     /// be retried.
     pub fn commit(self) -> WriteFuture<Self, Exchange> {
+        let mut sent = self.send();
+        Box::pin(async move {
+            let mut lookups = 1;
+            loop {
+                sent = match sent.await? {
+                    Continue(this) if lookups < LOOKUPS => this.send(),
+                    Continue(this) => {
+                        return Err(Error::of_refusal(queue::Refusal::Undecided, this));
+                    }
+                    Break(exchange) => return Ok(exchange),
+                };
+                lookups += 1;
+            }
+        })
+    }
+
+    /// Gives the transaction back if it was undecided (COL-58).
+    fn send(self) -> WriteFuture<Self, ControlFlow<Exchange, Self>> {
         let scope = self.0.group.scope().joint(&self.0.scopes);
         let mut options = WriteOptions::default();
         options.of_session = !self.0.confirms.is_empty();
@@ -386,9 +413,12 @@ impl StoreTransaction {
             store_result(sent, deleted)
         });
         with_input(held.explain(pending), self, |(version, answer), this| {
+            if StoreMachine::is_undecided(&answer) {
+                return Ok(Continue(this));
+            }
             StoreMachine::check_response(&answer).map_err(|error| error.with_input(this))?;
             match Exchanged::decode(&answer) {
-                Ok(exchanged) => Ok(Exchange { version, exchanged }),
+                Ok(exchanged) => Ok(Break(Exchange { version, exchanged })),
                 Err(_) => Err(Error::Unheard(Some(version))),
             }
         })

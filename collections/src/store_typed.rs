@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mosaik_driver::internal::{WriteOptions, outlined};
+use mosaik_driver::internal::{Gate, WriteOptions, outlined};
 use mosaik_proto::collections::store::{Kind, Part};
 
 use crate::{
-    content::Content,
+    content::{Basis, Content},
     held::Held,
-    key::Difference,
-    store_binding::{Binding, Refusal, Typed},
+    key::{Difference, EncodeError},
+    refusal::Refusal,
+    store_binding::{Binding, Typed},
     store_machine::{Command, backlog::Ended, conversion},
 };
 
@@ -26,16 +27,24 @@ impl Typed {
                 }
             },
             prepares: C::prepares(),
-            prepare: |binding, bytes| {
-                let mut command = outlined::decode::<C::Command>(bytes)?;
-                let differences = read::<C, _>(binding, |content| content.prepare(&mut command))?;
+            prepare: |binding, bytes, gate| {
+                if read::<C, _>(binding, gate, |content, _| content.is_settled()) {
+                    return Ok(());
+                }
+                let mut command =
+                    outlined::decode::<C::Command>(bytes).map_err(EncodeError::from)?;
+                let differences =
+                    read::<C, _>(binding, gate, |it, basis| it.prepare(&mut command, basis))?;
                 differences.into_iter().for_each(Difference::resolve);
-                *bytes = outlined::encode(&command)?;
+                *bytes = outlined::encode(&command).map_err(EncodeError::from)?;
                 Ok(())
             },
-            prepare_condition: |binding, condition| {
-                let difference = read::<C, _>(binding, |it| it.prepare_condition(condition));
+            prepare_condition: |binding, condition, gate| {
+                let difference = read::<C, _>(binding, gate, |it, basis| {
+                    it.prepare_condition(condition, basis)
+                })?;
                 difference.into_iter().for_each(Difference::resolve);
+                Ok(())
             },
         }
     }
@@ -45,8 +54,10 @@ fn convert<C: Content>(binding: &Binding) -> Option<Ended> {
     conversion::begin::<C>(&binding.group, |machine| binding.part(machine))
 }
 
-fn read<C: Content, R>(binding: &Binding, f: impl FnOnce(&C) -> R) -> R {
-    binding.group.read(|machine| machine.read(&binding.part(machine), |it| f(it.content())))
+fn read<C: Content, R>(binding: &Binding, gate: Gate, f: impl FnOnce(&C, Basis) -> R) -> R {
+    binding.group.read_at(|machine, at| {
+        machine.read(&binding.part(machine), |it| f(it.content(), Basis { at, gate }))
+    })
 }
 
 /// The collections of a command, each with the id under which the command addresses it.
@@ -62,36 +73,38 @@ impl Targets {
 
     /// Prepares the conditions and steps of a transaction.
     pub(crate) fn prepare(&self, command: &mut Command) -> Result<(), Refusal> {
-        self.prepare_where(command, |typed| typed.prepares)
+        self.prepare_where(command, Gate::Unchecked, |typed| typed.prepares)
     }
 
     /// Holds a command. COL-53: only a replica that has caught up knows whether a name has other data.
     pub(crate) fn hold(self, command: &Command, options: &mut WriteOptions) -> Held {
-        Held::new(command, options, move |command| {
+        Held::new(command, options, move |command, gate| {
             let mismatch = self.0.iter().find_map(|(_, binding)| binding.mismatch());
             mismatch.map_or(Ok(()), |why| Err(Refusal::Mismatch(why)))?;
             // Unlike a step, a write by itself can have conditions.
-            self.prepare_where(command, |_| true)
+            self.prepare_where(command, gate, |_| true)
         })
     }
 
     fn prepare_where(
         &self,
         command: &mut Command,
+        gate: Gate,
         prepares_writes: fn(&Typed) -> bool,
     ) -> Result<(), Refusal> {
         let write = |part: Part, bytes: &mut Bytes| match self.find(part) {
             Some(binding) if prepares_writes(&binding.typed) => {
-                (binding.typed.prepare)(binding, bytes).map_err(Refusal::Encoding)
+                (binding.typed.prepare)(binding, bytes, gate)
             }
             _ => Ok(()),
         };
         match command {
-            Command::Since(_, command) => self.prepare_where(command, prepares_writes),
+            Command::Since(_, command) => self.prepare_where(command, gate, prepares_writes),
             Command::Write(part, bytes) => write(*part, bytes),
             Command::Transact { when, then, or_else } => {
                 for (part, condition) in when {
-                    self.find(*part).inspect(|it| (it.typed.prepare_condition)(it, condition));
+                    let Some(binding) = self.find(*part) else { continue };
+                    (binding.typed.prepare_condition)(binding, condition, gate)?;
                 }
                 then.iter_mut().chain(or_else).try_for_each(|(part, bytes)| write(*part, bytes))
             }

@@ -125,6 +125,7 @@ impl<'a> Entry<'a> {
     }
 
     #[cold]
+    #[inline(never)]
     fn failure(self, expected: &'static str, reason: &dyn fmt::Display) -> Undecodable {
         Undecodable(Box::new(Details {
             expected,
@@ -134,14 +135,4 @@ impl<'a> Entry<'a> {
             value: Bytes::copy_from_slice(self.value),
         }))
     }
-}
-
-/// Logs and discards a decoding error, for methods that cannot return it.
-pub(crate) fn skip<T>(decoded: Result<T, Undecodable>) -> Option<T> {
-    decoded.inspect_err(log_skipped).ok()
-}
-
-#[cold]
-pub(crate) fn log_skipped(error: &impl fmt::Display) {
-    tracing::error!(%error, "skipping an undecodable entry; `try_` reads and `Changes::with_errors` report it");
 }

@@ -1,5 +1,7 @@
 //! The replicated vector.
 
+use std::collections::VecDeque;
+
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::{
@@ -11,10 +13,12 @@ use mosaik_proto::{
 
 use crate::{
     Changes, CollectionConfig, CollectionFromDef, Error, ReadError, Taken, Value, Version, When,
-    common_methods::{collection, impl_into_iterator, vec_reads},
-    content::vector::{VecContent, decoded},
+    common_methods::{collection, impl_into_iterator},
+    common_reads::vec_reads,
+    content::vector::VecContent,
     handle::Handle,
-    key::{decode_value, encode_value},
+    key::encode_value,
+    reads::{iterators, reads},
     undecodable::Entry,
     write::WriteFuture,
 };
@@ -50,66 +54,48 @@ collection!(Vec [T: Value] [], VecReader<T>, VecWriter<T>, u64 => T);
 impl_into_iterator!(Vec [T: Value] T);
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    /// Returns the number of values in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(|content| content.values.len())
-    }
-
     vec_reads!();
 
-    /// Returns the value at `index` from the local replica, or `None` if the index is out of
-    /// bounds.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    #[must_use]
-    pub fn get(&self, index: u64) -> Option<T> {
-        decode_value(&self.0.read(|content| content.values.get(index).cloned())?)
+    reads! {
+        /// Returns the number of values in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(|content| content.values.len())
+        }
+
+        /// Returns the last value, or `None` if the vector is empty.
+        fn back / try_back(&self) -> Option<T> {
+            self.0.find(last, |value| Entry::of(value).value())
+        }
+    }
+
+    iterators! {
+        /// Returns an iterator over a snapshot of the values.
+        fn iter / try_iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
+            let decode = |chunk: &VecDeque<Blob>| -> std::vec::Vec<_> {
+                chunk.iter().map(|value| Entry::of(value).value()).collect()
+            };
+            Ok(self.0.view(|content| content.values.clone())?.into_chunks(decode).flatten())
+        }
     }
 
     /// Alias of [`front`](Self::front).
     #[doc(hidden)]
     #[must_use]
+    #[track_caller]
     pub fn head(&self) -> Option<T> {
         self.front()
-    }
-
-    /// Returns the last value, or `None` if the vector is empty.
-    #[must_use]
-    pub fn back(&self) -> Option<T> {
-        decode_value(&self.0.read(last)?)
     }
 
     /// Alias of [`back`](Self::back).
     #[doc(hidden)]
     #[must_use]
+    #[track_caller]
     pub fn last(&self) -> Option<T> {
         self.back()
     }
 
-    /// Returns an iterator over a snapshot of the values.
-    pub fn iter(&self) -> impl Iterator<Item = T> + use<T, IS_WRITER> {
-        decoded(self.0.read(|content| content.values.clone()))
-    }
-
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self, index: u64) -> Result<Option<T>, ReadError> {
-        self.0.try_read(
-            |content| content.values.get(index).cloned(),
-            |value| Entry::of(value).value(),
-        )
-    }
-
-    /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_back(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(last, |value| Entry::of(value).value())
+    fn at(&self, index: u64) -> Result<Option<T>, ReadError> {
+        self.0.find(|content| content.values.get(index).cloned(), |it| Entry::of(it).value())
     }
 }
 
@@ -190,8 +176,8 @@ impl<T: Value> Vec<T, true> {
         // GRP-157: a task that has no failure left to learn of gets the write's own error first, as
         // for a value that is too large. The handle's report stays for the next write.
         let scope = self.0.scope();
-        let expects_refusal =
-            scope.has_failure() && index > self.len() as u64 && !scope.has_overflow();
+        let is_beyond = || self.0.read(|content| index > content.values.len() as u64);
+        let expects_refusal = scope.has_failure() && is_beyond() && !scope.has_overflow();
         let of_task =
             expects_refusal.then(|| scope.reporting_for_task()).filter(|it| !it.has_failure());
         let skips_report = of_task.is_some();

@@ -6,7 +6,7 @@ use mosaik_proto::collections::{
 };
 
 use crate::{
-    Error, Exchange, Key, Map, SyncError, Value, Version, WriteFuture,
+    Error, Exchange, Key, Map, ReadError, SyncError, Value, Version, WriteFuture,
     any_map::AnyMap,
     content::map::Entries,
     handle::{Handle, sync_before_write},
@@ -39,6 +39,9 @@ pub enum VersionError {
     /// The entry has this version, but its value cannot be decoded.
     #[error("the value of version {0} cannot be decoded: {1}")]
     Undecodable(Version, Box<dyn std::error::Error + Send + Sync>),
+    /// The replica is not loaded or is unavailable.
+    #[error(transparent)]
+    Read(#[from] ReadError),
     /// No quorum responded. Nothing changed.
     #[error("entry versions were not enabled: {0}")]
     Unavailable(SyncError),
@@ -53,12 +56,13 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     ///
     /// # Errors
     /// [`VersionError::NotEnabled`] until a writer has called [`enable_versions`](Map::enable_versions)
-    /// and this replica has caught up with that.
+    /// and this replica has caught up with that, and [`VersionError::Read`] if it is not loaded.
     pub fn get_versioned(&self, key: &K) -> Result<Option<Versioned<V>>, VersionError> {
         let key = self.0.stored_key(encode_key(key).map_err(VersionError::Key)?);
-        let found = self.0.read(|Entries { table, .. }| {
+        let found = self.0.view(|Entries { table, .. }| {
             table.has_versions().then(|| table.get(&key).cloned().zip(table.version(&key)))
-        });
+        })?;
+        self.0.available()?;
         let Some((bytes, index)) = found.ok_or(VersionError::NotEnabled)? else { return Ok(None) };
         let version = Version(index);
         match V::decode(&bytes) {
@@ -150,7 +154,7 @@ impl<K: Key, V: Value> Handle<Entries<K, V>> {
 /// See [`Map::enable_versions`].
 pub(crate) async fn enable_versions(map: &dyn AnyMap) -> Result<(), VersionError> {
     let has_versions = || map.read_table(Table::has_versions);
-    if !has_versions() {
+    if !(has_versions() && map.when().group().confirm_loaded()) {
         sync_before_write(map.member(), map.when()).await.map_err(VersionError::Unavailable)?;
     }
     if has_versions() {

@@ -95,8 +95,8 @@ impl When {
         })
     }
 
-    /// Resolves when reads return a committed state, which may be stale. Until then the collection may look
-    /// empty or incomplete. A node that restarts from its data directory needs no quorum for this; a node
+    /// Resolves when reads return a committed state, which may be stale. Until then they panic, and their
+    /// `try_` forms fail. A node that restarts from its data directory needs no quorum for this; a node
     /// without stored writes waits until it is [`online`](Self::online).
     pub fn loaded(&self) -> GroupFuture<()> {
         self.if_compatible(self.0.loaded())
@@ -143,7 +143,7 @@ impl When {
         })
     }
 
-    /// Resolves with the new version once the collection has changed after this call. In a
+    /// Resolves with the new version once the collection is loaded and has changed after this call. In a
     /// [`Store`](crate::Store), writes to other collections do not count, but a snapshot that this
     /// node installs does, because it does not say which collections were written.
     pub fn updated(&self) -> GroupFuture<Version> {
@@ -154,6 +154,7 @@ impl When {
             loop {
                 let at = changed.await;
                 changed = this.changed();
+                this.readable().await;
                 match revision(&this) {
                     // The gap before the first write changes nothing.
                     None if !at.is_zero() && at == this.0.start_index() => {}
@@ -174,12 +175,18 @@ impl When {
     /// `version`, immediately if it already has.
     pub fn reaches(&self, version: impl Into<Version>) -> GroupFuture<()> {
         let reached = self.0.committed().reaches(version.into().0);
-        let group = self.0.clone();
+        let this = self.clone();
         self.if_compatible(Box::pin(async move {
-            if !reached.await.is_zero() && !group.is_loaded() {
-                group.loaded().await;
-            }
+            reached.await;
+            this.readable().await;
         }))
+    }
+
+    /// COL-54: waits until the program can read, before it is told of a change.
+    pub(crate) async fn readable(&self) {
+        if !self.0.confirm_loaded() {
+            self.0.loaded().await;
+        }
     }
 
     /// Returns true if the collection was deleted, or its types are incompatible with the store's.

@@ -12,16 +12,17 @@ use mosaik_driver::{
     groups::{CallError, CallFuture, ExecuteFuture, Group, Index, StateMachine},
     internal::{IsRefusal, LocalMember, WriteOptions, WriteScope},
 };
-use mosaik_proto::collections::store::Part;
+use mosaik_proto::collections::{queue, store::Part};
 
 use crate::{
     Error, Version,
     content::Content,
     held::Held,
     key::{EncodeError, encode_command},
+    refusal::Refusal,
     replica::Replica,
     request_ids::Attempt,
-    store_binding::{Binding, Refusal},
+    store_binding::Binding,
     store_machine::{self, DECLARED, StoreMachine},
     store_typed::Targets,
 };
@@ -43,6 +44,9 @@ use crate::{
 /// that was sent may still be committed, so use [`with_deadline`](crate::with_deadline) if it must not land late.
 pub type WriteFuture<T, R = Version> =
     Pin<Box<dyn Future<Output = Result<R, Error<T>>> + Send + Sync + 'static>>;
+
+/// COL-58: how often a write is sent while it cannot be decided that its key is absent.
+pub(crate) const LOOKUPS: usize = 16;
 
 /// Returns the options for a write to a collection whose response is not wrapped.
 pub(crate) fn options<C: Content>(command: &Result<C::Command, EncodeError>) -> WriteOptions {
@@ -322,6 +326,8 @@ impl Refusal {
             Self::Deleted => Error::Deleted(input),
             Self::Encoding(why) => Error::Encoding(input, why),
             Self::TooLarge(bytes) => Error::TooLarge(input, bytes),
+            Self::Overflow => Error::of_refusal(queue::Refusal::Overflow, input),
+            Self::Unchecked => Error::Unavailable(input, "the members were not checked".into()),
             Self::Mismatch(why) => Error::Unavailable(input, why),
         }
     }

@@ -48,6 +48,7 @@ mod diskless_voters;
 mod error;
 pub(crate) mod group;
 mod join;
+mod loaded_reads;
 pub(crate) mod loop_handler;
 pub(crate) mod maintenance;
 pub(crate) mod member;

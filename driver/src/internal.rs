@@ -12,7 +12,7 @@ pub use crate::{
         client::{
             caller::{DroppedWrite, WriteContext, WriteLoad, task_number, thread_number},
             deadline::{ForClient, for_client},
-            write_options::{IsRefusal, Revised, Revision, WriteOptions},
+            write_options::{Gate, IsRefusal, Revised, Revision, WriteOptions},
             write_scope::{UnsentWrite, WriteScope},
         },
         member::{

@@ -25,3 +25,7 @@ pub(crate) mod spin_guard;
 
 pub(crate) use futures_channel::oneshot;
 pub(crate) use mosaik_os::internal::watch;
+
+/// COL-54: for this long after a replica was opened, only a program that has waited for it can read it.
+/// A read directly after `new` would otherwise race with the event loop, and fail only in production.
+pub(crate) const READ_AFTER_OPEN: std::time::Duration = std::time::Duration::from_millis(10);

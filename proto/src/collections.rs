@@ -34,7 +34,7 @@ pub use self::{
     decoder::Decoder,
     encoder::Encoder,
     expiry::Expiry,
-    growth::Growth,
+    growth::{Growth, NetChange},
     journal::Journal,
     lease::{Lease, Leased, Session},
     ranking::Ranking,
@@ -54,6 +54,8 @@ pub enum Exchanged {
     Yes,
     /// The condition did not hold.
     No,
+    /// It is not known whether a key is absent, so nothing was done. The writer has to look again (COL-58).
+    Undecided,
 }
 
 /// A change to one element of a collection.

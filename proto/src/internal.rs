@@ -52,7 +52,10 @@ pub mod abilities {
     use crate::discovery::Abilities;
 
     /// What every node on the built-in driver advertises, whatever its settings.
-    pub const BUILT_IN: Abilities = Abilities::OURS.and(Abilities::DELETION).and(KNOWN_DATA);
+    pub const BUILT_IN: Abilities =
+        Abilities::OURS.and(Abilities::DELETION).and(KNOWN_DATA).and(GUARDED_WRITES);
+    /// The node applies the gated commands of collections.
+    pub const GUARDED_WRITES: Abilities = Abilities::GUARDED_WRITES;
     /// The node has a data directory.
     pub const DATA_DIR: Abilities = Abilities::DATA_DIR;
     /// An operator has set stores aside on the node.

@@ -5,10 +5,10 @@ use std::{any::type_name, marker::PhantomData};
 use mosaik_driver::groups::Index;
 use mosaik_proto::collections::{Blob, Exchanged, Register, register::Command, store::Kind};
 
-use super::{Content, RawChange, SessionNumber};
+use super::{Basis, Content, Prepared, RawChange, SessionNumber};
 use crate::{
     Value,
-    key::{Difference, EncodeError},
+    key::Difference,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -80,7 +80,7 @@ impl<T: Value, const ONCE: bool> Content for CellContent<T, ONCE> {
         matches!(command, Command::Exchange { expected: Some(_), .. })
     }
 
-    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
+    fn prepare<'a>(&self, command: &'a mut Command, _: Basis) -> Prepared<Vec<Difference<'a>>> {
         let Command::Exchange { expected: Some(expected), .. } = command else {
             return Ok(Vec::new());
         };

@@ -13,6 +13,7 @@ use mosaik_driver::{
     internal::{LockLease, lock},
 };
 use mosaik_proto::{
+    collections::NetChange,
     collections::{
         Blob, Exchanged, Expiry, Lease, Leased, Session, Table, store::Kind, table::Command,
     },
@@ -163,8 +164,8 @@ impl Content for LockContent {
     }
 
     /// A claim ends with its guard or its process, and the program that frees space may need it.
-    fn growth(&self, _: Vec<Command>) -> i64 {
-        0
+    fn growth(&self, _: Vec<Command>) -> NetChange {
+        NetChange::default()
     }
 
     fn check_invariants(&self, check: &Check) {

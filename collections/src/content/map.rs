@@ -2,6 +2,7 @@
 
 use std::{
     any::type_name,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     marker::PhantomData,
     mem::{swap, take},
     ops::Bound,
@@ -16,13 +17,16 @@ use mosaik_proto::{
     collections::{
         Blob, Encoder, Exchanged, Expiry, Lease, State, Table, page_sizes,
         store::Kind,
-        table::{Command, Condition, Step},
+        table::{Command, Condition, KeyHash, Lookup, Step},
     },
-    internal::invariants::{Check, Invariants},
+    internal::{
+        abilities::GUARDED_WRITES,
+        invariants::{Check, Invariants},
+    },
     time::Instant,
 };
 
-use super::{Content, RawChange, RawEntries, SessionNumber, leases::Leases};
+use super::{Basis, Content, Prepared, RawChange, RawEntries, SessionNumber, leases::Leases};
 use crate::{
     Key, KeySelection, Value,
     key::{Difference, EncodeError, is_plain},
@@ -81,6 +85,21 @@ impl<K: Key, V: Value> Entries<K, V> {
     /// Returns the entries between two bounds in the stored order.
     fn stored(&self, bounds: Bounds) -> Snapshot {
         Box::new(between(self.table.clone(), bounds).filter(self.by_key.is_shown()))
+    }
+
+    fn respell(&self, command: &mut Command) -> Result<(), EncodeError> {
+        match command {
+            Command::Insert(pairs) => {
+                pairs.iter_mut().try_for_each(|(key, _)| self.by_key.respell_new(key))?;
+            }
+            Command::Remove(keys) => self.by_key.respell_all(keys),
+            Command::Transact { then, or_else, .. } => {
+                self.respell_steps(then)?;
+                self.respell_steps(or_else)?;
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     fn respell_steps(&self, steps: &mut Vec<Step>) -> Result<(), EncodeError> {
@@ -155,11 +174,8 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         }
         self.leases.note(command);
         let mut former = Self::empty(self.session());
-        swap(&mut self.table, &mut former.table);
+        former.table = self.table.clear(at);
         swap(&mut self.by_key, &mut former.by_key);
-        if former.table.has_versions() {
-            self.table.apply(Command::EnableVersions, at, drop);
-        }
         Some(former)
     }
 
@@ -221,34 +237,52 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
         matches!(command, Command::Transact { when, .. } if when.iter().any(on_value))
     }
 
-    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
-        match command {
-            Command::Insert(pairs) => {
-                pairs.iter_mut().try_for_each(|(key, _)| self.by_key.respell_new(key))?;
-            }
-            Command::Remove(keys) => self.by_key.respell_all(keys),
-            Command::Transact { when, then, or_else } => {
-                let differences = when.iter_mut().filter_map(|it| self.prepare_condition(it));
-                let differences = differences.collect();
-                if Self::prepares() {
-                    self.respell_steps(then)?;
-                    self.respell_steps(or_else)?;
-                }
-                return Ok(differences);
-            }
-            _ => {}
-        }
-        Ok(Vec::new())
+    fn may_refuse(command: &Command) -> bool {
+        let on_absence =
+            |it: &Condition| matches!(it, Condition::Is(_, None) | Condition::Absent(..));
+        Self::prepares()
+            && matches!(command, Command::Transact { when, .. } if when.iter().any(on_absence))
     }
 
-    fn prepare_condition<'a>(&self, condition: &'a mut Condition) -> Option<Difference<'a>> {
-        if let Condition::Is(key, _) | Condition::Present(key) | Condition::Version(key, _) =
-            condition
+    fn is_refusal(answer: &Exchanged) -> bool {
+        *answer == Exchanged::Undecided
+    }
+
+    fn prepare<'a>(&self, command: &'a mut Command, basis: Basis) -> Prepared<Vec<Difference<'a>>> {
+        let is_guarded = self.table.is_guarded();
+        let is_guarded = is_guarded || Self::may_refuse(command) && basis.allows_gated(false)?;
+        if Self::prepares() {
+            self.respell(command)?;
+            if is_guarded {
+                list_additions::<K>(command);
+            }
+        }
+        let Command::Transact { when, .. } = command else { return Ok(Vec::new()) };
+        when.iter_mut().filter_map(|it| self.prepare_condition(it, basis).transpose()).collect()
+    }
+
+    fn prepare_condition<'a>(
+        &self,
+        condition: &'a mut Condition,
+        basis: Basis,
+    ) -> Prepared<Option<Difference<'a>>> {
+        if let Condition::Is(key, _)
+        | Condition::Present(key)
+        | Condition::Version(key, _)
+        | Condition::Absent(key, _) = condition
         {
             self.by_key.respell(key);
         }
-        let Condition::Is(key, Some(expected)) = condition else { return None };
-        Difference::of::<V>(expected, self.table.get(key))
+        if let Condition::Is(key, None) | Condition::Absent(key, _) = condition
+            && Self::prepares()
+            && basis.allows_gated(self.table.is_guarded())?
+            && let Some(hash) = key_hash::<K>(key)
+        {
+            let lookup = Lookup { key: hash, at: basis.at, digest: self.table.digest() };
+            *condition = Condition::Absent(take(key), lookup);
+        }
+        let Condition::Is(key, Some(expected)) = condition else { return Ok(None) };
+        Ok(Difference::of::<V>(expected, self.table.get(key)))
     }
 
     fn size(raw: &Blob) -> usize {
@@ -260,12 +294,42 @@ impl<K: Key, V: Value> Content for Entries<K, V> {
     }
 
     fn upkeep(&mut self, here: &Here<'_>) -> Upkeep<Command> {
+        if self.table.is_guarded() {
+            here.require(GUARDED_WRITES);
+        }
         self.leases.upkeep(&self.table, here)
     }
 
     fn expiry(&mut self) -> Option<&mut Expiry> {
         Some(&mut self.leases.expiry)
     }
+}
+
+/// COL-58: lists the keys that a command may add, so that it leaves the lookups of other keys valid.
+fn list_additions<K: Key>(command: &mut Command) {
+    /// A larger write makes every lookup in flight begin again, and does not grow.
+    const KEYS_MAX: usize = 1_024;
+    if Entries::<K, ()>::entries_in(command) > KEYS_MAX {
+        return;
+    }
+    if let Command::Insert(pairs) = command {
+        let then = take(pairs).into_iter().map(|(key, value)| Step::Set(key, value)).collect();
+        *command = Command::Transact { when: Vec::new(), then, or_else: Vec::new() };
+    }
+    let Command::Transact { when, then, or_else } = command else { return };
+    let added = then.iter().chain(&*or_else).filter_map(|step| match step {
+        Step::Set(key, _) | Step::Lend(key, ..) => Some(key_hash::<K>(key)),
+        _ => None,
+    });
+    when.retain(|condition| !matches!(condition, Condition::Adds(_)));
+    when.extend(added.collect::<Option<Vec<_>>>().filter(|it| !it.is_empty()).map(Condition::Adds));
+}
+
+/// The hasher has no random seed, so all nodes get the same hash for equal keys.
+fn key_hash<K: Key>(bytes: &Blob) -> Option<KeyHash> {
+    let of_key =
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(K::decode_ordered(bytes).ok()?);
+    Some(KeyHash::new(of_key, bytes))
 }
 
 fn selected(

@@ -17,7 +17,7 @@ use mosaik_proto::{
     internal::invariants::{Check, Invariants},
 };
 
-use super::{Content, RawChange, SessionNumber};
+use super::{Basis, Content, Prepared, RawChange, SessionNumber};
 use crate::{
     Key, OrderedKey, Value,
     key::{Difference, EncodeError, is_plain},
@@ -150,7 +150,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Content for QueueContent<P
         !is_plain::<K>() || !is_plain::<P>()
     }
 
-    fn prepare<'a>(&self, command: &'a mut Command) -> Result<Vec<Difference<'a>>, EncodeError> {
+    fn prepare<'a>(&self, command: &'a mut Command, _: Basis) -> Prepared<Vec<Difference<'a>>> {
         match command {
             Command::Insert(all) => {
                 self.check(all.iter().map(|it| &it.priority).collect())?;

@@ -162,7 +162,7 @@ impl<T: Value> Content for Jobs<T> {
         self.queue.admits(commands)
     }
 
-    fn refused(why: Refusal) -> Option<Answer> {
+    fn refuse(&mut self, why: Refusal) -> Option<Answer> {
         Some(Answer::Refused(why))
     }
 

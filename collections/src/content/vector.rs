@@ -15,7 +15,6 @@ use mosaik_proto::{
 use super::{Content, RawChange, SessionNumber};
 use crate::{
     Value,
-    key::decode_value,
     types::{Parameter, Types},
     undecodable::{Entry, Undecodable},
 };
@@ -107,12 +106,4 @@ impl<T: Value> Content for VecContent<T> {
     fn size(raw: &Blob) -> usize {
         raw.len()
     }
-}
-
-/// Iterates over the values in order, skipping those that cannot be decoded.
-pub(crate) fn decoded<T: Value>(values: Sequence) -> impl Iterator<Item = T> {
-    let decoded = |chunk: &VecDeque<Blob>| -> Vec<_> {
-        chunk.iter().filter_map(|value| decode_value(value)).collect()
-    };
-    values.into_chunks(decoded).flatten()
 }

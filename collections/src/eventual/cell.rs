@@ -16,9 +16,10 @@ use super::{
     when::When,
 };
 use crate::{
-    CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
+    CollectionConfig, CollectionFromDef, Feed, KeySelection, Undecodable, Value,
     feed::FeedValues,
-    key::{decode_value, encode_value},
+    key::encode_value,
+    reads::reads,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -58,41 +59,28 @@ eventual!(Cell [T: Value], CellReader<T>, CellWriter<T>, Types::new(
 ));
 
 impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
-    /// Returns the value from the local replica. Of concurrent values, it is the one with the
-    /// latest wall time.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    #[must_use]
-    pub fn get(&self) -> Option<T> {
-        decode_value(&self.0.get(&Blob::new())?)
-    }
+    reads! {
+        /// Returns the value from the local replica. Of concurrent values, it is the one with the
+        /// latest wall time.
+        fn get / try_get(&self) -> Option<T> {
+            self.0.get(&Blob::new())
+        }
 
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|| self.0.get(&Blob::new()).map(|value| Entry::of(&value).value()))
-    }
+        /// Returns all concurrent values, starting with the one that [`get`](Self::get) returns. There
+        /// is one value if there is no conflict.
+        fn conflicts / try_conflicts(&self) -> Vec<T> {
+            self.0.conflicts(&Blob::new())
+        }
 
-    /// Returns all concurrent values, starting with the one that [`get`](Self::get) returns. There
-    /// is one value if there is no conflict. Values that cannot be decoded are logged and skipped.
-    #[must_use]
-    pub fn conflicts(&self) -> Vec<T> {
-        self.0.conflicts(&Blob::new())
-    }
+        /// Returns `true` if the local replica has a value.
+        fn is_some / try_is_some(&self) -> bool {
+            self.0.view(|content| !content.is_empty())
+        }
 
-    /// Returns `true` if the local replica has a value.
-    #[must_use]
-    pub fn is_some(&self) -> bool {
-        !self.is_none()
-    }
-
-    /// Returns `true` if the local replica has no value.
-    #[must_use]
-    pub fn is_none(&self) -> bool {
-        self.0.read(Content::is_empty)
+        /// Returns `true` if the local replica has no value.
+        fn is_none / try_is_none(&self) -> bool {
+            self.0.view(Content::is_empty)
+        }
     }
 
     /// Watches the changes that the local replica applies after this call. A conflict that arises

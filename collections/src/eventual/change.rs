@@ -13,7 +13,7 @@ use mosaik_driver::internal::{
 use mosaik_proto::{collections::Blob, eventual};
 
 use super::handle::entries;
-use crate::{Undecodable, undecodable::skip};
+use crate::Undecodable;
 
 /// One change to what an eventual collection shows.
 ///
@@ -56,6 +56,12 @@ pub enum Change<K, V> {
         /// All entries of the collection, in order.
         entries: Vec<(K, V)>,
     },
+    /// An entry was written or removed, but does not decode as this program's type. It is reported as
+    /// [by a Raft collection](crate::Change::Undecodable).
+    Undecodable {
+        /// The entry, with its key if that decodes.
+        error: Undecodable,
+    },
 }
 
 /// A stream of the changes to an eventual collection, in the order in which this replica applies
@@ -64,9 +70,6 @@ pub enum Change<K, V> {
 /// Other members may see concurrent writes in another order, and values that were overwritten before
 /// they arrived are skipped. A slow watcher never blocks writers. If it falls behind by more than its
 /// [backlog](Self::with_backlog), it receives a [`Change::Reset`] instead of the changes that it missed.
-///
-/// Entries that cannot be decoded are logged and skipped; [`with_errors`](Self::with_errors)
-/// reports them.
 ///
 /// # Cancel safety
 /// Dropping a pending `next()` loses no change.
@@ -113,11 +116,7 @@ impl<K: Send + 'static, V: Send + 'static> Changes<K, V> {
         self
     }
 
-    /// Yields an error for each entry that does not decode, and continues.
-    ///
-    /// A [`Change::Reset`] has the entries that decode, and is followed by an error for each of the
-    /// others. A write that replaces an undecodable value is an error followed by
-    /// [`Change::Inserted`].
+    /// Yields each [`Change::Undecodable`] as an error, and continues.
     pub fn with_errors(
         self,
     ) -> impl Stream<Item = Result<Change<K, V>, Undecodable>> + Send + Unpin {
@@ -129,12 +128,8 @@ impl<K, V> Stream for Changes<K, V> {
     type Item = Change<K, V>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Change<K, V>>> {
-        while let Some(change) = ready!(self.stream.as_mut().poll_next(cx)) {
-            if let Some(change) = skip(change) {
-                return Poll::Ready(Some(change));
-            }
-        }
-        Poll::Ready(None)
+        let change = ready!(self.stream.as_mut().poll_next(cx));
+        Poll::Ready(change.map(|it| it.unwrap_or_else(|error| Change::Undecodable { error })))
     }
 }
 

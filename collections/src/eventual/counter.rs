@@ -19,7 +19,9 @@ use super::{
     handle::{Handle, WriteFuture},
     when::When,
 };
-use crate::{CollectionConfig, CollectionFromDef, Feed, feed::FeedValues, types::Types};
+use crate::{
+    CollectionConfig, CollectionFromDef, Feed, feed::FeedValues, reads::reads, types::Types,
+};
 
 /// An `i64` counter that every member can add to at any time (a PN-counter).
 ///
@@ -50,10 +52,11 @@ pub type CounterReader = Counter<false>;
 eventual!(Counter [], CounterReader, CounterWriter, Types::new("Counter", "mosaik.eventual.counter", []));
 
 impl<const IS_WRITER: bool> Counter<IS_WRITER> {
-    /// Returns the sum of all additions that the local replica has seen.
-    #[must_use]
-    pub fn get(&self) -> i64 {
-        self.0.read(Content::sum)
+    reads! {
+        /// Returns the sum of all additions that the local replica has seen.
+        fn get / try_get(&self) -> i64 {
+            self.0.view(Content::sum)
+        }
     }
 
     /// Watches the changes of the sum after this call. One [`Change::Updated`] may cover several

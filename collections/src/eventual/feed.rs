@@ -47,7 +47,7 @@ pub(super) fn events<K: Send + 'static, V: Send + 'static>(change: Decoded<K, V>
         Ok(Change::Updated { key, to, .. }) => FeedEvent::Updated(key, to),
         Ok(Change::Removed { key, value }) => FeedEvent::Removed(key, value),
         Ok(Change::Reset { entries }) => return reset(entries.into_iter().map(Ok), None),
-        Err(error) => FeedEvent::Undecodable(error),
+        Ok(Change::Undecodable { error }) | Err(error) => FeedEvent::Undecodable(error),
     };
     Box::new([event, FeedEvent::Reached(None)].into_iter())
 }

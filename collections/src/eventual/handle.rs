@@ -19,13 +19,15 @@ use mosaik_proto::{
 
 use super::{keys::Follower, when::When};
 use crate::{
-    CollectionConfig, Error, Key, ReadError, Undecodable, Value,
+    CollectionConfig, Error, Key, OpenError, ReadError, SyncError, Value,
     content::map::Snapshot,
-    key::{EncodeError, bounds_or_none, decode_value, is_plain, search_key},
+    key::{EncodeError, bounds_or_none, is_plain, search_key},
     key_index::KeyIndex,
     key_order::{Keys, Order},
+    loading::Opening,
     prefix::Bounds,
     types::Types,
+    undecodable::Entry,
 };
 
 /// A pending write. Resolves with its [`Dot`] once local reads see it and, on a node with a data
@@ -81,42 +83,78 @@ impl<K: Key> Handle<K> {
         Self { when: When(replica.observer()), replica, keys }
     }
 
+    /// COL-54: fails unless the content is known. From then on it stays known.
+    #[inline]
+    fn loaded(&self) -> Result<(), ReadError> {
+        if self.replica.is_readable() {
+            return Ok(());
+        }
+        self.available().and(Err(ReadError::Unavailable(Blocked::Loading)))
+    }
+
+    /// Returns true if the replica has no storage, and has not loaded.
+    pub(super) fn is_blank(&self) -> bool {
+        !self.replica.is_readable() && !self.replica.is_durable()
+    }
+
+    pub(super) fn opened(&self) -> Opening<()> {
+        let observer = self.replica.observer();
+        Box::pin(async move {
+            let ended = |view: &View| view.is_online() || view.unavailable.is_some() || view.closed;
+            observer.clone().until(ended).await;
+            observer.read(|view| match &view.unavailable {
+                Some(why) => Err(OpenError::NotLoaded(why.clone())),
+                None => view.status.loaded.ok_or(OpenError::Unavailable(SyncError::Closed)),
+            })
+        })
+    }
+
     /// Calls `f` with the content of the local replica.
-    pub(super) fn read<R>(&self, f: impl FnOnce(&Content) -> R) -> R {
-        self.replica.read(|view| f(&view.content))
+    pub(super) fn view<R>(&self, f: impl FnOnce(&Content) -> R) -> Result<R, ReadError> {
+        self.loaded()?;
+        Ok(self.replica.read(|view| f(&view.content)))
     }
 
-    /// Returns the encoded value that a key shows.
-    pub(super) fn get(&self, key: &Blob) -> Option<Blob> {
-        self.read(|content| content.get(key).cloned())
+    /// Returns the value that a key shows.
+    pub(super) fn get<V: Value>(&self, key: &Blob) -> Result<Option<V>, ReadError> {
+        let value = self.view(|content| content.get(key).cloned())?;
+        Ok(value.map(|value| Entry::keyed(key, &value).value()).transpose()?)
     }
 
-    /// Returns the concurrent values of a key that decode, the shown one first.
-    pub(super) fn conflicts<V: Value>(&self, key: &Blob) -> Vec<V> {
-        let entries = self.read(|content| content.conflicts(key).to_vec());
-        entries.iter().filter_map(|entry| decode_value(&entry.value)).collect()
+    pub(super) fn contains(&self, key: &Blob) -> Result<bool, ReadError> {
+        self.view(|content| content.get(key).is_some())
+    }
+
+    /// Returns the concurrent values of a key, the shown one first.
+    pub(super) fn conflicts<V: Value>(&self, key: &Blob) -> Result<Vec<V>, ReadError> {
+        let entries = self.view(|content| content.conflicts(key).to_vec())?;
+        entries.iter().map(|entry| Ok(Entry::keyed(key, &entry.value).value()?)).collect()
     }
 
     /// Returns a snapshot of all encoded entries.
-    pub(super) fn entries(&self) -> IntoIter {
-        entries(self.read(Content::clone))
+    pub(super) fn entries(&self) -> Result<IntoIter, ReadError> {
+        self.view(Content::clone).map(entries)
     }
 
     /// Returns the number of distinct keys.
-    pub(super) fn len(&self) -> usize {
-        let hidden = self.index(KeyIndex::hidden_len).unwrap_or(0);
-        self.read(Content::len).saturating_sub(hidden)
+    pub(super) fn len(&self) -> Result<usize, ReadError> {
+        let len = self.view(Content::len)?;
+        Ok(len.saturating_sub(self.index(KeyIndex::hidden_len).unwrap_or(0)))
     }
 
     /// Returns the encoded entries of a range in this order, or else in the stored one.
-    pub(super) fn range(&self, range: &impl RangeBounds<K>, order: Option<Order<K>>) -> Snapshot {
+    pub(super) fn range(
+        &self,
+        range: &impl RangeBounds<K>,
+        order: Option<Order<K>>,
+    ) -> Result<Snapshot, ReadError> {
         self.scan(|index| index.sorted(range, order), || bounds_or_none(range))
     }
 
     /// Returns the entries within the bounds, in the order of JSON access (JSON-68).
     pub(super) fn list(&self, bounds: &Bounds) -> Result<Snapshot, ReadError> {
         self.available()?;
-        Ok(self.scan(|index| index.listed(bounds), || bounds.clone()))
+        self.scan(|index| index.listed(bounds), || bounds.clone())
     }
 
     /// Returns the entries of the keys that the index has `sorted`, or else those within the `stored` bounds.
@@ -124,23 +162,29 @@ impl<K: Key> Handle<K> {
         &self,
         sorted: impl FnOnce(&KeyIndex<K, ()>) -> Option<Keys>,
         stored: impl FnOnce() -> Bounds,
-    ) -> Snapshot {
+    ) -> Result<Snapshot, ReadError> {
+        self.loaded()?;
         let (sorted, is_shown) = self.index(|it| (sorted(it), it.is_shown())).unzip();
         let is_shown = move |entry: &_| is_shown.as_ref().is_none_or(|is_shown| is_shown(entry));
-        let content = self.read(Content::clone);
+        let content = self.view(Content::clone)?;
         let Some(keys) = sorted.flatten() else {
             let (from, to) = stored();
-            return Box::new(content.into_range(from.as_ref(), to.as_ref()).filter(is_shown));
+            return Ok(Box::new(content.into_range(from.as_ref(), to.as_ref()).filter(is_shown)));
         };
         let entries =
             keys.filter_map(move |key| content.get(&key).cloned().map(|value| (key, value)));
-        Box::new(entries.filter(is_shown))
+        Ok(Box::new(entries.filter(is_shown)))
     }
 
-    /// Encodes a key that is looked up. One that cannot be encoded is in no collection.
-    pub(super) fn lookup_key<Q: ToOwned<Owned: Into<K>> + ?Sized>(&self, key: &Q) -> Option<Blob> {
+    /// Calls `read` with the stored spelling of a key. One that cannot be encoded is in no collection.
+    pub(super) fn look_up<Q: ToOwned<Owned: Into<K>> + ?Sized, R: Default>(
+        &self,
+        key: &Q,
+        read: impl FnOnce(&Self, &Blob) -> Result<R, ReadError>,
+    ) -> Result<R, ReadError> {
+        self.loaded()?;
         let key: K = key.to_owned().into();
-        Some(self.stored_key(search_key(&key).ok()?))
+        search_key(&key).map_or_else(|_| Ok(R::default()), |key| read(self, &self.stored_key(key)))
     }
 
     /// Returns the spelling with which the entry of an encoded key is stored.
@@ -184,27 +228,10 @@ impl<K: Key> Handle<K> {
     }
 
     /// Fails if the content is missing because this replica cannot serve it, or is not loaded.
-    fn available(&self) -> Result<(), ReadError> {
+    pub(super) fn available(&self) -> Result<(), ReadError> {
         let loading = |view: &View| (!view.status.loaded).then_some(Blocked::Loading);
         let blocked = self.replica.read(|view| view.unavailable.clone().or_else(|| loading(view)));
         blocked.map_or(Ok(()), |blocked| Err(ReadError::Unavailable(blocked)))
-    }
-
-    /// Returns a decoded entry, or checks that the replica is available if there is none.
-    pub(super) fn try_read<T>(
-        &self,
-        find: impl FnOnce() -> Option<Result<T, Undecodable>>,
-    ) -> Result<Option<T>, ReadError> {
-        let available = self.available();
-        find().map_or_else(|| available.map(|()| None), |decoded| Ok(Some(decoded?)))
-    }
-
-    /// Yields `entries`, after an error if this replica is not available.
-    pub(super) fn try_iter<T, I: Iterator<Item = Result<T, Undecodable>>>(
-        &self,
-        entries: &dyn Fn() -> I,
-    ) -> impl Iterator<Item = Result<T, ReadError>> + use<K, T, I> {
-        self.available().err().map(Err).into_iter().chain(entries().map(|entry| Ok(entry?)))
     }
 
     /// Queues a write immediately. If it fails, the error contains `input`.

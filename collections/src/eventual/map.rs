@@ -17,14 +17,16 @@ use super::{
 };
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, Key, KeySelection, ReadError, Undecodable, Value,
-    common_methods::{impl_into_iterator, map_reads},
+    common_methods::impl_into_iterator,
+    common_reads::map_reads,
     content::{
         Content as _,
         map::{Entries, Snapshot},
     },
     feed::FeedKeys,
-    key::{decode_value, encode_key, encode_value, search_key},
+    key::{encode_key, encode_value, search_key},
     prefix::Bounds,
+    reads::reads,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -69,12 +71,6 @@ eventual!(Map [K: Key, V: Value], MapReader<K, V>, MapWriter<K, V>, Types::new(
 impl_into_iterator!(Map [K: Key, V: Value] (K, V));
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// Returns the number of keys in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
     map_reads!();
 
     /// Returns the encoded entries within the bounds, for JSON access, which cannot require `Ord`.
@@ -83,75 +79,59 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         self.0.list(bounds)
     }
 
-    /// Returns `true` if the local replica contains `key`.
-    pub fn contains_key<Q>(&self, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-        Q: ToOwned<Owned: Into<K>> + ?Sized,
-    {
-        self.0.lookup_key(key).and_then(|key| self.0.get(&key)).is_some()
-    }
+    reads! {
+        /// Returns the number of keys in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.len()
+        }
 
-    /// Returns the value of `key` from the local replica. Of concurrent values, it is the one with
-    /// the latest wall time.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    ///
-    /// # Examples
-    /// ```no_run
-    /// # async fn example(scores: mosaik::collections::eventual::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
-    /// scores.when().synced().await;
-    /// println!("{:?}", scores.get("alice"));
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn get<Q>(&self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-        Q: ToOwned<Owned: Into<K>> + ?Sized,
-    {
-        decode_value(&self.0.get(&self.0.lookup_key(key)?)?)
-    }
+        /// Returns `true` if the local replica contains `key`.
+        fn contains_key / try_contains_key[Q](&self, key: &Q) -> bool
+        where [K: Borrow<Q>, Q: ToOwned<Owned: Into<K>> + ?Sized]
+        {
+            self.0.look_up(key, Handle::contains)
+        }
 
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get<Q>(&self, key: &Q) -> Result<Option<V>, ReadError>
-    where
-        K: Borrow<Q>,
-        Q: ToOwned<Owned: Into<K>> + ?Sized,
-    {
-        let read = |key: Blob| Some(Entry::keyed(&key, &self.0.get(&key)?).value());
-        self.0.try_read(|| self.0.lookup_key(key).and_then(read))
-    }
+        /// Returns the value of `key` from the local replica. Of concurrent values, it is the one with
+        /// the latest wall time.
+        ///
+        /// # Examples
+        /// ```no_run
+        /// # async fn example(scores: mosaik::collections::eventual::Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+        /// scores.when().synced().await;
+        /// println!("{:?}", scores.get("alice"));
+        /// # Ok(())
+        /// # }
+        /// ```
+        fn get / try_get[Q](&self, key: &Q) -> Option<V>
+        where [K: Borrow<Q>, Q: ToOwned<Owned: Into<K>> + ?Sized]
+        {
+            self.0.look_up(key, Handle::get)
+        }
 
-    /// Returns all concurrent values of `key`, starting with the one that [`get`](Self::get)
-    /// returns. There is one value if there is no conflict, and none if the key is absent. Values
-    /// that cannot be decoded are logged and skipped.
-    ///
-    /// # Examples
-    /// Any write to the key resolves the conflict:
-    ///
-    /// ```
-    /// # use mosaik::collections::eventual::*;
-    /// # async fn example(best: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
-    /// let scores = best.conflicts("alice");
-    /// if let Some(&highest) = scores.iter().max()
-    ///     && scores.iter().any(|score| *score != highest)
-    /// {
-    ///     best.insert("alice".into(), highest).await?;
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn conflicts<Q>(&self, key: &Q) -> Vec<V>
-    where
-        K: Borrow<Q>,
-        Q: ToOwned<Owned: Into<K>> + ?Sized,
-    {
-        self.0.lookup_key(key).map(|key| self.0.conflicts(&key)).unwrap_or_default()
+        /// Returns all concurrent values of `key`, starting with the one that [`get`](Self::get)
+        /// returns. There is one value if there is no conflict, and none if the key is absent.
+        ///
+        /// # Examples
+        /// Any write to the key resolves the conflict:
+        ///
+        /// ```
+        /// # use mosaik::collections::eventual::*;
+        /// # async fn example(best: Map<String, u64>) -> Result<(), Box<dyn std::error::Error>> {
+        /// let scores = best.conflicts("alice");
+        /// if let Some(&highest) = scores.iter().max()
+        ///     && scores.iter().any(|score| *score != highest)
+        /// {
+        ///     best.insert("alice".into(), highest).await?;
+        /// }
+        /// # Ok(())
+        /// # }
+        /// ```
+        fn conflicts / try_conflicts[Q](&self, key: &Q) -> Vec<V>
+        where [K: Borrow<Q>, Q: ToOwned<Owned: Into<K>> + ?Sized]
+        {
+            self.0.look_up(key, Handle::conflicts)
+        }
     }
 
     /// Watches the changes that the local replica applies after this call. A conflict that arises

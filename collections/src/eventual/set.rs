@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use mosaik_driver::Network;
 use mosaik_proto::{
     collections::Blob,
-    eventual::Write,
+    eventual::{Content, Write},
     ids::{GroupId, StoreId},
 };
 
@@ -19,11 +19,13 @@ use super::{
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, FeedEvent, Key, KeySelection, ReadError,
     Undecodable,
-    common_methods::{impl_into_iterator, set_reads},
+    common_methods::impl_into_iterator,
+    common_reads::set_reads,
     content::map::Snapshot,
     feed::FeedKeys,
     key::{encode_key, search_key},
     prefix::Bounds,
+    reads::reads,
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -63,12 +65,6 @@ eventual!(Set [T: Key], SetReader<T>, SetWriter<T>, Types::new(
 impl_into_iterator!(Set [T: Key] T);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// Returns the number of elements in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
     set_reads!();
 
     /// Returns the encoded entries within the bounds, for JSON access, which cannot require `Ord`.
@@ -77,19 +73,24 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         self.0.list(bounds)
     }
 
-    /// Returns `true` if the local replica contains `element`.
-    pub fn contains<Q>(&self, element: &Q) -> bool
-    where
-        T: Borrow<Q>,
-        Q: ToOwned<Owned: Into<T>> + ?Sized,
-    {
-        self.0.lookup_key(element).and_then(|key| self.0.get(&key)).is_some()
-    }
+    reads! {
+        /// Returns the number of elements in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.len()
+        }
 
-    /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
-    #[must_use]
-    pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
-        self.0.entries().all(|(key, _)| other.0.get(&other.0.stored_key(key)).is_some())
+        /// Returns `true` if the local replica contains `element`.
+        fn contains / try_contains[Q](&self, element: &Q) -> bool
+        where [T: Borrow<Q>, Q: ToOwned<Owned: Into<T>> + ?Sized]
+        {
+            self.0.look_up(element, Handle::contains)
+        }
+
+        /// Returns `true` if `other` contains every element of this set. Compares the local replicas.
+        fn is_subset / try_is_subset[const W: bool](&self, other: &Set<T, W>) -> bool {
+            let (mut mine, others) = (self.0.entries()?, other.0.view(Content::clone)?);
+            Ok(mine.all(|(key, _)| others.get(&other.0.stored_key(key)).is_some()))
+        }
     }
 
     /// Watches the changes that the local replica applies after this call. There is no

@@ -18,9 +18,11 @@ use super::{
 };
 use crate::{
     CollectionConfig, CollectionFromDef, Feed, KeySelection, ReadError, Undecodable, Value,
-    common_methods::{impl_into_iterator, vec_reads},
+    common_methods::impl_into_iterator,
+    common_reads::vec_reads,
     feed::FeedValues,
-    key::{decode_value, encode_value},
+    key::{encode_value, is_value},
+    reads::{iterators, reads},
     types::{Parameter, Types},
     undecodable::Entry,
 };
@@ -74,84 +76,52 @@ eventual!(Vec [T: Value], VecReader<T>, VecWriter<T>, Types::new(
 impl_into_iterator!(Vec [T: Value] T);
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    /// Returns the number of values in the local replica.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.read(Content::len)
-    }
-
     vec_reads! {
         /// The index may be outdated by the time it is used. To remove or replace the item, use
         /// [`id_of`](Self::id_of).
         index_of
     }
 
-    /// Returns the value at `index` from the local replica, or `None` if the index is out of
-    /// bounds.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`; [`try_get`](Self::try_get)
-    /// returns the error instead.
-    #[must_use]
-    pub fn get(&self, index: u64) -> Option<T> {
-        decode_value(&self.encoded(index)?)
+    reads! {
+        /// Returns the number of values in the local replica.
+        fn len / try_len(&self) -> usize {
+            self.0.view(Content::len)
+        }
+
+        /// Returns the last value, or `None` if the vector is empty.
+        fn back / try_back(&self) -> Option<T> {
+            Ok(self.0.entries()?.next_back().map(|(_, it)| Entry::of(&it).value()).transpose()?)
+        }
+
+        /// Returns the id of the first occurrence of `value`. Takes linear time.
+        fn id_of / try_id_of(&self, value: &T) -> Option<ItemId> where [T: PartialEq] {
+            Ok(self.0.entries()?.find(|(_, it)| is_value(it, value)).map(|(id, _)| ItemId(id)))
+        }
+
+        /// Returns the value of an item, or `None` if the local replica does not have the item. Of
+        /// concurrent values, it is the one with the latest wall time.
+        fn item / try_item(&self, id: &ItemId) -> Option<T> {
+            self.0.get(&id.0)
+        }
+
+        /// Returns all concurrent values of an item, starting with the one that the list shows. There
+        /// are several if members have [replaced](Self::replace_item) it concurrently, and none if the
+        /// item is absent.
+        fn conflicts / try_conflicts(&self, id: &ItemId) -> std::vec::Vec<T> {
+            self.0.conflicts(&id.0)
+        }
     }
 
-    /// Returns the last value, or `None` if the vector is empty.
-    #[must_use]
-    pub fn back(&self) -> Option<T> {
-        decode_value(&self.0.entries().next_back()?.1)
-    }
+    iterators! {
+        /// Returns an iterator over a snapshot of the values.
+        fn iter / try_iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
+            Ok(self.0.entries()?.map(|(_, value)| Entry::of(&value).value()))
+        }
 
-    /// Returns an iterator over a snapshot of the values.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = T> + use<T, IS_WRITER> {
-        self.0.entries().filter_map(|(_, value)| decode_value(&value))
-    }
-
-    /// Returns an iterator over a snapshot of the values with their ids.
-    pub fn items(&self) -> impl DoubleEndedIterator<Item = (ItemId, T)> + use<T, IS_WRITER> {
-        self.0.entries().filter_map(|(id, value)| Some((ItemId(id), decode_value(&value)?)))
-    }
-
-    /// Returns the id of the first occurrence of `value`. Takes linear time.
-    #[must_use]
-    pub fn id_of(&self, value: &T) -> Option<ItemId>
-    where
-        T: PartialEq,
-    {
-        self.items().find(|(_, item)| item == value).map(|(id, _)| id)
-    }
-
-    /// Returns the value of an item, or `None` if the local replica does not have the item. Of
-    /// concurrent values, it is the one with the latest wall time.
-    ///
-    /// If the value cannot be decoded, logs an error and returns `None`.
-    #[must_use]
-    pub fn item(&self, id: &ItemId) -> Option<T> {
-        decode_value(&self.0.get(&id.0)?)
-    }
-
-    /// Returns all concurrent values of an item, starting with the one that the list shows. There
-    /// are several if members have [replaced](Self::replace_item) it concurrently, and none if the
-    /// item is absent. Values that cannot be decoded are logged and skipped.
-    #[must_use]
-    pub fn conflicts(&self, id: &ItemId) -> std::vec::Vec<T> {
-        self.0.conflicts(&id.0)
-    }
-
-    /// Like [`get`](Self::get), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_get(&self, index: u64) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|| self.encoded(index).map(|value| Entry::of(&value).value()))
-    }
-
-    /// Like [`back`](Self::back), but reports a failure instead of returning `None`.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the value does not decode or the collection is unavailable.
-    pub fn try_back(&self) -> Result<Option<T>, ReadError> {
-        self.0.try_read(|| self.0.entries().next_back().map(|(_, value)| Entry::of(&value).value()))
+        /// Returns an iterator over a snapshot of the values with their ids.
+        fn items / try_items(&self) -> impl DoubleEndedIterator<Item = (ItemId, T)> + use<T, IS_WRITER> {
+            Ok(self.0.entries()?.map(|(id, value)| decode_item(0, &id, &value)))
+        }
     }
 
     /// Watches the changes that the local replica applies after this call. Each index is valid
@@ -163,14 +133,12 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
 
     /// Like [`changes`](Self::changes), with the id of each item in place of its index.
     pub fn item_changes(&self) -> Changes<ItemId, T> {
-        let watch = self.0.replica.watch().0;
-        Changes::of_entries(watch, |_, id, value| {
-            Ok((ItemId(id.clone()), Entry::of(value).value()?))
-        })
+        Changes::of_entries(self.0.replica.watch().0, decode_item)
     }
 
-    fn encoded(&self, index: u64) -> Option<Blob> {
-        self.0.read(|content| Some(content.at(index.try_into().ok()?)?.1.clone()))
+    fn at(&self, index: u64) -> Result<Option<T>, ReadError> {
+        let value = self.0.view(|content| Some(content.at(index.try_into().ok()?)?.1.clone()))?;
+        Ok(value.map(|value| Entry::of(&value).value()).transpose()?)
     }
 }
 
@@ -350,4 +318,8 @@ impl<T: Value> Vec<T, true> {
 
 fn decode<T: Value>(index: usize, _: &Blob, value: &Blob) -> Result<(u64, T), Undecodable> {
     Ok((index as u64, Entry::of(value).value()?))
+}
+
+fn decode_item<T: Value>(_: usize, id: &Blob, value: &Blob) -> Result<(ItemId, T), Undecodable> {
+    Ok((ItemId(id.clone()), Entry::of(value).value()?))
 }

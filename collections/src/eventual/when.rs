@@ -26,8 +26,8 @@ impl When {
         Box::pin(self.0.clone().until(ready))
     }
 
-    /// Resolves when the local storage is read. Until then the collection looks empty, and writes
-    /// are queued. Needs no peer. Never resolves if the types are incompatible with the data.
+    /// Resolves when the local storage is read. Until then reads panic, their `try_` forms fail, and
+    /// writes are queued. Needs no peer. Never resolves if the types are incompatible with the data.
     pub fn loaded(&self) -> GroupFuture<()> {
         self.until(View::is_online)
     }

@@ -7,42 +7,39 @@ use mosaik_proto::{
 };
 
 use super::{JobInfo, NewJob, Queue, call};
-use crate::{Error, Value, write::WriteFuture};
+use crate::{Error, Value, reads::reads, write::WriteFuture};
 
 impl<T: Value, const IS_WRITER: bool> Queue<T, IS_WRITER> {
-    /// Lists up to `limit` jobs of the local replica by ascending id, at most 10,000: all, or those in
-    /// one state. For the next page, pass the last id as `after`.
-    ///
-    /// # Examples
-    /// ```
-    /// # use mosaik::collections::{JobState, Queue};
-    /// # fn example(mails: Queue<String>) {
-    /// let mut after = None;
-    /// while let page @ [.., last] = &mails.jobs(JobState::Delayed, after, 100)[..] {
-    ///     println!("{page:?}");
-    ///     after = Some(last.id);
-    /// }
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn jobs(
-        &self,
-        state: impl Into<Option<JobState>>,
-        after: Option<JobId>,
-        limit: usize,
-    ) -> Vec<JobInfo<T>> {
-        let state = state.into();
-        let listed: Vec<_> = self.0.read(|jobs| {
-            let listed = jobs.queue.list(state, after.unwrap_or(JobId(0)));
-            listed.take(limit.min(limits::QUEUE_PAGE)).collect()
-        });
-        listed.iter().map(JobInfo::new).collect()
-    }
+    reads! {
+        /// Lists up to `limit` jobs of the local replica by ascending id, at most 10,000: all, or those in
+        /// one state. For the next page, pass the last id as `after`.
+        ///
+        /// # Examples
+        /// ```
+        /// # use mosaik::collections::{JobState, Queue};
+        /// # fn example(mails: Queue<String>) {
+        /// let mut after = None;
+        /// while let page @ [.., last] = &mails.jobs(JobState::Delayed, after, 100)[..] {
+        ///     println!("{page:?}");
+        ///     after = Some(last.id);
+        /// }
+        /// # }
+        /// ```
+        fn jobs / try_jobs(&self, state: impl Into<Option<JobState>>, after: Option<JobId>, limit: usize)
+            -> Vec<JobInfo<T>>
+        {
+            let state = state.into();
+            let listed: Vec<_> = self.0.view(|jobs| {
+                let listed = jobs.queue.list(state, after.unwrap_or(JobId(0)));
+                listed.take(limit.min(limits::QUEUE_PAGE)).collect()
+            })?;
+            Ok(listed.iter().map(JobInfo::new).collect())
+        }
 
-    /// Returns true if the queue is [paused](Queue::pause), according to the local replica.
-    #[must_use]
-    pub fn is_paused(&self) -> bool {
-        self.0.read(|jobs| jobs.queue.is_paused())
+        /// Returns true if the queue is [paused](Queue::pause), according to the local replica.
+        fn is_paused / try_is_paused(&self) -> bool {
+            self.0.view(|jobs| jobs.queue.is_paused())
+        }
     }
 }
 

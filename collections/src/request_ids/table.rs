@@ -5,26 +5,30 @@
 use std::{ops::Bound, time::Duration, vec::Vec};
 
 use bytes::Bytes;
-use mosaik_driver::{Datum, groups::Index};
+use mosaik_driver::{
+    Datum,
+    groups::{Here, Index, Upkeep},
+};
 use mosaik_proto::{
     collections::{
         Blob, Lease, State, Table,
-        store::Part,
+        store::{Command, Part},
         table::{self, Condition, Step},
     },
-    internal::sorted,
+    limits,
     time::UnixMillis,
 };
 
 use super::{RequestId, Retention};
-use crate::store_machine::Command;
 
-/// The number of requests at which the oldest are evicted.
+/// The most random ids, and the number of keys beyond which those are evicted that may be.
 const REQUESTS: usize = 32_768;
 /// The requests that one command evicts.
 const EVICTED: usize = 256;
 /// The memory that the map leaves for the content of an emptied store.
 const FREE_LEAST_BYTES: u64 = 4 << 20;
+/// For how long a key is kept after its deadline, whatever their number.
+const KEY_MS: u64 = limits::IDEMPOTENCY_KEY.as_millis() as u64;
 const HOUR_MS: u64 = 3_600_000;
 /// For how long a record is safe from eviction after its client's deadline. Wall clocks differ.
 const MARGIN_MS: u64 = 2_000;
@@ -61,15 +65,28 @@ pub(super) fn replacement(
     (Condition::Is(key, old), encode(&table::Command::of(Vec::new(), steps)))
 }
 
-pub(super) fn is_full(table: &Table) -> bool {
-    table.len() >= 2 * REQUESTS
+fn keys(table: &Table) -> usize {
+    table.count(&order_key(Retention::Lasting, 0, &[]), &order_key(Retention::Hour, 0, &[]))
 }
 
-/// Returns true if a node with this free memory may add a record.
-pub(super) fn may_add(table: &Table, free_bytes: u64) -> bool {
+/// Returns true if the map has no room for another random id.
+pub(super) fn is_full(table: &Table) -> bool {
+    table.len() >= 2 * REQUESTS && table.len() / 2 - keys(table) >= REQUESTS
+}
+
+/// Returns true if keys are evicted once their time has passed.
+pub(super) fn has_surplus(table: &Table) -> bool {
+    table.len() >= 2 * REQUESTS && keys(table) >= REQUESTS
+}
+
+/// Returns true if a node with this free memory may add a key to a store that has this room.
+pub(super) fn may_add_key(table: &Table, free_bytes: u64, room_bytes: u64, stores: bool) -> bool {
+    if has_surplus(table) {
+        return free_bytes.min(room_bytes) >= 2 * FREE_LEAST_BYTES;
+    }
     // A map that has been full only replaces what it has evicted. Twice its size is its margin (MEM-01).
-    let is_growing = (EVICTED..REQUESTS - EVICTED).contains(&(table.len() / 2));
-    !is_growing || free_bytes >= 2 * table.bytes() + FREE_LEAST_BYTES
+    let is_growing = (EVICTED..REQUESTS - EVICTED).contains(&keys(table));
+    !stores || !is_growing || free_bytes >= 2 * table.bytes() + FREE_LEAST_BYTES
 }
 
 /// Returns the size that the map would have if each record had this one.
@@ -93,21 +110,20 @@ pub(super) fn overwrite(key: &Blob, record: Blob) -> Bytes {
     encode(&table::Command::of(vec![Condition::Present(key.clone())], vec![step]))
 }
 
-/// Returns the command that evicts records, if one is due.
-pub(super) fn eviction(table: &Table, now: UnixMillis) -> Option<Command> {
+/// Returns the command that evicts records, if one is due. `is_short` says that a key has no room.
+pub(super) fn eviction(table: &Table, now: UnixMillis, is_short: bool) -> Option<Command> {
     let older = |retention, age_ms| {
         let from = Bound::Included(order_key(retention, 0, &[]));
         let to = Bound::Excluded(order_key(retention, now.0.saturating_sub(age_ms), &[]));
         table.range(from, to).map(|(key, _)| key).take(EVICTED)
     };
     let mut oldest: Vec<_> = older(Retention::Brief, 0).collect();
-    if is_full(table) {
-        let mut others: Vec<_> =
-            older(Retention::Hour, 0).chain(older(Retention::Lasting, 0)).collect();
-        sorted::sort_by_key(&mut others, |key| key.get(1..).map(Blob::from));
-        oldest.extend(others);
-    } else {
-        oldest.extend(older(Retention::Hour, HOUR_MS));
+    let is_full = is_full(table);
+    oldest.extend(older(Retention::Hour, if is_full { 0 } else { HOUR_MS }));
+    if is_short || has_surplus(table) && (!is_full || !oldest.is_empty()) {
+        oldest.extend(older(Retention::Lasting, KEY_MS));
+    }
+    if !is_full && !is_short {
         oldest.get(EVICTED - 1)?;
     }
     oldest.truncate(EVICTED);
@@ -120,6 +136,17 @@ pub(super) fn eviction(table: &Table, now: UnixMillis) -> Option<Command> {
         then: vec![(Part::REQUESTS, encode(&removal))],
         or_else: Vec::new(),
     })
+}
+
+/// COL-45: frees the memory of a burst of keys once no request evicts them.
+pub(crate) fn upkeep(requests: &Table, here: &Here<'_>, since: Index) -> Upkeep<Command> {
+    const IDLE: Duration = Duration::from_mins(1);
+    if !here.leads() || !has_surplus(requests) {
+        return Upkeep::default();
+    }
+    let earlier = UnixMillis(here.wall_time().0.saturating_sub(IDLE.as_millis() as u64));
+    let eviction = eviction(requests, earlier, false).map(|it| it.since(since));
+    Upkeep { commands: eviction.into_iter().collect(), again: Some(here.now() + IDLE) }
 }
 
 fn record_key(id: &[u8]) -> Blob {
@@ -149,7 +176,8 @@ mod tests {
     }
 
     fn evict(table: &mut Table, now_ms: u64) -> bool {
-        let Some(Command::Transact { then, .. }) = eviction(table, UnixMillis(now_ms)) else {
+        let Some(Command::Transact { then, .. }) = eviction(table, UnixMillis(now_ms), false)
+        else {
             return false;
         };
         apply(table, &then[0].1);
@@ -170,12 +198,22 @@ mod tests {
 
     #[test]
     fn col_45_a_full_map_evicts_its_oldest_records_but_none_before_its_deadline() {
-        let mut table =
-            filled(REQUESTS, |number| [Retention::Lasting, Retention::Hour][number % 2]);
+        let mut table = filled(REQUESTS, |_| Retention::Hour);
         assert!(is_full(&table) && !evict(&mut table, 60_000));
         assert!(evict(&mut table, 1_000_000) && !evict(&mut table, 1_000_000));
-        let is_kept = |number| find(&table, &request(number, Retention::Lasting)).is_some();
+        let is_kept = |number| find(&table, &request(number, Retention::Hour)).is_some();
         assert_eq!([0, EVICTED - 1, EVICTED].map(is_kept), [false, false, true]);
+    }
+
+    #[test]
+    fn col_45_keys_are_kept_for_ten_minutes_whatever_their_number() {
+        let mut table = filled(2 * REQUESTS, |_| Retention::Lasting);
+        assert!(!is_full(&table) && !evict(&mut table, KEY_MS + 60_000));
+        assert!(may_add_key(&table, 1 << 30, 1 << 30, true));
+        assert!(!may_add_key(&table, 1 << 30, 0, false) && !may_add_key(&table, 0, 1 << 30, false));
+        while evict(&mut table, HOUR_MS) {}
+        let is_kept = |number| find(&table, &request(number, Retention::Lasting)).is_some();
+        assert_eq!([REQUESTS + EVICTED - 1, REQUESTS + EVICTED].map(is_kept), [false, true]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use mosaik_driver::Datum;
 use mosaik_proto::{
     collections::{
+        NetChange,
         queue::{self, Queue},
         store::{Kind, Part},
     },
@@ -34,7 +35,7 @@ pub(super) fn entries_in(command: &Command) -> usize {
 
 impl StoreMachine {
     /// STORE-76: predicts the change of the live size, from the branch that would run now.
-    pub(super) fn growth(&self, command: &Command) -> i64 {
+    pub(super) fn growth(&self, command: &Command) -> NetChange {
         match command {
             Command::Write(part, command) => {
                 self.inspect(part, |replica| replica.growth(&[command]))
@@ -54,7 +55,7 @@ impl StoreMachine {
                 };
                 by_part.into_iter().map(growth).sum()
             }
-            Command::Delete { .. } | Command::EnableSessions => 0,
+            Command::Delete { .. } | Command::EnableSessions => NetChange::default(),
             Command::Since(_, command) | Command::KeepIds(command) => self.growth(command),
         }
     }
@@ -92,7 +93,7 @@ impl StoreMachine {
     }
 
     /// Calls `f` with the replica of a collection, or with an empty one.
-    fn inspect<R>(&self, part: &Part, f: impl FnOnce(&dyn AnyReplica) -> R) -> R {
+    pub(super) fn inspect<R>(&self, part: &Part, f: impl FnOnce(&dyn AnyReplica) -> R) -> R {
         let parts = self.read_parts();
         match parts.get(part) {
             Some(replica) => f(&**replica),

@@ -20,6 +20,7 @@ use mosaik_proto::{
     },
     limits,
     tickets::Zone,
+    time::Instant,
 };
 use mosaik_storage::internal::{Background, Replaced, Reserved, Space, StateMark};
 
@@ -35,6 +36,7 @@ use crate::{
     shared::{Shared, guards::Checks},
     storage::LogStore,
     sync::{
+        READ_AFTER_OPEN,
         budget::Budget,
         replica_use::{ReplicaUse, Unused},
         watch::{Watched, lock},
@@ -63,6 +65,11 @@ pub(super) struct Member {
     /// True once a handle that can write was opened.
     pub(super) has_writer: AtomicBool,
     leases: Mutex<Leases>,
+    opened_at: Instant,
+    /// True once the program has written, watched or waited, and so may know that the replica is loaded.
+    is_used: AtomicBool,
+    /// Caches a positive result of [`is_readable`](Self::is_readable).
+    is_readable: AtomicBool,
 }
 
 /// The settings with which a collection was opened.
@@ -148,6 +155,9 @@ impl Member {
             durable_wanted: AtomicUsize::new(0),
             has_writer: AtomicBool::new(false),
             leases: Mutex::new(Leases { count: 1, usage: ReplicaUse::Open }),
+            opened_at: shared.background.now(),
+            is_used: AtomicBool::new(false),
+            is_readable: AtomicBool::new(false),
         }
     }
 
@@ -158,6 +168,27 @@ impl Member {
 
     pub(super) fn read<R>(&self, read: impl FnOnce(&View) -> R) -> R {
         read(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// COL-54: returns true once the replica is loaded, unless it was opened a moment ago and not used.
+    #[inline]
+    pub(super) fn is_readable(&self) -> bool {
+        self.is_readable.load(Ordering::Relaxed) || self.check_readable()
+    }
+
+    #[cold]
+    fn check_readable(&self) -> bool {
+        let is_early = !self.is_used.load(Ordering::Relaxed)
+            && self.background.now() < self.opened_at + READ_AFTER_OPEN;
+        let is_readable = !is_early && self.read(|view| view.status.loaded);
+        self.is_readable.fetch_or(is_readable, Ordering::Relaxed);
+        is_readable
+    }
+
+    pub(super) fn on_use(&self) {
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Changes the view, and wakes the tasks that wait for it.

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use mosaik_proto::{eventual::Write, groups::Rejection};
+use mosaik_proto::{collections::NetChange, eventual::Write, groups::Rejection};
 
 use super::write_queue::{Failure, Outcome, Submitted, WriteQueue};
 use crate::{
@@ -37,7 +37,7 @@ impl PendingWrite {
         scope: &WriteScope,
         budget: Arc<Budget>,
         write: Write,
-        growth: impl Fn(Write) -> i64,
+        growth: impl Fn(Write) -> NetChange,
     ) -> Self {
         let origin = scope.origin(false);
         let submitted = queue.submit(&origin, write, growth);

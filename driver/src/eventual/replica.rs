@@ -74,6 +74,7 @@ impl Replica {
     /// Returns the status. A stalled node cannot know that it has all writes.
     #[must_use]
     pub fn status(&self) -> Status {
+        self.member().on_use();
         let mut status = self.read(|view| view.status.clone());
         status.synced &= !self.budget().monitor().is_stalled();
         status
@@ -84,9 +85,23 @@ impl Replica {
         self.member().read(read)
     }
 
+    /// COL-54: returns true if the program may read the content.
+    #[inline]
+    #[must_use]
+    pub fn is_readable(&self) -> bool {
+        self.member().is_readable()
+    }
+
+    /// Returns true if the replica has storage.
+    #[must_use]
+    pub fn is_durable(&self) -> bool {
+        self.member().settings.config.durable
+    }
+
     /// Queues a write.
     pub fn write(&self, write: Write) -> PendingWrite {
         let member = self.member();
+        member.on_use();
         let growth = |write| member.read(|view| view.content.growth(vec![write]));
         PendingWrite::new(&member.writes, &self.scope, Arc::clone(&member.budget), write, growth)
     }
@@ -140,6 +155,7 @@ impl Replica {
     /// Watches the changes after the content that is returned.
     #[must_use]
     pub fn watch(&self) -> (Watch, Content) {
+        self.member().on_use();
         self.member().change(|view| {
             // A watch cannot resume, so the journal needs no history.
             let (watches, journal) = view.journal.get_or_insert_with(|| (0, SharedJournal::new(0)));
@@ -171,11 +187,13 @@ impl Observer {
 
     /// Waits until `ready` returns true. Cancel safe.
     pub async fn until(self, mut ready: impl FnMut(&View) -> bool) {
+        self.0.on_use();
         self.0.until(|view| ready(view).then_some(())).await;
     }
 
     /// Like [`until`](Self::until), but does not resolve while the node is stalled.
     pub async fn until_current(self, ready: impl FnMut(&View) -> bool) {
+        self.0.on_use();
         self.0.until_current(ready).await;
     }
 }

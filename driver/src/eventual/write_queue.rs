@@ -13,6 +13,7 @@ use std::{
 
 use mosaik_proto::{
     collections::Growth,
+    collections::NetChange,
     eventual::{Content, Dot, Write, WriteError, Written},
     groups::Rejection,
     ids::GroupId,
@@ -179,7 +180,7 @@ impl WriteQueue {
         &self,
         origin: &WriteOrigin,
         write: Write,
-        growth: impl Fn(Write) -> i64,
+        growth: impl Fn(Write) -> NetChange,
     ) -> Submitted {
         let bytes = payload(&write);
         if bytes > limits::COMMAND_BYTES {
@@ -457,7 +458,7 @@ struct ProposedWrite<'a, G> {
     growth: G,
 }
 
-impl<G: Fn(Write) -> i64> Proposed for ProposedWrite<'_, G> {
+impl<G: Fn(Write) -> NetChange> Proposed for ProposedWrite<'_, G> {
     fn demand(&self) -> Demand {
         let state = lock(&self.queue.state);
         let unsynced = state.unsynced.front().map(|it| &it.batch);
@@ -484,7 +485,7 @@ impl<G: Fn(Write) -> i64> Proposed for ProposedWrite<'_, G> {
     }
 
     fn effect(&self, _: bool) -> Option<Effect> {
-        Some(Effect { logged: self.bytes, growth: (self.growth)(self.write.clone()) })
+        Some(Effect::new(self.bytes, (self.growth)(self.write.clone())))
     }
 }
 

@@ -45,14 +45,18 @@ impl Admin {
     /// This member's view of the group: leader, voters, lag, and the reason if it is offline.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        self.member.status()
+        let status = self.member.status();
+        self.member.published.confirm_loaded();
+        status
     }
 
     /// Returns true if this member can serve writes and linearizable reads, as far as it knows.
     /// Otherwise [`status`](Self::status) has the reason.
     #[must_use]
     pub fn is_online(&self) -> bool {
-        self.member.published.current(|view| view.is_online())
+        let is_online = self.member.published.current(|view| view.is_online());
+        self.member.published.confirm_loaded();
+        is_online
     }
 
     /// The members whose memory makes this node refuse writes that add data: the voters, the workers

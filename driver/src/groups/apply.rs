@@ -7,6 +7,7 @@ pub(super) mod erased;
 pub(super) mod executor;
 pub(super) mod initial_state;
 pub(super) mod jobs;
+mod last_state;
 pub(super) mod latency;
 pub(super) mod machine_lock;
 mod maintenance_timers;

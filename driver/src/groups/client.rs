@@ -158,6 +158,9 @@ impl Client {
             }
             outcome => outcome,
         };
+        if matches!(outcome, Outcome::Committed { .. }) && !fenced {
+            self.published.on_own_write();
+        }
         let range = RangeOutcome { outcome, fenced, closed };
         if self.commands.ended(first, count, &range, answer, wakers) {
             self.out.notify();

@@ -395,6 +395,14 @@ impl<M: StateMachine> Group<M> {
         f(&state.machine, state.applied.index())
     }
 
+    /// COL-54: like [`read_at`](Self::read_at), but returns `None` if the member has never been loaded.
+    /// During a reset, `f` gets the last state of a collection.
+    #[doc(hidden)]
+    #[inline]
+    pub fn read_loaded<R>(&self, f: impl FnOnce(&M, Index) -> R) -> Option<R> {
+        self.machine_lock.read_loaded(&self.member, f)
+    }
+
     // --- administration --------------------------------------------------------------------
 
     /// Returns the handle for inspecting and operating this member. Collections and stores have one

@@ -226,6 +226,13 @@ impl Here<'_> {
         self.0.clock.now().wall
     }
 
+    /// Returns the bytes by which the content may grow on all members that limit writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn room_bytes(&self) -> u64 {
+        self.0.snapshots.store.space.room_bytes()
+    }
+
     /// Returns the name of the group, for logs.
     #[doc(hidden)]
     #[must_use]

@@ -131,6 +131,7 @@ pub struct LocalMember {
     pub(super) me: PeerId,
     pub(super) background: Background,
     pub(super) clock: Clock,
+    pub(super) opened_at: Instant,
     pub(super) serials: AtomicU64,
     /// True once this node's record lists the collection's name.
     is_name_listed: AtomicBool,
@@ -178,8 +179,8 @@ impl LocalMember {
             jobs: Arc::clone(&jobs),
             committed,
         };
-        let handles = HandleCounts::new(shared.member_options, &settings);
         Self {
+            handles: Mutex::new(HandleCounts::new(shared.member_options, &settings)),
             status_log: Arc::new(StatusLog::new(&settings, Arc::clone(&published), shared)),
             me: shared.me,
             clock: clock.clone(),
@@ -199,11 +200,11 @@ impl LocalMember {
             snapshots,
             jobs,
             idle: Mutex::new(Some(Idle { runner, env, store })),
-            handles: Mutex::new(handles),
             gauges: OnceLock::new(),
             delete_collection: OnceLock::new(),
             collections: OnceLock::new(),
             deleted_locks: DeletedLocks::default(),
+            opened_at: clock.mono(),
             serials: AtomicU64::new(0),
             is_name_listed: AtomicBool::new(false),
             has_refused_handle: AtomicBool::new(false),

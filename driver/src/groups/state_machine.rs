@@ -5,6 +5,7 @@ use std::{io::BufRead, iter, sync::Arc};
 use bytes::Bytes;
 use mosaik_proto::{
     Digest, NetworkId,
+    collections::NetChange,
     groups::{Cursor, Index},
     ids::{GroupId, UniqueId},
     internal::invariants::Check,
@@ -154,7 +155,7 @@ pub trait StateMachine: Sized + Send + Sync + 'static {
     /// it if the state does not grow. The writer locks the state machine for this, which a program that
     /// writes from `apply` or `read` must not do: that is why it is an option and not a method.
     #[doc(hidden)]
-    const GROWTH: Option<fn(&Self, &Self::Command) -> i64> = None;
+    const GROWTH: Option<fn(&Self, &Self::Command) -> NetChange> = None;
 
     /// True if mosaik defines the type of the commands, whose code applications then do not compile.
     #[doc(hidden)]

@@ -78,7 +78,11 @@ impl When {
         ready: impl Fn(&View, bool) -> Option<R> + Send + Sync + 'static,
     ) -> GroupFuture<R> {
         let published = Arc::clone(&self.published);
-        Box::pin(async move { published.budget.until(&published.view, ready).await })
+        Box::pin(async move {
+            let result = published.budget.until(&published.view, ready).await;
+            published.confirm_loaded();
+            result
+        })
     }
 
     fn status<R>(
@@ -108,10 +112,14 @@ impl When {
     #[doc(hidden)]
     #[must_use]
     pub fn is_loaded(&self) -> bool {
-        // The view follows the applied index, of which a caller may know already.
-        let applied = self.published.applied.read(|at| at.index());
-        let is_applied = |load| matches!(load, Load::Applying(target) if target <= applied);
-        self.published.view.read(|view| view.load == Load::Done || is_applied(view.load))
+        self.published.is_loaded()
+    }
+
+    /// Like [`is_loaded`](Self::is_loaded), before the program is told something from which it may
+    /// conclude that it can read (COL-54).
+    #[doc(hidden)]
+    pub fn confirm_loaded(&self) -> bool {
+        self.published.confirm_loaded()
     }
 
     /// Resolves when this member is not [`online`](Self::online), including after it has left.

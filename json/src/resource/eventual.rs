@@ -81,8 +81,8 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let resource = resource(Kind::EventualSet, rust_type::<(K,)>("Set"), set.when());
     resource.reads(move |verb, request| match verb {
         EntryRead::Get => {
-            let is_present = set.contains::<K>(&request.arguments.key()?);
-            Response::value(Ok(is_present.then_some(true)), NO_KEY)
+            let is_present = set.try_contains::<K>(&request.arguments.key()?);
+            Response::value(is_present.map(|it| it.then_some(true)), NO_KEY)
         }
         EntryRead::List => list::<K, ()>(request, |bounds| set.try_list(bounds), watch::key_only),
         EntryRead::Watch => watch::eventual(request, watch::of_keys(set.clone()), watch::key_only),
@@ -177,7 +177,10 @@ fn cell_write<T: Value + Json>(
 fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
     let resource = resource(Kind::EventualCounter, "Counter".into(), counter.when());
     resource.reads(move |verb, request| match verb {
-        ValueRead::Get => Response::one(Object::of("value", &counter.get())),
+        ValueRead::Get => Response::one(Object::of(
+            "value",
+            &counter.try_get().map_err(crate::Error::unavailable)?,
+        )),
         ValueRead::Watch => {
             watch::eventual(request, watch::of_values(counter.clone()), watch::value_only)
         }

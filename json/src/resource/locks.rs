@@ -33,8 +33,8 @@ impl<const W: bool> From<Lock<W>> for Resource {
         let resource = Self::new(Kind::Lock, "Lock".into(), replica(&lock))
             .reopens(lock.clone(), Lock::reopen)
             .reads(move |LockRead::Get, _| {
-                let state = Object::of("holder", &lock.holder())
-                    .with("waiters", &lock.waiters())
+                let state = Object::of("holder", &lock.try_holder().map_err(Error::unavailable)?)
+                    .with("waiters", &lock.try_waiters().map_err(Error::unavailable)?)
                     .with_some("token", lock.client_token());
                 Response::one(Object::default().with_json("value", &state.finish()?))
             });
@@ -47,7 +47,7 @@ impl<const W: bool> From<Lock<W>> for Resource {
         resource.is_forced = Some(Box::new(move |request| {
             Ok(request.verb == Verb::Unlock
                 && held.client_token() == request.arguments.optional("token")?
-                && held.holder() != Some(request.caller.id()))
+                && held.try_holder() != Ok(Some(request.caller.id())))
         }));
         resource.wait = Some(Box::new(move |_, token| wait(claims.clone(), token.unwrap_or(0))));
         resource
@@ -130,7 +130,7 @@ async fn submit(
 }
 
 fn check_waiters(claims: &ClientClaims) -> Result<()> {
-    if claims.lock().waiters() >= WAITERS {
+    if claims.lock().try_waiters().is_ok_and(|waiters| waiters >= WAITERS) {
         let why =
             format_args!("the lock has {WAITERS} waiters, which is the limit; nothing changed");
         return Err(Error::new(ErrorKind::Full, why));

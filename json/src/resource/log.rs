@@ -27,7 +27,9 @@ fn reads<T: Value + Json, const W: bool>(log: Log<T, W>) -> Resource {
     resource.reads(move |verb, request| match verb {
         LogRead::Read => read(&log, request),
         LogRead::Lag => {
-            let entries = log.count_after(request.arguments.optional("after")?);
+            let entries = log
+                .try_count_after(request.arguments.optional("after")?)
+                .map_err(Error::unavailable)?;
             Response::one(Object::of("entries", &entries))
         }
     })
@@ -40,7 +42,7 @@ fn read<T: Value + Json, const W: bool>(
     let arguments = &request.arguments;
     let after = request.cursor.or(arguments.optional("after")?);
     if !arguments.flag("follow")? {
-        let lines = read_present(log, after).take(arguments.limit()?).map(Into::into).boxed();
+        let lines = read_present(log, after)?.take(arguments.limit()?).map(Into::into).boxed();
         return Ok(Response { lines, cursor: None, follows: false });
     }
     if arguments.has("limit") {
@@ -54,12 +56,12 @@ fn read<T: Value + Json, const W: bool>(
 fn read_present<T: Value + Json, const W: bool>(
     log: &Log<T, W>,
     after: Option<u64>,
-) -> impl futures::Stream<Item = Line> + use<T, W> {
+) -> Result<impl futures::Stream<Item = Line> + use<T, W>> {
     let entries = log.read_after(after);
-    let last = log.last_offset().unwrap_or(0);
-    let is_empty = log.is_empty();
+    let last = log.try_last_offset().map_err(Error::unavailable)?.unwrap_or(0);
+    let is_empty = log.try_is_empty().map_err(Error::unavailable)?;
     let is_done = after.map_or(is_empty, |after| after == last);
-    stream::unfold((entries, is_done), move |(mut entries, is_done)| async move {
+    Ok(stream::unfold((entries, is_done), move |(mut entries, is_done)| async move {
         if is_done {
             return None;
         }
@@ -74,7 +76,7 @@ fn read_present<T: Value + Json, const W: bool>(
         let is_done = if is_reset { is_empty } else { line.1.is_some_and(|offset| offset >= last) };
         // Only a read that follows the log is continued elsewhere, so this one has no cursor.
         Some((Line(line.0, None), (entries, is_done)))
-    })
+    }))
 }
 
 fn line<T: Json>(entry: Result<(u64, T), LogError>) -> Line {
@@ -109,12 +111,14 @@ fn any_write<T: Value + Json>(log: Log<T>, verb: LogWrite, request: &Request<'_>
 
 async fn clear<T: Value>(log: Log<T>) -> Result<String> {
     Replica::Raft(log.admin(), log.when().clone()).sync().await?;
-    let Some(last) = log.last_offset() else { return versioned(log.version())?.finish() };
-    let first = log.first_offset();
+    let Some(last) = log.try_last_offset().map_err(Error::unavailable)? else {
+        return versioned(log.version())?.finish();
+    };
+    let first = log.try_first_offset();
     match log.trim(last).await.map_err(write_error) {
         Ok(version) => versioned(version)?.finish(),
         // A large log takes several writes, and the client would repeat this one for later entries.
-        Err(error) if log.first_offset() != first => {
+        Err(error) if log.try_first_offset() != first => {
             let why = format_args!("some entries were removed, and others may be left: {error}");
             Err(Error::new(ErrorKind::UnknownOutcome, why))
         }

@@ -106,8 +106,8 @@ fn set_reads<K: Key + Json, const W: bool>(set: Set<K, W>) -> Resource {
     let served = Served::set(set);
     served.resource(Kind::Set, rust_type::<(K,)>("Set")).reads(move |verb, request| match verb {
         MapRead::Get => {
-            let is_present = map.contains_key(&request.arguments.key::<K>()?);
-            Response::value(Ok(is_present.then_some(true)), NO_KEY)
+            let is_present = map.try_contains_key(&request.arguments.key::<K>()?);
+            Response::value(is_present.map(|it| it.then_some(true)), NO_KEY)
         }
         MapRead::List => served.list(&request.arguments),
         MapRead::Watch => served.watch(request),

@@ -63,13 +63,13 @@ impl Once<'_> {
             let (progress, version) = begun.ok_or_else(reused)?;
             let failed =
                 |_| Error::unavailable("the store could not evict old ids; nothing changed");
-            if !attempt.make_room().await.map_err(failed)? {
+            let buffers = &request.context.buffers;
+            if !attempt.make_room(buffers.free_bytes()).await.map_err(failed)? {
                 let why = "the store has too many recent writes with ids; nothing changed";
                 return if is_brief { write.await } else { Err(Error::unavailable(why)) };
             }
             // JSON-43: the record of a random id expires, and a full node must take removals.
-            let buffers = &request.context.buffers;
-            if id.is_chosen && !attempt.fits(buffers.free_bytes()) && self.stores() {
+            if !attempt.fits(buffers.free_bytes(), self.stores()) {
                 return Err(buffers.full(
                     "to remember another idempotency key; nothing changed. Remove entries, raise the \
                      memory limit, or write without a key",

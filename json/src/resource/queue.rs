@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, StreamExt, lock::Mutex, stream};
 use mosaik_collections::{
-    JobId, JobState, NewJob, Queue, Value,
+    JobId, JobState, NewJob, Queue, ReadError, Value,
     internal::{Attempt, Reopenable},
 };
 use mosaik_driver::LocalNode;
@@ -100,16 +100,16 @@ fn reads<T: Value + Json, const W: bool>(queue: Queue<T, W>) -> Resource {
     let resource =
         Resource::new(Kind::Queue, rust_type::<(T,)>("Queue"), replica).marks(queue.clone());
     resource.reads(move |verb, request| match verb {
-        QueueRead::Stats => Response::one(stats(&queue)),
+        QueueRead::Stats => Response::one(stats(&queue).map_err(Error::unavailable)?),
         QueueRead::DeadLetters => dead_letters(&queue, &request.arguments),
         QueueRead::Jobs => steering::list(&queue, &request.arguments),
         QueueRead::Watch => steering::watch_dead_letters(&queue, request),
     })
 }
 
-fn stats<T: Value, const W: bool>(queue: &Queue<T, W>) -> Object {
-    let stats = queue.stats();
-    Object::of("ready", &stats.ready)
+fn stats<T: Value, const W: bool>(queue: &Queue<T, W>) -> Result<Object, ReadError> {
+    let stats = queue.try_stats()?;
+    Ok(Object::of("ready", &stats.ready)
         .with("delayed", &stats.delayed)
         .with("blocked", &stats.blocked)
         .with("running", &stats.running)
@@ -117,7 +117,7 @@ fn stats<T: Value, const W: bool>(queue: &Queue<T, W>) -> Object {
         .with("bytes", &stats.bytes)
         .with("workers", &stats.workers)
         .with("oldest_ms", &stats.oldest.map(millis))
-        .with_some("paused", queue.is_paused().then_some(true))
+        .with_some("paused", queue.try_is_paused()?.then_some(true)))
 }
 
 fn dead_letters<T: Value + Json, const W: bool>(
@@ -243,14 +243,14 @@ pub(crate) fn check_count(arguments: &Arguments<'_>) -> Result<()> {
 
 /// Returns the mean size of the jobs, or zero if none is ready.
 fn expected_job_bytes<T: Value>(queue: &Queue<T>) -> u64 {
-    let stats = queue.stats();
+    let stats = queue.try_stats().unwrap_or_default();
     let jobs = stats.ready + stats.delayed + stats.blocked + stats.running + stats.dead;
     if stats.ready == 0 { 0 } else { stats.bytes / jobs }
 }
 
 /// Returns the number of jobs that a `take` can get.
 fn takeable<T: Value>(queue: &Queue<T>) -> u64 {
-    if queue.is_paused() { 0 } else { queue.stats().ready }
+    if queue.try_is_paused() == Ok(true) { 0 } else { queue.try_stats().map_or(0, |it| it.ready) }
 }
 
 /// A client that polls an empty queue writes nothing, so the replica must be current.

@@ -32,7 +32,7 @@ pub(crate) async fn revoke(
     };
     let attempt = attempt
         .ok_or_else(|| Error::invalid("operation", "only a write to a store can be revoked"))?;
-    if !attempt.make_room().await.map_err(Error::unavailable)? {
+    if !attempt.make_room(u64::MAX).await.map_err(Error::unavailable)? {
         return Err(Error::unavailable("the store has too many recent writes with ids"));
     }
     match attempt.end(Progress::Forgotten, u64::MAX).await {

@@ -81,7 +81,9 @@ fn counter_reads<const W: bool>(counter: Counter<W>) -> Resource {
     let replica = Replica::Raft(counter.admin(), counter.when().clone());
     let resource = Resource::new(Kind::Counter, "Counter".into(), replica);
     resource.reads(move |verb, request| match verb {
-        ValueRead::Get => Response::one(Object::of("value", &counter.get())),
+        ValueRead::Get => {
+            Response::one(Object::of("value", &counter.try_get().map_err(Error::unavailable)?))
+        }
         ValueRead::Watch => {
             watch::raft(request, counter.version(), counter.clone(), watch::value_only)
         }

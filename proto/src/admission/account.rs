@@ -68,6 +68,19 @@ impl Account {
         if self.is_spent() || !self.budget(&Volume::default()).is_ample() {
             return 0;
         }
+        self.memory_room()
+    }
+
+    /// Returns the bytes by which the content may grow in the memory and on the disks that limit writes.
+    #[must_use]
+    pub fn room_bytes(&self, volume: &Volume) -> u64 {
+        let Budget { live, room, quorum_room, .. } = self.budget(volume);
+        // A byte of content also needs its room in the next snapshot.
+        let on_disk = room.min(quorum_room).saturating_sub(room_needed(live)) / 2;
+        self.memory_room().min(on_disk)
+    }
+
+    fn memory_room(&self) -> u64 {
         let rooms = self.own_memory.map(|own| own.room).into_iter().chain(self.others_room());
         rooms.map(|room| room.growth).fold(u64::MAX, u64::min)
     }

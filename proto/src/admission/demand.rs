@@ -48,7 +48,11 @@ impl Demand {
         let rewrites = |effect: Effect| {
             let frees = effect.growth.saturating_add_unsigned(effect.logged) <= 0;
             let is_small = self.pending_bytes + effect.logged <= SMALL_WRITES_BYTES;
-            !effect.grows() && (frees || is_small || self.data() - resident <= room.rewrites)
+            let has_room = self.data() - resident <= room.rewrites;
+            if effect.grows() {
+                return effect.is_small_overwrite() && has_room;
+            }
+            frees || is_small || has_room
         };
         let growth = if self.ends_job { room.rewrites } else { room.growth };
         self.memory() - resident <= growth || effect.is_some_and(rewrites)

@@ -1,6 +1,7 @@
 //! Predicts how writes change the size of a collection, by which a full volume judges them (STORE-76).
 
 use alloc::vec::Vec;
+use core::iter::Sum;
 
 use super::{
     Expiry, Ranking, Register, Sequence, State, Table,
@@ -18,18 +19,43 @@ pub trait Growth {
     /// Returns false if the command stores no value, whatever the content is.
     fn adds_data(command: &Self::Command) -> bool;
 
-    /// Returns the bytes that the commands would add if they were applied now, less those that they
-    /// would free.
-    fn growth(&self, commands: Vec<Self::Command>) -> i64;
+    /// Returns what the commands would do if they were applied now.
+    fn growth(&self, commands: Vec<Self::Command>) -> NetChange;
+}
+
+/// What writes add to a collection, less what they free.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NetChange {
+    /// The change of the live size.
+    pub bytes: i64,
+    /// The change of the number of entries.
+    pub entries: i64,
+}
+
+impl Sum for NetChange {
+    fn sum<I: Iterator<Item = Self>>(changes: I) -> Self {
+        changes.fold(Self::default(), |sum, change| Self {
+            bytes: sum.bytes + change.bytes,
+            entries: sum.entries + change.entries,
+        })
+    }
 }
 
 /// Applies commands to a clone, which shares its data, so that evictions and conditions count too.
-fn dry_run<T: State, C>(content: &T, commands: Vec<C>, apply: impl Fn(&mut T, C)) -> i64 {
+fn dry_run<T: State, C>(
+    content: &T,
+    len: fn(&T) -> usize,
+    commands: Vec<C>,
+    apply: impl Fn(&mut T, C),
+) -> NetChange {
     let mut after = content.clone();
     for command in commands {
         apply(&mut after, command);
     }
-    after.bytes().cast_signed() - content.bytes().cast_signed()
+    NetChange {
+        bytes: after.bytes().cast_signed() - content.bytes().cast_signed(),
+        entries: len(&after) as i64 - len(content) as i64,
+    }
 }
 
 impl Growth for Table {
@@ -45,9 +71,10 @@ impl Growth for Table {
         }
     }
 
-    fn growth(&self, commands: Vec<table::Command>) -> i64 {
-        dry_run(self, commands, |table, command| {
-            table.apply(command, Index::ZERO, drop);
+    fn growth(&self, commands: Vec<table::Command>) -> NetChange {
+        dry_run(self, Self::len, commands, |table, command| {
+            // A lookup has to precede its command.
+            table.apply(command, Index(u64::MAX), drop);
         })
     }
 }
@@ -60,10 +87,15 @@ impl Growth for Register {
         matches!(command, Set(Some(_)) | Exchange { new: Some(_), .. })
     }
 
-    fn growth(&self, commands: Vec<register::Command>) -> i64 {
-        dry_run(self, commands, |register, command| {
-            register.apply(command, drop);
-        })
+    fn growth(&self, commands: Vec<register::Command>) -> NetChange {
+        dry_run(
+            self,
+            |it| it.get().is_some().into(),
+            commands,
+            |register, command| {
+                register.apply(command, drop);
+            },
+        )
     }
 }
 
@@ -75,8 +107,8 @@ impl Growth for Sequence {
         matches!(command, Extend(_) | PushFront(_) | Insert(..))
     }
 
-    fn growth(&self, commands: Vec<sequence::Command>) -> i64 {
-        dry_run(self, commands, |sequence, command| {
+    fn growth(&self, commands: Vec<sequence::Command>) -> NetChange {
+        dry_run(self, Self::len, commands, |sequence, command| {
             sequence.apply(command, drop);
         })
     }
@@ -90,8 +122,8 @@ impl Growth for Ranking {
         matches!(command, Insert(_) | Prioritize(..) | Update(..) | Exchange { new: Some(_), .. })
     }
 
-    fn growth(&self, commands: Vec<ranking::Command>) -> i64 {
-        dry_run(self, commands, |ranking, command| {
+    fn growth(&self, commands: Vec<ranking::Command>) -> NetChange {
+        dry_run(self, Self::len, commands, |ranking, command| {
             ranking.apply(command, drop);
         })
     }
@@ -101,11 +133,11 @@ impl Growth for Log {
     type Command = log::Command;
 
     fn adds_data(command: &log::Command) -> bool {
-        matches!(command, log::Command::Append(_))
+        matches!(command.inner(), log::Command::Append(_))
     }
 
-    fn growth(&self, commands: Vec<log::Command>) -> i64 {
-        dry_run(self, commands, |log, command| {
+    fn growth(&self, commands: Vec<log::Command>) -> NetChange {
+        dry_run(self, Self::len, commands, |log, command| {
             log.apply(command, Index::ZERO, &mut Expiry::new([0; 8]));
         })
     }

@@ -1,10 +1,10 @@
-//! The state machine of a bounded event log. See `docs/spec/log.md`.
+//! The state machine of an event log. See `docs/spec/log.md`.
 
 mod age_limit;
 #[cfg(test)]
 mod tests;
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,8 @@ use crate::{
 };
 
 // These values decide what a command removes, so they are part of the format and not limits.
+
+/// The limit of a log that began without [`Command::Create`].
 const INITIAL_MAX_BYTES: u64 = 256 * 1024 * 1024;
 /// The bytes that an entry counts in addition to its value.
 const ENTRY_OVERHEAD: u64 = 48;
@@ -29,6 +31,8 @@ const ENTRY_OVERHEAD: u64 = 48;
 const REMOVALS: usize = 4_096;
 /// The first byte of the snapshot of a log that has had an age limit. Any other has a `bool` there.
 const GATED: u8 = 2;
+/// The byte before all that, if the log has applied a [`Command::Create`].
+const CREATED: u8 = 3;
 
 /// A command for a [`Log`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +50,19 @@ pub enum Command {
     SetMaxAge(Option<u64>),
     /// Ends [leases](Log::leases), as [`table::Command::End`](super::table::Command::End) does.
     Expire(Vec<(Blob, Index)>),
+    /// Applies a command. If it is the first, the log has no limit by size. It is gated (QUE-21).
+    Create(Box<Self>),
+}
+
+impl Command {
+    /// Returns the command without any [`Create`](Self::Create) around it.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        match self {
+            Self::Create(command) => command.inner(),
+            command => command,
+        }
+    }
 }
 
 /// Values in the order of their offsets, of which the oldest are removed. Clones share their data.
@@ -57,6 +74,8 @@ pub struct Log {
     checksum: Checksum,
     /// Present from the first [`Command::SetMaxAge`] on.
     age_limit: Option<AgeLimit>,
+    /// True from the first [`Command::Create`] on.
+    is_gated: bool,
     /// The lowest offset for the next command. Not part of the state: its owner sets it.
     floor: u64,
 }
@@ -83,8 +102,15 @@ impl Log {
     /// An append returns the offset of its last value. Another command returns an offset if it has
     /// left entries that are due for removal; a [`Command::Trim`] of that offset continues.
     pub fn apply(&mut self, command: Command, at: Index, expiry: &mut Expiry) -> Option<u64> {
-        self.header.exists = true;
+        let existed = core::mem::replace(&mut self.header.exists, true);
         match command {
+            Command::Create(command) => {
+                self.is_gated = true;
+                if !existed {
+                    self.header.max_bytes = u64::MAX;
+                }
+                self.apply(*command, at, expiry)
+            }
             Command::Open => None,
             Command::Append(values) => {
                 if let Some(limit) = self.age_limit.as_mut().filter(|_| !values.is_empty()) {
@@ -118,6 +144,18 @@ impl Log {
     /// Makes the next command assign no offset below `floor`.
     pub const fn set_id_floor(&mut self, floor: u64) {
         self.floor = floor;
+    }
+
+    /// Returns true once a command was applied.
+    #[must_use]
+    pub const fn exists(&self) -> bool {
+        self.header.exists
+    }
+
+    /// Returns true once a [`Command::Create`] was applied.
+    #[must_use]
+    pub const fn is_gated(&self) -> bool {
+        self.is_gated
     }
 
     /// Returns the leases, for [`Expiry::poll`]. The keys that it ends go into [`Command::Expire`].
@@ -245,6 +283,7 @@ impl State for Log {
         let Header { exists, last, trimmed, max_bytes } = self.header;
         let header = hash([&last.to_le_bytes(), &trimmed.to_le_bytes(), &max_bytes.to_le_bytes()]);
         let header = header.wrapping_add(self.age_limit.as_ref().map_or(0, AgeLimit::digest));
+        let header = header.wrapping_add(self.is_gated.into());
         if exists { self.checksum.get().wrapping_add(header).max(1) } else { 0 }
     }
 
@@ -253,6 +292,7 @@ impl State for Log {
             Some(limit) => Encoder::of((GATED, limit.stored(), self.header)),
             None => Encoder::of(self.header),
         };
+        let head = if self.is_gated { Encoder::of(CREATED).followed_by(head) } else { head };
         let mut entries = Drain::new(self.entries.clone());
         head.followed_by(Encoder::new(move |sink| {
             entries.advance().map(|entry| sink.put(entry)).is_some()
@@ -260,9 +300,10 @@ impl State for Log {
     }
 
     fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
+        let is_gated = from.skip(&[CREATED]);
         let age_limit = from.skip(&[GATED]).then(|| from.decode().map(AgeLimit::restored));
         let age_limit = age_limit.transpose()?;
-        let mut log = Self { header: from.decode()?, age_limit, ..Self::default() };
+        let mut log = Self { header: from.decode()?, age_limit, is_gated, ..Self::default() };
         let mut entries = BulkLoader::default();
         let mut previous = log.header.trimmed;
         while from.has_more() {

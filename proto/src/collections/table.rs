@@ -1,14 +1,16 @@
 //! The state machine of a sorted map. A set is a map with empty values.
 
+mod additions;
 mod invariants;
 mod versions;
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use self::versions::Versions;
+pub use self::additions::{KeyHash, Lookup};
+use self::{additions::Additions, versions::Versions};
 use super::{
     Blob, Change, Decoder, Encoder, Exchanged, Lease, Leased, RestoreError, Session, State,
     btree::{BulkLoader, Tree, drain::Drain},
@@ -19,6 +21,8 @@ use crate::{groups::Index, wire};
 /// The prefix of a snapshot with entry versions. It is not a valid key length, so no other snapshot
 /// begins with it.
 const VERSIONED: [u8; 10] = [0xff; 10];
+/// The prefix of a snapshot with [`Additions`], which come first. It is no key length either.
+const GUARDED: [u8; 10] = [0xfe; 10];
 
 /// A command for a [`Table`]. Logs store the position of a variant, so a new one goes last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,10 @@ pub enum Condition {
     Version(Blob, Index),
     /// Entry versions are enabled.
     HasVersions,
+    /// The key is absent, and so is any equal one under other bytes (COL-58). It is gated (QUE-21).
+    Absent(Blob, Lookup),
+    /// Always holds. It lists the keys that the steps may add, once the table [is guarded](Table::is_guarded).
+    Adds(Vec<KeyHash>),
 }
 
 /// A step of a transaction.
@@ -95,6 +103,8 @@ pub struct Table {
     ephemeral: Tree<(Session, Index, Blob), ()>,
     /// Entry versions, once they are enabled.
     versions: Option<Versions>,
+    /// Present from the first [`Condition::Absent`] on.
+    additions: Option<Box<Additions>>,
     checksum: Checksum,
 }
 
@@ -103,7 +113,7 @@ pub type Changed = Change<Blob, Blob>;
 
 impl Table {
     /// Applies the command with index `at`, calling `on_change` for each change as it is made.
-    /// Returns `No` only if the conditions of a transaction did not hold.
+    /// Returns `Yes` for any command but a transaction.
     pub fn apply(
         &mut self,
         command: Command,
@@ -122,16 +132,19 @@ impl Table {
     ) -> Exchanged {
         match command {
             Command::Insert(pairs) => {
+                let before = self.len();
                 pairs
                     .into_iter()
                     .for_each(|(key, value)| self.set(key, Some(value), None, at, on_change));
+                if self.len() > before {
+                    self.on_added(&[], at);
+                }
             }
             Command::Remove(keys) => {
                 keys.into_iter().for_each(|key| self.set(key, None, None, at, on_change));
             }
             Command::Clear => {
-                let Self { entries, versions, .. } = core::mem::take(self);
-                self.versions = versions.map(|_| Versions::new(at));
+                let Self { entries, .. } = self.clear(at);
                 for (key, value) in entries.iter() {
                     on_change(Change {
                         at: key.clone(),
@@ -142,10 +155,7 @@ impl Table {
                 }
             }
             Command::Transact { when, then, or_else } => {
-                let holds = when.iter().all(|condition| self.holds(condition));
-                let steps = if holds { then } else { or_else };
-                steps.into_iter().for_each(|step| self.step(step, at, on_change));
-                return if holds { Exchanged::Yes } else { Exchanged::No };
+                return self.transact(&when, then, or_else, at, on_change);
             }
             Command::End(keys) => {
                 for (key, since) in keys {
@@ -161,6 +171,61 @@ impl Table {
             }
         }
         Exchanged::Yes
+    }
+
+    /// Applies [`Command::Clear`] without visiting the entries, and returns the former table.
+    #[must_use]
+    pub fn clear(&mut self, at: Index) -> Self {
+        let versions = self.has_versions().then(|| Versions::new(at));
+        let additions = self.additions.take();
+        core::mem::replace(self, Self { versions, additions, ..Self::default() })
+    }
+
+    fn transact(
+        &mut self,
+        when: &[Condition],
+        then: Vec<Step>,
+        or_else: Vec<Step>,
+        at: Index,
+        on_change: &mut dyn FnMut(Changed),
+    ) -> Exchanged {
+        let (mut is_decided, mut listed) = (true, &[][..]);
+        for condition in when {
+            match condition {
+                Condition::Absent(_, lookup) => is_decided &= self.confirms(lookup, at),
+                Condition::Adds(keys) => listed = keys,
+                _ => {}
+            }
+        }
+        let holds = when.iter().all(|condition| self.holds(condition));
+        if holds && !is_decided {
+            return Exchanged::Undecided;
+        }
+        let mut has_added = false;
+        for step in if holds { then } else { or_else } {
+            let before = self.len();
+            self.step(step, at, on_change);
+            has_added |= self.len() > before;
+        }
+        if has_added {
+            self.on_added(listed, at);
+        }
+        if holds { Exchanged::Yes } else { Exchanged::No }
+    }
+
+    /// COL-58: returns true if a writer's lookup still holds. The first one makes the table guarded.
+    fn confirms(&mut self, lookup: &Lookup, at: Index) -> bool {
+        // A lookup from a log that was discarded can have a later index.
+        let is_earlier = lookup.at < at;
+        let floor = if is_earlier && lookup.digest == self.digest() { lookup.at } else { at };
+        let additions = self.additions.get_or_insert_with(|| Box::new(Additions::new(floor)));
+        is_earlier && additions.confirms(lookup)
+    }
+
+    fn on_added(&mut self, keys: &[KeyHash], at: Index) {
+        if let Some(additions) = &mut self.additions {
+            additions.record(keys, at);
+        }
     }
 
     fn step(&mut self, step: Step, at: Index, on_change: &mut dyn FnMut(Changed)) {
@@ -235,7 +300,7 @@ impl Table {
         }
     }
 
-    /// True if a condition holds.
+    /// True if a condition holds for the stored bytes. Only a command decides a [`Condition::Absent`].
     #[must_use]
     pub fn holds(&self, condition: &Condition) -> bool {
         match condition {
@@ -243,7 +308,15 @@ impl Table {
             Condition::Present(key) => self.entries.contains_key(key),
             Condition::Version(key, version) => self.version(key) == Some(*version),
             Condition::HasVersions => self.has_versions(),
+            Condition::Absent(key, _) => !self.entries.contains_key(key),
+            Condition::Adds(_) => true,
         }
+    }
+
+    /// True once a [`Condition::Absent`] was applied.
+    #[must_use]
+    pub const fn is_guarded(&self) -> bool {
+        self.additions.is_some()
     }
 
     /// True once [`Command::EnableVersions`] was applied.
@@ -320,6 +393,12 @@ impl Table {
         self.entries.len()
     }
 
+    /// Counts the keys from `from` up to, but without, `to`, in logarithmic time.
+    #[must_use]
+    pub fn count(&self, from: &Blob, to: &Blob) -> usize {
+        self.entries.range(Bound::Included(from), Bound::Excluded(to)).len()
+    }
+
     /// Returns true if the table is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -356,10 +435,9 @@ impl State for Table {
     }
 
     fn digest(&self) -> u64 {
-        match &self.versions {
-            Some(versions) => self.checksum.get().wrapping_add(versions.digest()),
-            None => self.checksum.get(),
-        }
+        let versions = self.versions.as_ref().map_or(0, Versions::digest);
+        let additions = self.additions.as_deref().map_or(0, Additions::digest);
+        self.checksum.get().wrapping_add(versions).wrapping_add(additions)
     }
 
     fn encoder(&self) -> Encoder {
@@ -367,7 +445,11 @@ impl State for Table {
             (self.entries.clone(), self.leases.clone(), self.versions.clone());
         let (mut entries, mut floor) =
             (Drain::new(entries), versions.as_ref().map(Versions::floor));
+        let mut additions = self.additions.clone();
         Encoder::new(move |sink| {
+            if let Some(additions) = additions.take() {
+                sink.put(&(GUARDED, additions.stored()));
+            }
             if let Some(floor) = floor.take() {
                 sink.put(&(VERSIONED, floor));
             }
@@ -383,6 +465,9 @@ impl State for Table {
 
     fn decode(from: &mut Decoder<'_>) -> Result<Self, RestoreError> {
         let (mut table, mut entries) = (Self::default(), BulkLoader::default());
+        if from.skip(&GUARDED) {
+            table.additions = Some(Box::new(Additions::restored(from.decode()?)));
+        }
         if from.skip(&VERSIONED) {
             table.versions = Some(Versions::new(from.decode()?));
         }

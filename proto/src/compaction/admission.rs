@@ -1,10 +1,10 @@
 //! Decides which writes a nearly full volume still takes (STORE-51, STORE-76, STORE-77).
 
 use super::{reserve_bytes, room_needed, will_compact};
-use crate::limits;
+use crate::{collections::NetChange, limits};
 
-/// The most that a write may add and still count as a move, which may give an item a longer key.
-const MOVE_GROWTH_BYTES: u64 = 64;
+/// The most that a move may add, which may give an item a longer key, and the most that an overwrite may.
+const SMALL_GROWTH_BYTES: u64 = 64;
 
 /// What a writer knows of the room for one store. A room that is not known is `u64::MAX`.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +28,8 @@ pub struct Effect {
     pub logged: u64,
     /// The change of the live size.
     pub growth: i64,
+    /// True if it leaves more entries than there were.
+    pub adds_entries: bool,
 }
 
 impl Budget {
@@ -56,7 +58,7 @@ impl Budget {
     /// Otherwise the write is charged to the *overdraft*, whose limit keeps the room for removals.
     #[must_use]
     pub fn admit(&self, effect: Effect, pending: u64, overdraft: u64) -> Option<u64> {
-        if effect.grows() {
+        if effect.grows() && !effect.is_small_overwrite() {
             return None;
         }
         let room = self.room.min(self.quorum_room);
@@ -101,9 +103,21 @@ impl Budget {
 }
 
 impl Effect {
+    /// Describes a write of `logged` bytes.
+    #[must_use]
+    pub const fn new(logged: u64, change: NetChange) -> Self {
+        Self { logged, growth: change.bytes, adds_entries: change.entries > 0 }
+    }
+
+    /// Returns true if the write only makes values a little longer. A consumer has to move its cursor
+    /// before it can free any space.
+    pub(crate) const fn is_small_overwrite(self) -> bool {
+        !self.adds_entries && self.growth <= SMALL_GROWTH_BYTES.cast_signed()
+    }
+
     /// Returns true if the write adds more than a move does.
     pub(crate) fn grows(self) -> bool {
-        self.growth > (self.logged / 64).min(MOVE_GROWTH_BYTES).cast_signed()
+        self.growth > (self.logged / 64).min(SMALL_GROWTH_BYTES).cast_signed()
     }
 
     const fn cost(self) -> u64 {
@@ -134,6 +148,10 @@ mod tests {
         Budget { live, stored: live, room, reserve: 0, quorum_room: u64::MAX }
     }
 
+    fn insert(logged: u64, growth: i64) -> Effect {
+        Effect { logged, growth, adds_entries: true }
+    }
+
     /// Repeats a write until it is refused or the content is gone, without any compaction.
     fn repeat(mut budget: Budget, effect: Effect) -> Budget {
         let mut overdraft = 0;
@@ -151,7 +169,7 @@ mod tests {
     fn store_76_overwrites_leave_room_for_a_snapshot() {
         for logged in [10, 50_000, MB, 5 * MB] {
             let full = budget(40 * MB, room_needed(40 * MB) - 1);
-            let after = repeat(full, Effect { logged, growth: 0 });
+            let after = repeat(full, insert(logged, 0));
             assert!(after.room < full.room && after.room > after.live, "{after:?}");
         }
     }
@@ -159,19 +177,23 @@ mod tests {
     #[test]
     fn store_76_without_room_for_a_snapshot_only_a_drain_continues() {
         let filled = budget(40 * MB, 4 * MB);
-        assert_eq!(repeat(filled, Effect { logged: 1_000, growth: -49_000 }).live, 0);
+        assert_eq!(repeat(filled, insert(1_000, -49_000)).live, 0);
         for (logged, growth) in [(100, 0), (20_000, -30_000)] {
-            let after = repeat(filled, Effect { logged, growth });
+            let after = repeat(filled, insert(logged, growth));
             assert!((3 * MB..4 * MB).contains(&after.room), "{after:?}");
         }
     }
 
     #[test]
-    fn store_76_only_a_move_may_add_a_few_bytes() {
+    fn store_76_only_a_move_or_an_overwrite_may_add_a_few_bytes() {
         let full = budget(40 * MB, room_needed(40 * MB) - 1);
-        let admits = |logged, growth| full.admit(Effect { logged, growth }, 0, 0).is_some();
+        let admits = |logged, growth| full.admit(insert(logged, growth), 0, 0).is_some();
         assert!(admits(50_000, 20));
         assert!(!admits(50_000, 100) && !admits(50, 2));
+        let overwrite = |growth| Effect { adds_entries: false, ..insert(50, growth) };
+        assert_eq!([7, 64, 65].map(|it| full.admit(overwrite(it), 0, 0)), [Some(0), Some(0), None]);
+        let after = repeat(full, overwrite(64));
+        assert!(after.live > full.live && after.room > after.live, "a snapshot fits: {after:?}");
     }
 
     #[test]
@@ -179,7 +201,7 @@ mod tests {
         for live in [0, MB, 500 * MB] {
             let shared = budget(live, shared_room(900 * MB, 2_000 * MB, live));
             assert!(!shared.admits_growth(0));
-            assert_eq!(shared.admit(Effect { logged: 1_000, growth: 0 }, 0, 0), Some(0));
+            assert_eq!(shared.admit(insert(1_000, 0), 0, 0), Some(0));
         }
         assert_eq!(shared_room(900 * MB, 100 * MB, MB), 800 * MB);
         assert_eq!(shared_room(1_000, 100 * MB, MB), 1_000);

@@ -77,6 +77,7 @@ bitflags::bitflags! {
         const REFUSED_LOG = 1 << 66;
         const FOUNDED = 1 << 70;
         const FORGOT_STORES = 1 << 71;
+        const GUARDED_WRITES = 1 << 81;
     }
 }
 
@@ -127,6 +128,10 @@ impl Abilities {
 
     /// An operator has set stores aside on this node, so its record withdraws those that it lacks (GRP-167).
     pub(crate) const FORGOT_STORES: Self = Self(Bits::FORGOT_STORES);
+
+    /// Applies the commands that create a log without a limit, refuse an overflow of a counter, and decide
+    /// that a key is absent (LOG-11, COL-58, COL-59). Collections run only on the built-in driver.
+    pub(crate) const GUARDED_WRITES: Self = Self(Bits::GUARDED_WRITES);
 
     /// Returns true if all features in `others` are set.
     #[must_use]
@@ -581,7 +586,7 @@ mod tests {
         let bits = (0..=7).chain(9..=15).chain(single).chain(67..=69).chain([28, 63, 80]);
         assert_eq!(Abilities::BASELINE.0.bits(), bits.map(|bit| 1u128 << bit).sum::<u128>());
         let of_driver = crate::internal::abilities::BUILT_IN.without(Abilities::BASELINE);
-        assert_eq!(of_driver.0.bits(), 1 << 24 | 1 << 30 | 1 << 61);
+        assert_eq!(of_driver.0.bits(), 1 << 24 | 1 << 30 | 1 << 61 | 1 << 81);
     }
 
     /// A bootstrap waits for a peer whose record may hide a disk.

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::{Content, Write};
 use crate::{
-    collections::{Blob, Growth},
+    collections::{Blob, Growth, NetChange},
     support::sorted::SortedSet,
 };
 
@@ -17,11 +17,21 @@ impl Growth for Content {
     }
 
     /// Each write is judged against the present content.
-    fn growth(&self, writes: Vec<Write>) -> i64 {
-        writes
-            .iter()
-            .map(|write| added(write).cast_signed() - freed(self, write).cast_signed())
-            .sum()
+    fn growth(&self, writes: Vec<Write>) -> NetChange {
+        let change = |write| NetChange {
+            bytes: added(write).cast_signed() - freed(self, write).cast_signed(),
+            entries: most_new_entries(self, write) as i64,
+        };
+        writes.iter().map(change).sum()
+    }
+}
+
+fn most_new_entries(content: &Content, write: &Write) -> usize {
+    match write {
+        Write::Insert(key, _) => content.get(key).is_none().into(),
+        Write::Extend(pairs) => pairs.iter().filter(|(key, _)| content.get(key).is_none()).count(),
+        Write::InsertAt(_, values) => values.len(),
+        _ => 0,
     }
 }
 

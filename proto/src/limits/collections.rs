@@ -59,3 +59,7 @@ pub const QUEUE_CRASHES: u8 = 5;
 pub const QUEUE_PAGE: usize = 10_000;
 /// The longest reason that a rejected job keeps.
 pub const QUEUE_REASON_BYTES: usize = 1_024;
+/// Time after which `open` fails, unless the replica is reading its storage or catching up.
+pub const OPEN: Duration = Duration::from_secs(30);
+/// The least time for which a store remembers an idempotency key after its request's deadline.
+pub const IDEMPOTENCY_KEY: Duration = Duration::from_mins(10);

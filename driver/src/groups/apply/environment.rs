@@ -83,9 +83,9 @@ impl Environment {
         });
     }
 
-    /// Publishes that the state machine was reset to its empty state.
-    pub(crate) fn reset(&self) {
+    /// Publishes that the state machine was reset to its empty state. Returns true if it was loaded.
+    pub(crate) fn reset(&self) -> bool {
         self.out.reset();
-        self.published.reset();
+        self.published.reset()
     }
 }

@@ -29,6 +29,7 @@ pub(crate) trait ErasedMachine: Any + Send + Sync {
     fn state_sync(&self) -> Box<dyn ErasedSync>;
     fn leadership_preference(&self) -> LeadershipPreference;
     fn versioned(&self) -> Option<Arc<dyn Versioned>>;
+    fn is_collection(&self) -> bool;
     fn digest(&self) -> Option<Digest>;
     fn size(&self) -> Option<ContentSize>;
     /// Like `size`, which is called after each batch and leaves the keys uncounted.
@@ -59,6 +60,10 @@ impl<M: StateMachine> ErasedMachine for M {
 
     fn versioned(&self) -> Option<Arc<dyn Versioned>> {
         StateMachine::versioned(self)
+    }
+
+    fn is_collection(&self) -> bool {
+        M::collection_type().is_some()
     }
 
     fn digest(&self) -> Option<Digest> {
@@ -148,6 +153,6 @@ fn erase(machine: impl StateMachine) -> Box<dyn ErasedMachine> {
     Box::new(machine)
 }
 
-fn typed<M: StateMachine>(machine: &dyn ErasedMachine) -> &M {
+pub(crate) fn typed<M: StateMachine>(machine: &dyn ErasedMachine) -> &M {
     <dyn Any>::downcast_ref(machine).expect(ONE_TYPE)
 }

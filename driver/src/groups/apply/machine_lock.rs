@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
+        Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
@@ -13,11 +13,16 @@ use mosaik_proto::{
     raft::Term,
 };
 
+use super::erased::ErasedMachine;
+
 /// A state machine and its applied index, behind a read-write lock.
-#[derive(Debug)]
+#[derive(derive_more::Debug)]
+#[debug("MachineLock {{ .. }}")]
 pub(crate) struct MachineLock<M: ?Sized> {
     /// The number of queries that are waiting for the lock.
     readers: AtomicUsize,
+    /// The state machine that a reset has replaced, until its successor is loaded.
+    pub(crate) last: Mutex<Option<Arc<dyn ErasedMachine>>>,
     state: RwLock<State<M>>,
 }
 
@@ -37,7 +42,7 @@ impl<M> MachineLock<M> {
     pub(crate) const fn new(machine: M) -> Self {
         let applied = Cursor::new(Term(0), Index::ZERO);
         let state = RwLock::new(State { machine, applied, failed: None });
-        Self { state, readers: AtomicUsize::new(0) }
+        Self { state, readers: AtomicUsize::new(0), last: Mutex::new(None) }
     }
 }
 

@@ -19,6 +19,7 @@ use super::{
     erased::{ErasedMachine, ErasedSync},
     initial_state::InitialState,
     jobs::{Source, Work},
+    last_state,
     machine_lock::{MachineLock, State},
     maintenance_timers::UpkeepTimers,
     panics::guarded,
@@ -227,7 +228,7 @@ impl Runner {
         let mut state = self.machine_lock.write();
         state.applied = Cursor::default();
         env.snapshots.store.clear_marks();
-        env.reset();
+        let was_loaded = env.reset();
         self.timers.reset(env);
         if self.untouched && state.failed.is_none() {
             return;
@@ -242,6 +243,9 @@ impl Runner {
         self.untouched = true;
         state.failed = None;
         env.published.unfence();
+        if was_loaded && old.is_collection() {
+            return last_state::keep(&self.machine_lock, old, env);
+        }
         drop(state);
         // The application's `drop` may panic, or read the group.
         let _ = guarded(|| drop(old));

@@ -45,6 +45,6 @@ impl<M: StateMachine> Proposed for ProposedCommands<'_, M> {
         // A removal is admitted anyway, and may come from a destructor that runs under the lock.
         let state = if adds_data { self.machine.read() } else { self.machine.try_read()? };
         let growth = self.commands.iter().map(|command| growth(&state.machine, command)).sum();
-        Some(Effect { logged, growth })
+        Some(Effect::new(logged, growth))
     }
 }

@@ -68,6 +68,7 @@ pub(crate) async fn sync(client: &Client) -> Result<Index, SyncError> {
         ReadOutcome::Ready if view.read(View::fenced).is_none() => {
             // A barrier can pass before the status says that the member is online.
             view.change_if(|view| std::mem::replace(&mut view.load, Load::Done) != Load::Done);
+            client.published.confirm_loaded();
             Ok(client.published.applied.read(|at| at.index()))
         }
         ReadOutcome::Ended => Err(closed()),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mosaik_proto::discovery::Abilities;
 
 /// Returns true if a response, or the lack of one, means that the command may have been refused.
 pub type IsRefusal = fn(Option<&[u8]>) -> bool;
@@ -22,7 +23,18 @@ pub struct WriteOptions {
 /// Makes a held command again.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Revision")]
-pub struct Revision(pub Arc<dyn Fn() -> Revised + Send + Sync>);
+pub struct Revision(pub Arc<dyn Fn(Gate) -> Revised + Send + Sync>);
+
+/// Whether a command may use the abilities that its revision has [asked for](Revised::Needs) (QUE-21).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Gate {
+    /// The members have not been checked.
+    Unchecked,
+    /// All voters and connected members have them.
+    Open,
+    /// A member lacks them, or its version is not known.
+    Closed,
+}
 
 /// The result of a [`Revision`].
 #[derive(Debug)]
@@ -33,4 +45,6 @@ pub enum Revised {
     Changed(Bytes),
     /// The command is rejected.
     Refused,
+    /// The command is revised again, once the members were checked for these abilities.
+    Needs(Abilities),
 }

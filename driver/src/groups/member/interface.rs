@@ -22,14 +22,12 @@ use std::{
 use futures_util::future::{Either, select};
 use mosaik_proto::{
     PeerId,
-    discovery::Abilities,
     groups::{
-        AdminInput, Blocked, DeletionInput, Index, Input, LimitsInput, MachineInput, NodeInput,
-        OperatorError, Status,
+        Blocked, DeletionInput, Index, Input, LimitsInput, MachineInput, NodeInput, OperatorError,
+        Status,
     },
     ids::{GroupId, RequestId, UniqueId},
     internal::DeletedLease,
-    limits,
     time::{Instant, UnixMillis},
 };
 
@@ -80,6 +78,24 @@ impl LocalMember {
     #[must_use]
     pub fn restore_marks(&self) -> (Index, Option<Index>) {
         self.store.restore_marks()
+    }
+
+    /// COL-54: returns true if this member is known to have started without stored commands.
+    #[must_use]
+    pub fn started_blank(&self) -> bool {
+        self.published.view.read(|view| view.started_blank)
+    }
+
+    /// Returns true while the state machine applies the commands that make it loaded.
+    #[must_use]
+    pub fn is_replaying(&self) -> bool {
+        self.published.view.read(|view| matches!(view.load, super::view::Load::Applying(_)))
+    }
+
+    /// Returns the bytes by which the content may grow on all members that limit writes.
+    #[must_use]
+    pub fn room_bytes(&self) -> u64 {
+        self.store.space.room_bytes()
     }
 
     /// Makes this member call the state machine's `upkeep` soon.
@@ -140,28 +156,6 @@ impl LocalMember {
     #[must_use]
     pub fn time_left(&self) -> Option<Duration> {
         current_request::time_left(&self.clock)
-    }
-
-    /// Checks that all voters and connected members are known to have the abilities, as the sender of
-    /// a new kind of command must (QUE-21). Waits up to [`limits::MEMBER_AWAY`] for the record of a
-    /// voter that this node has not met yet.
-    pub fn check_abilities(
-        self: &Arc<Self>,
-        abilities: Abilities,
-    ) -> GroupFuture<Result<(), OperatorError>> {
-        const ATTEMPTS: u32 = 30;
-        let this = Arc::clone(self);
-        Box::pin(async move {
-            let ask = move |request| AdminInput::CheckAbilities { request, abilities };
-            for _ in 0..ATTEMPTS {
-                match this.request(ask).await {
-                    Err(OperatorError::VersionUnknown(_)) => {}
-                    result => return result,
-                }
-                this.background.sleep(limits::MEMBER_AWAY / ATTEMPTS).await;
-            }
-            this.request(ask).await
-        })
     }
 
     /// COL-55: returns true if a write that depends on the replica has to be held.

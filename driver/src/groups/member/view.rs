@@ -36,6 +36,9 @@ pub(crate) struct Published {
     pub(crate) budget: Arc<Budget>,
     /// The position of the last command that the state machine applied.
     pub(crate) applied: Watched<Cursor>,
+    /// True if the state machine is loaded, and the program may know that (COL-54). It changes while
+    /// the view is locked.
+    is_readable: AtomicBool,
     /// The end of the log.
     pub(crate) log: Watched<Cursor>,
     /// How often the log was discarded.
@@ -61,6 +64,7 @@ impl Published {
             jumps: Watched::default(),
             budget: Budget::shared(monitor),
             applied: Watched::default(),
+            is_readable: AtomicBool::new(false),
             log: Watched::default(),
             resets: AtomicU64::new(0),
             start: AtomicU64::new(0),
@@ -77,6 +81,42 @@ impl Published {
     pub(crate) fn current<R>(&self, read: impl FnOnce(&View) -> R) -> R {
         let is_stalled = self.budget.monitor().is_stalled();
         self.view.read(|view| read(&view.current(is_stalled)))
+    }
+
+    /// Returns true while the state machine has a committed state, also after the member has left.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.if_loaded(|_| ())
+    }
+
+    /// Like [`is_loaded`](Self::is_loaded), for a program that may conclude that it can read.
+    pub(crate) fn confirm_loaded(&self) -> bool {
+        self.is_readable() || self.if_loaded(|view| self.make_readable(view))
+    }
+
+    fn if_loaded(&self, act: impl FnOnce(&mut View)) -> bool {
+        // The view follows the applied index, of which a caller may know already.
+        let applied = self.applied.read(|at| at.index());
+        let is_applied = |load| matches!(load, Load::Applying(target) if target <= applied);
+        self.view.change_quietly(|view| {
+            (view.load == Load::Done || is_applied(view.load)).then(|| act(view)).is_some()
+        })
+    }
+
+    #[inline]
+    pub(crate) fn is_readable(&self) -> bool {
+        self.is_readable.load(Ordering::Relaxed)
+    }
+
+    /// Records that a write of this node was applied, and with it all that were committed before it.
+    pub(crate) fn on_own_write(&self) {
+        if !self.is_readable() {
+            self.view.change_quietly(|view| self.make_readable(view));
+        }
+    }
+
+    fn make_readable(&self, view: &mut View) {
+        view.has_loaded = true;
+        self.is_readable.store(true, Ordering::Relaxed);
     }
 
     /// Resolves at the next change of the view, even if that is only progress.
@@ -140,6 +180,7 @@ impl Published {
     /// load state stays unknown.
     pub(crate) fn on_store_read(&self) {
         self.view.change(|view| {
+            view.started_blank = view.status.log.index().is_zero();
             if view.load == Load::Unknown && !view.status.committed.is_zero() {
                 view.load = Load::Applying(view.status.committed);
             }
@@ -157,19 +198,22 @@ impl Published {
         });
     }
 
-    /// Publishes that the state machine was reset to its empty state.
-    pub(crate) fn reset(&self) {
+    /// Publishes that the state machine was reset to its empty state. Returns true if it was loaded.
+    pub(crate) fn reset(&self) -> bool {
+        let was_loaded = self.confirm_loaded();
         self.resets.fetch_add(1, Ordering::SeqCst);
         self.start.store(0, Ordering::SeqCst);
         self.applied.change(|applied| *applied = Cursor::default());
         self.jumps.change(|()| ());
         self.view.change(|view| {
+            self.is_readable.store(false, Ordering::Relaxed);
             view.awaits = None;
             let Status { online, committed, .. } = *view.status;
             view.first_online = online.then_some(committed);
             view.load = if online { Load::Applying(committed) } else { Load::Unknown };
         });
         self.note_applied(Index::ZERO);
+        was_loaded
     }
 
     pub(crate) fn resets(&self) -> u64 {
@@ -241,6 +285,10 @@ pub(crate) struct View {
     /// The commit index at which the member was first online with its current replica.
     pub(crate) first_online: Option<Index>,
     pub(crate) load: Load,
+    /// True if reads continue while the state machine is loaded again, after a reset.
+    pub(crate) has_loaded: bool,
+    /// True if the member is known to have started without stored commands.
+    pub(crate) started_blank: bool,
     /// True if this member may submit writes although it is not a voter.
     pub(crate) writes_without_vote: bool,
     pub(crate) health: Health,
@@ -310,6 +358,8 @@ impl View {
             deleted: false,
             first_online: None,
             load: Load::Unknown,
+            has_loaded: false,
+            started_blank: !config.durable,
             writes_without_vote: false,
             health: Health::default(),
             lost_voters: LostVoters::default(),

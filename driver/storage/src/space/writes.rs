@@ -66,6 +66,11 @@ impl Space {
         !self.ask(|account, volume| account.admits_growth(volume, &demand))
     }
 
+    /// Returns the bytes by which the content may grow until writes are refused.
+    pub fn room_bytes(&self) -> u64 {
+        self.with_volume(|account, volume| account.room_bytes(volume))
+    }
+
     /// Returns the memory that writes may need without a look at the account.
     #[inline]
     fn unchecked_bytes(&self) -> u64 {

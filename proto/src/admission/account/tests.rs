@@ -68,7 +68,11 @@ fn write(bytes: u64, entries: u64, pending_writes: u64) -> Demand {
 fn admit(room: MemoryRoom, demand: Demand, growth: i64) -> Result<(), Rejection> {
     let mut account = Account::default();
     account.set_others_memory(Some((OTHER, MemberRoom { room, capacity: u64::MAX })));
-    account.admit(&Volume::default(), &demand, Some(Effect { logged: demand.bytes, growth }))
+    account.admit(
+        &Volume::default(),
+        &demand,
+        Some(Effect { logged: demand.bytes, growth, adds_entries: true }),
+    )
 }
 
 #[test]

@@ -176,6 +176,7 @@ proptest! {
                 Command::Trim(offset) => through = *offset,
                 Command::SetMaxBytes(bytes) => expected.max_bytes = *bytes,
                 Command::Open | Command::SetMaxAge(_) | Command::Expire(_) => {}
+                Command::Create(_) => unreachable!("not generated"),
             }
             while let Some(&(offset, _)) = model.front() {
                 let bytes: u64 = model.iter().map(|(_, bytes)| bytes + ENTRY_OVERHEAD).sum();
@@ -192,4 +193,19 @@ proptest! {
         }
         prop_assert_eq!(restored(&log), log);
     }
+}
+
+#[test]
+fn log_11_only_the_first_command_decides_that_there_is_no_limit() {
+    let create = || Command::Create(Box::new(Command::Append(Vec::from([Blob::from("a")]))));
+    let (mut new, mut old) = (Log::default(), Log::default());
+    apply(&mut old, Command::Open, Index(1));
+    for log in [&mut new, &mut old] {
+        apply(log, create(), Index(2));
+        assert!(log.is_gated() && log.len() == 1 && restored(log) == *log);
+    }
+    assert_eq!([new.max_bytes(), old.max_bytes()], [u64::MAX, INITIAL_MAX_BYTES]);
+    apply(&mut new, Command::SetMaxBytes(100), Index(3));
+    apply(&mut new, create(), Index(4));
+    assert_eq!(new.max_bytes(), 100, "a second writer may not have seen the log");
 }

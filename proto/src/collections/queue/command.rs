@@ -175,6 +175,10 @@ pub enum Refusal {
     Full,
     /// The job was delivered again or removed.
     JobLost,
+    /// A counter of the same transaction would overflow.
+    Overflow,
+    /// A condition of the transaction is [undecided](crate::collections::Exchanged::Undecided).
+    Undecided,
 }
 
 /// The id of a job. Each job has a higher id than all earlier jobs of its queue.

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{Command, JOB_OVERHEAD, NewJob, Queue, jobs};
-use crate::collections::Growth;
+use crate::collections::{Growth, NetChange};
 
 impl Queue {
     /// Returns the size of each job that the commands confirm or remove.
@@ -31,7 +31,7 @@ impl Growth for Queue {
 
     /// A new job counts without its fixed fields, so that an item can move here from a map. Its
     /// deduplication key counts, although it expires.
-    fn growth(&self, commands: Vec<Command>) -> i64 {
+    fn growth(&self, commands: Vec<Command>) -> NetChange {
         let key = |job: &NewJob| job.once.as_ref().map_or(0, |(key, _)| key.len() as u64);
         let replaces = matches!(commands[..], [Command::Replace { .. }]);
         let is_new = |job: &&NewJob| {
@@ -39,10 +39,10 @@ impl Growth for Queue {
             replaces || self.leases.of_key(job).is_none_or(ends)
         };
         let new = pushed(&commands).filter(is_new);
-        let added: u64 = new.map(|job| size(job) - JOB_OVERHEAD + key(job) + 1).sum();
-        let freed: u64 =
-            self.removed(&commands).map(|size| size - JOB_OVERHEAD + jobs::FIELD_BYTES).sum();
-        added.cast_signed() - freed.cast_signed()
+        let added = new.map(|job| size(job) - JOB_OVERHEAD + key(job) + 1);
+        let freed = self.removed(&commands).map(|size| size - JOB_OVERHEAD + jobs::FIELD_BYTES);
+        let added = added.map(|bytes| NetChange { bytes: bytes.cast_signed(), entries: 1 });
+        added.chain(freed.map(|bytes| NetChange { bytes: -bytes.cast_signed(), entries: -1 })).sum()
     }
 }
 

@@ -42,7 +42,7 @@ impl Model {
                 let holds = when.iter().all(|condition| match condition {
                     Condition::Is(key, value) => map.get(key).map(|it| &it.0) == value.as_ref(),
                     Condition::Present(key) => map.contains_key(key),
-                    Condition::Version(..) | Condition::HasVersions => {
+                    _ => {
                         unreachable!("not generated")
                     }
                 });
@@ -162,7 +162,7 @@ fn plain_condition(condition: Condition) -> PlainCondition {
     match condition {
         Condition::Is(key, value) => PlainCondition::Is(key, value),
         Condition::Present(key) => PlainCondition::Present(key),
-        Condition::Version(..) | Condition::HasVersions => unreachable!("not generated"),
+        _ => unreachable!("not generated"),
     }
 }
 
@@ -253,4 +253,38 @@ fn writing_an_equal_value_keeps_one_copy() {
         table.apply(Command::Insert(Vec::from([pair])), at, |change| indexed = change.after);
     }
     assert!(core::ptr::eq(&table.get(b"key").unwrap()[..], &indexed.unwrap()[..]));
+}
+
+/// Inserts a key if it was absent in `seen` at the index `seen_at`. Keys are equal without their slashes.
+fn claim(table: &mut Table, key: &str, (seen, seen_at): (&Table, u64), at: u64) -> Exchanged {
+    let hash = KeyHash::new(key.trim_end_matches('/').parse().unwrap(), key.as_bytes());
+    let lookup = Lookup { key: hash, at: Index(seen_at), digest: seen.digest() };
+    let when = Vec::from([Condition::Absent(key.into(), lookup), Condition::Adds([hash].into())]);
+    table.apply(Command::of(when, [Step::Set(key.into(), Blob::new())].into()), Index(at), drop)
+}
+
+#[test]
+fn col_58_a_lookup_holds_until_an_equal_key_may_have_been_added() {
+    let (mut table, empty) = (Table::default(), Table::default());
+    assert_eq!(claim(&mut table, "1", (&empty, 0), 1), Exchanged::Yes);
+    assert_eq!(claim(&mut table, "1/", (&empty, 0), 2), Exchanged::Undecided);
+    assert_eq!(claim(&mut table, "1", (&empty, 0), 3), Exchanged::No);
+    assert_eq!(claim(&mut table, "2", (&empty, 0), 4), Exchanged::Yes);
+    table.apply(set("3/", ""), Index(5), drop);
+    assert_eq!(claim(&mut table, "3", (&empty, 4), 6), Exchanged::Undecided, "an unlisted key");
+    assert_eq!(claim(&mut table, "4", (&empty, 9), 7), Exchanged::Undecided, "another history");
+    table.apply(Command::Clear, Index(8), drop);
+    let mut bytes = Vec::new();
+    table.encoder().write(&mut bytes);
+    let mut restored = Table::decode(&mut Decoder::of(&bytes)).unwrap();
+    assert!(restored.is_guarded() && restored.digest() == table.digest());
+    assert_eq!(claim(&mut restored, "3", (&empty, 4), 9), Exchanged::Undecided);
+    assert_eq!(claim(&mut restored, "3", (&empty, 8), 10), Exchanged::Yes);
+}
+
+#[test]
+fn col_58_a_lookup_outlasts_a_generation_of_keys_but_not_two() {
+    let (mut table, empty) = (Table::default(), Table::default());
+    let claims = (1..=20_000).map(|at| claim(&mut table, &alloc::format!("{at}"), (&empty, 0), at));
+    assert_eq!(claims.take_while(|it| *it == Exchanged::Yes).count(), 2 * 8_192);
 }
