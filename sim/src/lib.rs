@@ -16,7 +16,8 @@
 //!
 //! cluster.crash(host); // a power loss
 //! let stock = Map::<u32, u32>::new(&cluster.start(host), "stock");
-//! cluster.wait_until(|| stock.get(&1) == Some(5));
+//! cluster.wait(stock.when().loaded());
+//! assert_eq!(stock.get(&1), Some(5));
 //! ```
 //!
 //! | to | use |

@@ -54,7 +54,8 @@ const INTERVALS: (Duration, Duration) = (Duration::from_millis(1), Duration::fro
 ///
 /// cluster.crash(host);
 /// let stock = Map::<u32, u32>::new(&cluster.start(host), "stock");
-/// cluster.wait_until(|| stock.get(&1) == Some(5));
+/// cluster.wait(stock.when().loaded());
+/// assert_eq!(stock.get(&1), Some(5));
 /// ```
 impl Cluster {
     /// Creates a cluster without hosts. It has no seeds, so the nodes that you add find each other

@@ -48,6 +48,7 @@ pub(super) fn told<K: Send + 'static, V: Send + 'static>(
             Change::Removed { key, value, .. } | Change::Expired { key, value, .. } => {
                 one(key, Some(value), None)
             }
+            Change::Undecodable { error, .. } => panic!("all members have the same types: {error}"),
             Change::Reset { entries, .. } => {
                 let mut whole: Vec<_> =
                     entries.iter().map(|(key, value)| entry(key, value)).collect();

@@ -1,7 +1,7 @@
 //! One node's handle of a collection, whatever kind it is.
 
 use mosaik_collections as real;
-use mosaik_collections::{CollectionFromDef, StoreId, Version, When};
+use mosaik_collections::{StoreId, Version, When};
 use mosaik_driver::{
     Network,
     groups::{Admin, GroupFuture, SyncError},
@@ -111,7 +111,7 @@ impl Member<false> {
     /// Opens a collection to read.
     #[must_use]
     pub fn reader(kind: Kind, network: &Network, store: StoreId) -> Self {
-        open!(kind, open_reader(network, name(kind, store), real::CollectionConfig::default()))
+        open!(kind, reader(network, name(kind, store)))
     }
 }
 
@@ -136,12 +136,18 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
         each!(self, it => it.sync())
     }
 
-    /// Returns the version and contents of the local replica.
+    /// Returns the version and contents of the local replica, or those of a new one until it has loaded.
     ///
     /// # Panics
     /// Panics if two reads of the same version disagree.
     #[must_use]
     pub fn look(&self) -> (u64, Vec<Entry>) {
+        if !self.has_loaded() {
+            return (
+                0,
+                matches!(self, Self::Counter(_)).then_some((0, 0, 0)).into_iter().collect(),
+            );
+        }
         loop {
             let version = self.version();
             let (entries, agree) = self.read();
@@ -191,6 +197,21 @@ impl<const IS_WRITER: bool> Member<IS_WRITER> {
                 |_| None,
             ),
         }
+    }
+
+    fn has_loaded(&self) -> bool {
+        let error = match self {
+            Self::Map(it) | Self::Leases(it) => it.try_len().err(),
+            Self::Set(it) => it.try_len().err(),
+            Self::Vec(it) => it.try_len().err(),
+            Self::Cell(it) => it.try_get().err(),
+            Self::Once(it) => it.try_get().err(),
+            Self::Queue(it) => it.try_len().err(),
+            Self::Bounded(it) => it.try_len().err(),
+            Self::Counter(it) => it.try_get().err(),
+            Self::Store(it) => it.maps[0].try_len().err(),
+        };
+        error.is_none()
     }
 
     /// Iterates over the contents. The flag is true if point reads agree with the iteration.
@@ -257,7 +278,7 @@ impl Member<true> {
     /// Opens a collection to read and write.
     #[must_use]
     pub fn writer(kind: Kind, network: &Network, store: StoreId) -> Self {
-        open!(kind, open_writer(network, name(kind, store), real::CollectionConfig::default()))
+        open!(kind, writer(network, name(kind, store)))
     }
 
     /// Tries to enable versions for the map that has this key. The model sees a write without effect.

@@ -135,7 +135,8 @@ impl Model {
             Self::Queue(keys, capacity) => return apply_to_queue(keys, *capacity, op),
             Self::Counter(sum) => {
                 let Op::Add(by) = op else { panic!("a counter has no {op:?}") };
-                *sum = sum.saturating_add(*by);
+                let Some(new) = sum.checked_add(*by) else { return Answer::Nowhere };
+                *sum = new;
                 return Answer::Sum(*sum);
             }
             Self::Leases(map) => return map.apply(op, version),

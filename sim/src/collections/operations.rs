@@ -59,7 +59,7 @@ pub enum Answer {
     Matched(bool),
     /// The entry that the write removed, if any.
     Took(Option<Entry>),
-    /// The index was out of range.
+    /// The index was out of range, or the sum would have been.
     Nowhere,
     /// The counter's value after the addition.
     Sum(i64),

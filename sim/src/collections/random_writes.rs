@@ -59,7 +59,7 @@ pub(super) fn draw(kind: Kind, rng: &mut Rng, view: &View<'_>) -> Op {
             15..18 => Op::PopFirst,
             _ => Op::PopLast,
         },
-        // Extreme operands test that the counter saturates.
+        // Extreme operands test that the counter refuses an overflow.
         Kind::Counter if rng.chance(10_000) => {
             Op::Add(if rng.chance(500_000) { i64::MAX } else { i64::MIN })
         }

@@ -36,7 +36,7 @@ pub(super) fn ended<T: Send + 'static, R: Send + 'static>(
         match write.await.map(answer) {
             Ok((version, answer)) => End::At(version.0.0, Some(answer)),
             Err(Error::Offline(_) | Error::Refused(..) | Error::TooLarge(..)) => End::Never,
-            Err(Error::OutOfRange(_)) => End::Somewhere(Some(Answer::Nowhere)),
+            Err(Error::OutOfRange(_) | Error::Full(..)) => End::Somewhere(Some(Answer::Nowhere)),
             Err(Error::Unheard(Some(version))) => End::At(version.0.0, None),
             Err(Error::Unheard(None)) => End::Somewhere(None),
             Err(_) => End::Open,

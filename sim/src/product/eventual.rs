@@ -79,10 +79,10 @@ impl Workload for EventualUsers {
             node.host().sleep(Duration::from_secs(1)).await;
             let Some(content) = self.observe(&node, &own) else { continue };
             let mut others = self.replicas.all().into_iter();
-            if let Some((host, other)) =
-                others.find(|(_, other)| !other.map.keys().eq(content.iter().copied()))
+            if let Some((host, other)) = others
+                .find(|(_, other)| !other.map.try_keys().flatten().eq(content.iter().copied()))
             {
-                let lengths = [content.len(), other.map.len()];
+                let lengths = [content.len(), other.map.try_keys().flatten().count()];
                 node.note_error(format_args!(
                     "the replica differs from that of {host}: {lengths:?} keys"
                 ));
@@ -96,7 +96,7 @@ impl Workload for EventualUsers {
     async fn intrude(&self, node: Node) {
         let name = self.name.as_str();
         let map = MapReader::<u64, String>::reader_with_config(node.network(), name, node.config());
-        watch_outsider(&node, || !map.is_empty()).await;
+        watch_outsider(&node, || map.try_is_empty() == Ok(false)).await;
     }
 
     fn kind(&self) -> &'static str {

@@ -82,7 +82,7 @@ impl Workload for LockUsers {
     async fn intrude(&self, node: Node) {
         let name = self.home.name.as_str();
         let handle = <Lock>::reader_with_config(node.network(), name, node.config());
-        watch_outsider(&node, || handle.is_locked()).await;
+        watch_outsider(&node, || handle.try_is_locked() == Ok(true)).await;
     }
 
     fn kind(&self) -> &'static str {

@@ -72,7 +72,7 @@ impl Workload for LogUsers {
     async fn intrude(&self, node: Node) {
         let name = self.home.name.as_str();
         let log = Log::<u64>::reader_with_config(node.network(), name, node.config());
-        watch_outsider(&node, || !log.is_empty()).await;
+        watch_outsider(&node, || log.try_is_empty() == Ok(false)).await;
     }
 
     fn kind(&self) -> &'static str {

@@ -111,7 +111,8 @@ impl MapUsers {
         let alone = Items::<V>::reader_with_config(node.network(), name, node.config());
         let store = <Store>::reader_with_config(node.network(), name, node.config());
         let part = store.map::<u64, V>(PART);
-        watch_outsider(&node, || !alone.is_empty() || !part.is_empty()).await;
+        watch_outsider(&node, || [alone.try_is_empty(), part.try_is_empty()].contains(&Ok(false)))
+            .await;
     }
 
     fn open<V: Text>(&self, node: &Node) -> Items<V> {
@@ -147,7 +148,8 @@ impl MapUsers {
 }
 
 async fn remove<V: Text>(node: &Node, map: &Items<V>, rng: &mut Rng) {
-    let Some(id) = map.keys().nth(rng.below(map.len().max(1) as u64) as usize) else { return };
+    let position = rng.below(map.try_len().unwrap_or(0).max(1) as u64) as usize;
+    let Some(Ok(id)) = map.try_keys().nth(position) else { return };
     let removal = node.begin_removal(id);
     removal.finish(outcome(node, &map.remove(&id).await));
 }

@@ -153,7 +153,7 @@ impl Workload for Orders {
     async fn intrude(&self, node: Node) {
         let store = <Store>::reader_with_config(node.network(), self.name.as_str(), node.config());
         let shipped = store.vec::<Shipment>("shipped");
-        watch_outsider(&node, || !shipped.is_empty()).await;
+        watch_outsider(&node, || shipped.try_is_empty() == Ok(false)).await;
     }
 
     fn kind(&self) -> &'static str {

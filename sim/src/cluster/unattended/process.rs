@@ -63,7 +63,7 @@ impl Process {
             ledger.observe(self.host, self.view());
             let summary = self.summarize(ledger);
             if summary != self.summary {
-                let keys = self.handles.reader.len();
+                let keys = self.handles.reader.try_len().unwrap_or(0);
                 lines.push(format!("{summary}, log {:?}, {keys} keys", self.status.log));
                 self.summary = summary;
             }
@@ -97,7 +97,7 @@ impl Process {
     }
 
     pub(super) fn keys(&self) -> BTreeSet<u64> {
-        self.handles.reader.keys().collect()
+        self.handles.reader.try_keys().flatten().collect()
     }
 
     pub(super) fn leads(&self) -> bool {

@@ -107,11 +107,11 @@ impl Member {
         map
     }
 
-    /// Reads the local replica.
+    /// Reads the local replica, which shows nothing until it has loaded.
     pub(super) fn keys(&self) -> BTreeSet<u64> {
         match &self.replica {
-            Replica::Writer(map) => map.keys().collect(),
-            Replica::Reader(map) => map.keys().collect(),
+            Replica::Writer(map) => map.try_keys().flatten().collect(),
+            Replica::Reader(map) => map.try_keys().flatten().collect(),
         }
     }
 

@@ -40,10 +40,10 @@ impl Replica {
 
     pub(super) fn keys(&self) -> BTreeSet<u64> {
         match self {
-            Self::Raft(map) => map.keys().collect(),
-            Self::RaftReader(map) => map.keys().collect(),
-            Self::Eventual(map) => map.keys().collect(),
-            Self::EventualReader(map) => map.keys().collect(),
+            Self::Raft(map) => map.try_keys().flatten().collect(),
+            Self::RaftReader(map) => map.try_keys().flatten().collect(),
+            Self::Eventual(map) => map.try_keys().flatten().collect(),
+            Self::EventualReader(map) => map.try_keys().flatten().collect(),
         }
     }
 

@@ -49,7 +49,9 @@ pub(super) fn clones(fleet: &mut Fleet, rng: &mut Rng) -> Flow {
     fleet.run_for(secs(6))?;
     for (clone, mailbox) in clones {
         let handles = lock(&mailbox).handles.take();
-        if handles.is_some_and(|it| it.reader.keys().any(|key| key >= first_later_key)) {
+        if handles
+            .is_some_and(|it| it.reader.try_keys().flatten().any(|key| key >= first_later_key))
+        {
             return fleet.fail(Rule::Isolation, format_args!("the clone {clone} has later writes"));
         }
         fleet.world().kill(clone);
