@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use mosaik::{
     collections::{Change, Error, Map, ReadError, Step, Store, Undecodable},
     *,
@@ -11,7 +11,10 @@ use mosaik::{
 use mosaik_testkit::soon;
 use serde::{Deserialize, Serialize};
 
-use crate::collections::deployment_helpers::{Deployment, on_both_runtimes, v1, v2};
+use crate::collections::{
+    deployment_helpers::{Deployment, on_both_runtimes, v1, v2},
+    unloaded_reads::panic_of,
+};
 
 on_both_runtimes!(unreadable_writes_are_refused, an_old_version_reports_new_variants);
 
@@ -81,6 +84,7 @@ async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
     let (trial, paid) = (v2::Plan::Trial, v2::Plan::Paid);
     new.map("map").extend([(1_u32, trial), (2, paid)]).await?;
     new.set("set").insert(trial).await?;
+    new.map("tuples").extend([((1_u8, trial), ()), ((1, paid), ()), ((2, trial), ())]).await?;
     new.vec("vec").extend([trial, paid, trial]).await?;
     new.cell("cell").write(trial).await?;
     new.once("once").write(trial).await?;
@@ -95,6 +99,8 @@ async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
     assert!(reported(map.try_get(&1)) && map.try_get(&3) == Ok(None));
     assert!(map.try_iter().map(reported).eq([true, false]));
     assert!(old.set::<v1::Plan>("set").try_iter().map(|it| it.is_err()).eq([true]));
+    let tuples = old.map::<(u8, v1::Plan), ()>("tuples");
+    assert!(tuples.try_prefix(&1_u8).map(|it| it.is_ok()).eq([true, false]));
     assert!(reported(vec.try_front()) && reported(vec.try_back()));
     assert!(vec.try_iter().map(reported).eq([true, false, true]));
     assert_eq!(vec.index_of(&v1::Plan::Paid), Some(1));
@@ -102,6 +108,12 @@ async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
     assert!(reported(soon(once.try_await_value()).await));
     assert!(reported(queue.try_get(&1)) && reported(queue.try_get_max()));
     assert!(queue.try_iter().map(reported).eq([true]));
+
+    assert!(panic_of(|| map.get(&1)).contains("`try_get`") && map.get(&2) == Some(v1::Plan::Paid));
+    assert!(panic_of(|| map.values().count()).contains("`try_values`") && map.keys().eq([1, 2]));
+    assert!(panic_of(|| vec.iter().count()).contains("does not decode") && vec.len() == 3);
+    assert!(panic_of(|| queue.get_min()).contains("`try_get_min`"));
+    assert!(panic_of(|| once.await_value().now_or_never()).contains("does not decode"));
 
     soon(old.when().online()).await;
     assert!(matches!(vec.pop_front().await, Err(Error::Undecodable(_, job)) if is_trial(&job)));
@@ -118,6 +130,9 @@ async fn an_old_version_reports_new_variants(site: Deployment) -> Result<()> {
         assert!(matches!(soon(all.next()).await, Some(Err(error)) if error.key() == Some(3_u32)));
     }
     assert_eq!(soon(all.next()).await, Some(Ok(inserted.clone())));
+    for _ in 0..2 {
+        assert!(matches!(soon(decoded.next()).await, Some(Change::Undecodable { .. })));
+    }
     assert_eq!(soon(decoded.next()).await, Some(inserted));
 
     // A version from the future causes a reset, whose positions count the undecodable items.
