@@ -402,7 +402,7 @@ impl Part {
 
     async fn read_map(&self) {
         let map = Map::<u64, u64>::reader_with_config(&self.network, NAME, self.config());
-        self.watch(|| map.len() as u64).await;
+        self.watch(|| map.try_len().unwrap_or(0) as u64).await;
     }
 
     /// Inserts the numbers with one parity, and watches those with the other.
@@ -416,7 +416,7 @@ impl Part {
         };
         futures::join!(
             write,
-            self.watch(|| set.iter().filter(|it| it % 2 != parity).count() as u64)
+            self.watch(|| set.try_iter().flatten().filter(|it| it % 2 != parity).count() as u64)
         );
     }
 }

@@ -79,7 +79,11 @@ fn a_worker_that_loses_access_loses_its_job_and_gets_no_other() {
         assert!(parties.wait(member.push(3)).is_err(), "{loss:?}");
         assert!(parties.wait(stranger.push(4)).is_err(), "{loss:?}");
         assert!(workers.iter_mut().all(|worker| worker.next().now_or_never().is_none()));
-        assert_eq!((stranger.len(), voter.len(), voter.stats().workers), (0, 2, 0), "{loss:?}");
+        assert_eq!(
+            (stranger.try_len().ok(), voter.len(), voter.stats().workers),
+            (None, 2, 0),
+            "{loss:?}"
+        );
 
         let mut worker = voter.worker(1);
         let job = parties.wait(async move { worker.next().await }).expect("a job");
@@ -98,7 +102,11 @@ fn a_log_reaches_only_those_who_have_access() {
         parties.wait(logs[0].append(2)).expect("appended");
         assert!(parties.wait(logs[1].append(3)).is_err(), "{loss:?}");
         assert!(parties.wait(logs[2].append(4)).is_err(), "{loss:?}");
-        assert_eq!(logs.each_ref().map(Log::len), [2, 1, 0], "{loss:?}");
+        assert_eq!(
+            logs.each_ref().map(|it| it.try_len().ok()),
+            [Some(2), Some(1), None],
+            "{loss:?}"
+        );
     }
 }
 
@@ -112,7 +120,7 @@ fn a_holder_that_loses_access_loses_the_lock() {
         let guard = parties.wait(async move { holder.lock().await }).expect("locked");
         parties.settle();
         assert_eq!(voter.holder(), Some(parties.nodes[1].peer()), "{loss:?}");
-        assert!(stranger.holder().is_none() && !guard.is_lost(), "{loss:?}");
+        assert!(stranger.try_holder().is_err() && !guard.is_lost(), "{loss:?}");
 
         parties.exclude_member();
         assert!(guard.is_lost() && !voter.is_locked(), "{loss:?}");

@@ -58,7 +58,7 @@ fn two_zones_require_the_tickets_of_both() {
         let caller =
             node.functions().caller::<u8, u8, ()>().with_function_id("echo").in_zone(b).build();
         sim.pass(A_WHILE);
-        assert_eq!(map.get(&1).is_some(), is_admitted);
+        assert_eq!(matches!(map.try_get(&1), Ok(Some(_))), is_admitted);
         assert_eq!(group.bonds().iter().count() > 0, is_admitted);
         assert_eq!(consumer.producers().next().is_some(), is_admitted);
         assert_eq!(sim.wait(caller.call(1)).is_ok(), is_admitted);

@@ -77,7 +77,7 @@ fn a_later_handle_of_a_collection_is_refused_unless_its_requirements_apply() {
             configs.clone().map(|it| Map::<u8, u8>::new_with_config(node, format!("map {at}"), it));
         sim.wait(first.insert(1, 1)).unwrap();
         assert_eq!(is_refused(sim.wait(second.insert(2, 2))), refused, "map {at}");
-        assert_eq!((second.get(&1).is_none(), second.try_get(&1).is_err()), (refused, refused));
+        assert_eq!(second.try_get(&1).ok(), (!refused).then_some(Some(1)));
         assert_eq!(sim.wait(second.sync()).is_err(), refused);
         drop(second);
         sim.wait(first.insert(3, 3)).expect("the first handle is unaffected");
@@ -87,7 +87,7 @@ fn a_later_handle_of_a_collection_is_refused_unless_its_requirements_apply() {
             .map(|it| eventual::Set::<u8>::new_with_config(node, format!("set {at}"), it));
         sim.wait(first.insert(1)).unwrap();
         assert_eq!(is_refused(sim.wait(second.insert(2))), refused, "set {at}");
-        assert_eq!(second.contains(&1), !refused);
+        assert_eq!(second.try_contains(&1).ok(), (!refused).then_some(true));
         drop(second);
         sim.wait(first.insert(3)).expect("the first handle is unaffected");
 
@@ -120,9 +120,9 @@ fn the_requirements_of_the_first_handle_outlast_it() {
     sim.wait(second.insert(1, 1)).unwrap();
     let reader = Map::<u8, u8>::reader(outsider, "map");
     sim.pass(A_WHILE);
-    assert_eq!(reader.get(&1), None);
+    assert!(reader.try_get(&1).is_err());
     outsider.discovery().add_tags("staff").unwrap();
-    sim.wait_until(|| reader.get(&1).is_some());
+    sim.wait_until(|| reader.try_get(&1) == Ok(Some(1)));
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_closure_with_other_captures_is_applied_or_refused() {
     sim.pass(A_WHILE);
     let readers = [guest, later].map(|it| Map::<u8, u8>::reader(it, "map"));
     sim.pass(A_WHILE);
-    assert_eq!(readers.map(|it| it.len()), [1, 0]);
+    assert_eq!(readers.map(|it| it.try_len().ok()), [Some(1), None]);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_collection_reopens_with_other_requirements_after_its_last_handle() {
     sim.wait(map.insert(2, 2)).unwrap();
     let reader = Map::<u8, u8>::reader(&outsider, "map");
     sim.pass(A_WHILE);
-    assert_eq!((map.len(), reader.len()), (2, 0));
+    assert_eq!((map.len(), reader.try_len().ok()), (2, None));
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn clients(site: &mut Site, shuts_down: bool) -> Operation {
             site.cluster.wait(client.shutdown());
         }
         site.cluster.crash(clients);
-        site.cluster.wait_until(|| map.len() == 1);
+        site.cluster.wait_until(|| map.try_len() == Ok(1));
     })
 }
 

@@ -45,7 +45,7 @@ pub(super) fn eventual(site: &mut Site) -> Operation {
             .each_ref()
             .map(|node| eventual::Map::<u8, u8>::new(node, format!("map {number}")));
         site.cluster.wait(one.insert(0, 0)).expect("written");
-        site.cluster.wait_until(|| other.get(&0).is_some());
+        site.cluster.wait_until(|| matches!(other.try_get(&0), Ok(Some(_))));
         site.cluster.wait(other.remove(&0)).expect("written");
         site.cluster.wait_until(|| one.is_empty());
     })

@@ -89,7 +89,7 @@ pub(super) fn eventual(site: &mut Site) -> Operation {
         let [writer, remover] = [number, number + 1].map(|at| &members[at as usize % 2].0);
         let entries = keys(number).map(|key| (key, "x".repeat(8 << 10)));
         site.cluster.wait(writer.extend(entries)).expect("written");
-        site.cluster.wait_until(|| remover.len() == KEYS as usize);
+        site.cluster.wait_until(|| remover.try_len() == Ok(KEYS as usize));
         site.cluster.wait(remover.remove_many(keys(number))).expect("written");
         site.cluster.wait_until(|| writer.is_empty());
     })

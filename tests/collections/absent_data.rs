@@ -76,7 +76,7 @@ impl Fleet {
         let status = blocked(&worker);
         assert!(matches!(status, Some(Blocked::AwaitingStores { .. })), "{status:?}");
         self.stock = self.start(self.server, "stock");
-        self.cluster.wait_until(|| worker.get(&1) == Some(1));
+        self.cluster.wait_until(|| worker.try_get(&1) == Ok(Some(1)));
     }
 }
 
@@ -123,7 +123,7 @@ fn grp_167_a_holder_that_returns_empty_does_not_speak_for_the_others() {
             .add_node(Role::Server, |builder| builder.with_secret_key(SecretKey::from([7; 32])))
     });
     let copy = fleet.start(old, "stock");
-    fleet.cluster.wait_until(|| copy.get(&1) == Some(1));
+    fleet.cluster.wait_until(|| copy.try_get(&1) == Ok(Some(1)));
     fleet.crash(fleet.server);
     fleet.crash(old);
     let empty = fleet.start(new, "stock");
@@ -286,7 +286,7 @@ fn grp_165_groups_are_created_only_while_a_node_with_data_is_present() {
     assert_eq!(blocked(&other), Some(Blocked::AwaitingNetwork));
 
     fleet.stock = fleet.start(fleet.server, "stock");
-    fleet.cluster.wait_until(|| stock.get(&1) == Some(1));
+    fleet.cluster.wait_until(|| stock.try_get(&1) == Ok(Some(1)));
     fleet.assert_writes_soon(&other);
 
     // GRP-164: the node's own disk counts, also while its stores are closed.
@@ -304,7 +304,7 @@ fn grp_165_a_readers_copy_of_the_group_does_not_let_it_start_again() {
     fleet.assert_writes_soon(&cache);
     let host = fleet.cluster.add_node(Role::Client, |builder| builder);
     let reader = Stock::reader(&fleet.cluster.start(host), "cache");
-    fleet.cluster.wait_until(|| reader.get(&2) == Some(2));
+    fleet.cluster.wait_until(|| reader.try_get(&2) == Ok(Some(2)));
     fleet.crash(writer);
     let (_, cache) = fleet.add_existing(Role::Client, "cache");
     fleet.cluster.pass(A_WHILE);

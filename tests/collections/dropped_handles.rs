@@ -97,7 +97,7 @@ fn a_kept_replica_serves_readers_and_outlasts_a_visiting_writer() {
     for node in &nodes {
         sim.pass(SETTLE);
         let reader = Map::<u64, u64>::reader(&node.network, "map");
-        sim.wait_until(|| reader.len() == 1);
+        sim.wait_until(|| reader.try_len() == Ok(1));
     }
     let _visitor = replicate(&mut sim, &nodes[1..]);
     sim.wait(nodes[1].network.shutdown());
@@ -112,7 +112,7 @@ fn deleting_or_clearing_on_any_node_frees_a_kept_replica() {
         sim.pass(SETTLE);
         sim.wait(map(&nodes[deleter]).delete()).expect("deleted");
         let cleared = crdt(&nodes[deleter]);
-        sim.wait_until(|| cleared.len() == 1);
+        sim.wait_until(|| cleared.try_len() == Ok(1));
         sim.wait(cleared.clear()).expect("applied");
         drop(cleared);
         sim.wait(closed);
@@ -159,11 +159,11 @@ fn a_failed_handover_keeps_the_replica() {
     let (mut sim, nodes) = start::<2>(1);
     let first = replicate(&mut sim, &nodes[..1]);
     let successor = (map(&nodes[1]), crdt(&nodes[1]));
-    sim.wait_until(|| successor.0.len() == 1 && successor.1.len() == 1);
+    sim.wait_until(|| successor.0.try_len() == Ok(1) && successor.1.try_len() == Ok(1));
     sim.crash(nodes[1].host);
     drop(first);
     sim.pass(2 * SETTLE);
-    assert_eq!([map(&nodes[0]).len(), crdt(&nodes[0]).len()], [1; 2]);
+    assert_eq!([map(&nodes[0]).try_len(), crdt(&nodes[0]).try_len()], [Ok(1), Ok(1)]);
 }
 
 #[test]

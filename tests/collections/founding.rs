@@ -217,7 +217,7 @@ fn grp_91_restarted_seeds_await_the_only_holder_without_a_timeout() {
     let why = late[0].admin().status().blocked.as_ref().expect("it waits").to_string();
     assert!(why.contains(&holder[..10]) && why.contains("mosaik recover"), "{why}");
     seeds.cluster.world().inject(heal);
-    seeds.cluster.wait_until(|| late.iter().all(|map| map.get(&1) == Some(1)));
+    seeds.cluster.wait_until(|| late.iter().all(|map| map.try_get(&1) == Ok(Some(1))));
 }
 
 #[test]

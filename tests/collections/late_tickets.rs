@@ -102,7 +102,7 @@ fn grp_56_a_partition_that_holds_back_the_ticket_causes_no_empty_read() {
     nodes.pass(DELAY);
     assert_eq!(nodes.wait(map.sync()), Err(SyncError::Unavailable(Blocked::Founders)));
     nodes.world().inject(heal);
-    nodes.wait_until(|| map.get(&1) == Some(1));
+    nodes.wait_until(|| map.try_get(&1) == Ok(Some(1)));
 }
 
 #[test]

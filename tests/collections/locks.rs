@@ -239,9 +239,9 @@ fn grp_176_only_members_of_the_zone_learn_the_lease_of_a_deleted_lock() {
 
         let reader = <Lock>::reader_with_config(&hosts.node_at(3), "job", config());
         hosts.pass(10 * SECOND);
-        assert!(!reader.is_locked(), "restarts: {restarts}");
+        assert!(reader.try_is_locked().is_err(), "restarts: {restarts}");
         pass.grant([&hosts.node_at(3)]);
-        hosts.wait_until(|| reader.is_locked());
+        hosts.wait_until(|| reader.try_is_locked() == Ok(true));
         assert!(!guard.is_lost());
     }
 }

@@ -92,7 +92,7 @@ fn interrupt_and_repeat(interrupt: fn(&mut Cluster, HostId)) {
     let mut runs = Box::pin(try_join_all(runs));
     nodes.assert_pending(Duration::from_millis(1), &mut runs);
     let copied = Map::<String, Cbor<Item>>::new(&networks[0], "stock-v2");
-    while copied.len() < 5 {
+    while copied.try_len().unwrap_or(0) < 5 {
         nodes.assert_pending(Duration::from_millis(5), &mut runs);
     }
     for host in hosts {

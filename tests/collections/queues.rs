@@ -48,7 +48,7 @@ async fn a_worker_on_another_node_gets_every_job_in_order() -> anyhow::Result<()
     let mails = soon(Mails::online_writer(&producer)).await;
     let ids = soon(mails.push_many(0..200_u32)).await?;
     let reader = Mails::reader(&watcher);
-    eventually(|| reader.stats().ready == 200).await;
+    eventually(|| reader.try_stats().is_ok_and(|it| it.ready == 200)).await;
     let mut worker = Mails::writer(&consumer).worker(16);
     for (value, id) in (0..).zip(ids) {
         let job = next(&mut worker).await;

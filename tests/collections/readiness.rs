@@ -67,7 +67,11 @@ fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
         nodes.wait(served.insert(0, 0)).expect("committed");
         let host = nodes.add_node(Role::Server, |builder| builder);
         let stored = Map::<u32, u32>::new(&nodes.start(host), "config");
-        nodes.wait_until(|| stored.contains_key(&0));
+        // With a third voter, the others keep a quorum without this host.
+        let third = nodes.start_node(|it| it);
+        let _voter = Map::<u32, u32>::new(&third.network, "config");
+        nodes.wait(served.admin().redundant());
+        nodes.wait_until(|| stored.try_contains_key(&0) == Ok(true));
         nodes.stop(host);
         nodes.wait(served.insert(1, 1)).expect("committed");
 

@@ -115,7 +115,7 @@ fn col_49_a_range_decodes_only_its_own_keys() {
     let before = DECODED.get();
     let second = set.range(Counted(time(1_000))..Counted(time(2_000)));
     assert!(second.map(|it| it.0).eq([1_000, 1_250, 1_500, 1_750].map(time)));
-    assert_eq!(DECODED.get() - before, 4 + 2, "the keys and the bounds");
+    assert_eq!(DECODED.get() - before, 4);
 }
 
 mod stored {
@@ -213,14 +213,16 @@ fn col_53_a_pair_keeps_opening_also_on_a_new_host() {
     sim.wait(texts.insert(1, "five".into())).expect("committed");
     sim.stop(host);
     let (numbers, texts) = pair(&sim.start(host));
-    sim.wait_until(|| numbers.contains_key(&1) && texts.contains_key(&1));
+    sim.wait_until(|| {
+        numbers.try_contains_key(&1) == Ok(true) && texts.try_contains_key(&1) == Ok(true)
+    });
 
     let new_host = sim.add_node(Role::Server, |builder| builder);
     let node = sim.start(new_host);
     let numbers = Map::<u8, u64>::new(&node, "pair");
     sim.wait_until(|| numbers.is_online() && numbers.contains_key(&1));
     let texts = Map::<u8, String>::new(&node, "pair");
-    sim.wait_until(|| texts.contains_key(&1));
+    sim.wait_until(|| texts.try_contains_key(&1) == Ok(true));
 }
 
 #[test]

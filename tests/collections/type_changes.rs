@@ -35,7 +35,7 @@ const DIFFERENCE: &str =
 /// Waits until a map is unavailable, and checks that it names the difference.
 async fn is_refused<const W: bool>(map: &Map<u32, v2::Account, W>) {
     eventually(|| map.try_get(&1).is_err_and(|why| why.to_string().contains(DIFFERENCE))).await;
-    assert!(map.is_empty() && map.try_iter().next().is_some_and(|first| first.is_err()));
+    assert!(map.try_len().is_err() && map.try_iter().next().is_some_and(|first| first.is_err()));
     assert!(!is_ready(map.when().online()) && is_ready(map.when().offline()));
     assert!(soon(map.sync()).await.is_err());
 }
@@ -139,7 +139,7 @@ async fn grp_81_a_rolling_deployment_shares_one_collection(site: Deployment) -> 
         let second = site.in_memory(&[&first]).await;
         second.discovery().add_ticket(pass.ticket())?;
         let new = Map::<u32, v2::Plan>::new_with_config(&second, "locks", config.clone());
-        eventually(|| new.contains_key(&1)).await;
+        eventually(|| new.try_contains_key(&1) == Ok(true)).await;
         soon(new.when().online()).await;
         assert!(!new.compare_exchange(1, None, Some(v2::Plan::Trial)).await?.matched());
         soon(old.when().reaches(new.insert(2, v2::Plan::Free).await?)).await;
@@ -149,7 +149,7 @@ async fn grp_81_a_rolling_deployment_shares_one_collection(site: Deployment) -> 
         eventually(|| old.admin().status().voters.len() == 2).await;
         let upgraded = Map::<u32, v2::Plan, false>::reader_with_config(&first, "locks", config);
         drop(old);
-        eventually(|| upgraded.len() == 2).await;
+        eventually(|| upgraded.try_len() == Ok(2)).await;
         for node in [first, second] {
             soon(node.shutdown()).await;
         }
@@ -180,7 +180,7 @@ async fn grp_82_an_incompatible_member_does_not_serve(site: Deployment) -> Resul
     // The refused deployment left nothing on disk that stops a rollback.
     let second = site.durable(&[&first]).await;
     let back = Map::<u32, v1::Account>::new(&second, "accounts");
-    eventually(|| back.contains_key(&1)).await;
+    eventually(|| back.try_contains_key(&1) == Ok(true)).await;
     Ok(())
 }
 

@@ -65,7 +65,7 @@ async fn collections_and_calls_work_through_a_relay() {
     let reader = collections::Map::<u64, u64>::reader(&b, "relayed");
     soon(map.when().online()).await;
     soon(map.insert(1, 2)).await.expect("the command commits");
-    eventually(|| reader.get(&1) == Some(2)).await;
+    eventually(|| reader.try_get(&1) == Ok(Some(2))).await;
     assert!(connection_path(&a, &b).is_some_and(|way| !way.is_direct()));
     // REACH-12: the relay drops the tunnel when one of its ends shuts down.
     soon(b.shutdown()).await;

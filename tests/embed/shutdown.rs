@@ -73,7 +73,7 @@ fn dropping_the_driver_resolves_handles_and_frees_the_directory(threads: Threads
     let network =
         own.builder().with_data_dir(dir.path()).build().wait().expect("the directory is free");
     let map = Map::<u64, u64>::new(&network, "map");
-    assert_eq!(own.until(|_| map.get(&1)), 1);
+    assert_eq!(own.until(|_| map.try_get(&1).ok()?), 1);
 }
 
 #[test]

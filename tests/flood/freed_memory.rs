@@ -36,10 +36,12 @@ fn free_most(rows: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 
 /// Waits until a new entry is refused, or until one is accepted.
 async fn await_insert(map: &Map<u64, Bytes>, is_accepted: bool) {
-    eventually_async(async || match map.insert(map.len() as u64, vec![7; 100_000].into()).await {
-        Ok(_) if is_accepted => Ok(()),
-        Err(Error::Refused(_, Rejection::MemoryFull)) if !is_accepted => Ok(()),
-        other => Err(format!("{:?}", other.map_err(|error| error.to_string()))),
+    eventually_async(async || {
+        match map.insert(map.try_len().unwrap_or(0) as u64, vec![7; 100_000].into()).await {
+            Ok(_) if is_accepted => Ok(()),
+            Err(Error::Refused(_, Rejection::MemoryFull)) if !is_accepted => Ok(()),
+            other => Err(format!("{:?}", other.map_err(|error| error.to_string()))),
+        }
     })
     .await;
 }

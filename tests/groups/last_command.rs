@@ -82,7 +82,7 @@ fn grp_175_a_snapshot_without_a_new_write_is_no_update() {
     cluster.wait(writer.insert(1, 1)).expect("committed");
     let node = cluster.start_node(|builder| builder);
     let reader = Map::<u8, u8>::reader(&node.network, "map");
-    cluster.wait_until(|| reader.get(&1).is_some());
+    cluster.wait_until(|| reader.try_get(&1) == Ok(Some(1)));
     let updated = reader.when().updated();
 
     let mend = cluster.isolate(node.host);

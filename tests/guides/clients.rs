@@ -34,12 +34,13 @@ mod server {
 
     pub(super) async fn expose(network: &Network, shop: &Store, operators: Jwt) -> anyhow::Result<()> {
         let streams = network.streams().clone();
+        let price = network.functions().caller::<String, u32, String>().with_function_id("price");
         let api = Api::new(network)
             .readers(Audience::anybody())
             .writers(Audience::with_ticket(operators))
             .with("stock", shop.map::<String, Cbor<Item>>("stock"))
             .with("mails", shop.queue::<String>("mails").await?)
-            .with("price", network.functions().caller::<String, u32, String>().with_function_id("price").with_own(true).build())
+            .with("price", price.with_own(true).build())
             .with("readings", streams.producer::<f64>().with_stream_id("readings").build()?)
             .with_tail("readings", move || {
                 streams.consumer::<f64>().with_stream_id("readings").with_own(true).build()

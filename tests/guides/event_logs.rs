@@ -7,9 +7,11 @@ use super::site::{Scenario, Site, assert_no_error, printed, printed_by};
 #[rustfmt::skip]
 mod reader {
     use mosaik::prelude::*;
+    use std::time::Duration;
 
     pub(super) async fn example(network: &Network) -> anyhow::Result<()> {
-        let events = Log::<String>::new(network, "events");
+        let events = Log::<String>::open(network, "events").await?;
+        events.set_max_age(Duration::from_hours(7 * 24)).await?; // without a limit, the log only grows
         events.append("order 7 was placed".into()).await?;
 
         let mut entries = events.read_after(None); // starts at the oldest entry, then follows new ones
@@ -43,9 +45,11 @@ fn each_start_appends_an_event_and_reads_from_the_oldest() {
 #[rustfmt::skip]
 mod billing {
     use mosaik::{collections::{Condition, Error, Step}, prelude::*};
+    use std::time::Duration;
 
     pub(super) async fn bill(shop: &Store) -> anyhow::Result<()> {
         let events = shop.log::<i64>("events").await?;
+        events.set_max_age(Duration::from_hours(7 * 24)).await?; // the longest outage that billing survives
         let (cursors, revenue) = (shop.map::<String, u64>("cursors"), shop.counter("revenue"));
         shop.sync().await?;
         let (name, mut seen) = (String::from("billing"), cursors.get("billing"));

@@ -201,6 +201,7 @@ impl Workload for Reports {
         node.expect_progress();
         let watch = async {
             let mut last = None;
+            queue.when().loaded().await;
             loop {
                 node.host().sleep(SECOND / 2).await;
                 for job in queue.jobs(None, last, 9) {

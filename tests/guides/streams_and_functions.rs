@@ -8,7 +8,8 @@ mod follower {
     use mosaik::{prelude::*, streams::StreamEvent};
 
     pub(super) async fn follow(network: &Network) {
-        let mut prices = network.streams().consumer::<f64>().prefer_lowest_rtt().with_max_producers(2).build();
+        let prices = network.streams().consumer::<f64>().with_stream_id("prices");
+        let mut prices = prices.prefer_lowest_rtt().with_max_producers(2).build();
         let mut events = prices.events();
         while let Some(price) = prices.next().await {
             while let Ok(Some(event)) = events.try_recv() {
@@ -27,7 +28,14 @@ mod follower {
 fn a_follower_reports_that_a_producer_was_replaced() {
     for scenario in Scenario::all() {
         let mut site = Site::new(scenario);
-        let mut producers = Vec::from(site.open(|server| server.streams().produce::<f64>()));
+        let mut producers = Vec::from(site.open(|server| {
+            server
+                .streams()
+                .producer::<f64>()
+                .with_stream_id("prices")
+                .build()
+                .expect("a new stream")
+        }));
         site.start(|network| async move {
             follower::follow(&network).await;
             Ok(())

@@ -28,7 +28,7 @@ fn role() {
             let copy = Map::<u8, u8>::reader(&node, "map");
             for line in told {
                 let key = line.strip_prefix("see ").and_then(|it| it.parse().ok()).expect("a key");
-                eventually(|| copy.contains_key(&key));
+                eventually(|| copy.try_contains_key(&key) == Ok(true));
                 println!("done {line}");
             }
             return;

@@ -45,6 +45,7 @@ async fn write() -> Result {
     let start = |dir| searching().with_data_dir(dir).with_bootstrap(seed.local().addr()).build();
     let nodes = [start(DIRS[0]).await?, start(DIRS[1]).await?];
     let copy = <Counter>::reader(&nodes[0], COPIED);
+    copy.when().loaded().await;
     let reader_mark = format!("{}/{}/reader", DIRS[0], copy.group_id());
     while copy.get() != 7 || !fs::exists(&reader_mark)? || !DIRS.into_iter().all(is_founded) {
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -38,7 +38,7 @@ async fn eventual_collections_are_shown_and_backed_up() {
 async fn why_warns_of_a_key_with_many_concurrent_values() {
     let host = Host::new();
     let server = host.node("server", &[]).await;
-    let reports = Map::<u8, u8>::reader(&server, "reports");
+    let reports = soon(Map::<u8, u8>::open_reader(&server, "reports")).await.expect("loaded");
     // Each job starts empty, and writes before it has synced.
     soon(async {
         while reports.conflicts(&0).len() < 16 {

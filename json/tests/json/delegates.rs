@@ -156,7 +156,7 @@ fn link_46_a_delegate_only_calls() {
         let caller = service.functions().caller::<u8, u8, ()>().with_function_id("echo").build();
         let is_subscribed = site.cluster.within(5 * SECOND, consumer.when().subscribed()).is_some();
         site.cluster.run_for(5 * SECOND).unwrap();
-        let roles = [is_subscribed, replica.get() == 1, !caller.handlers().is_empty()];
+        let roles = [is_subscribed, replica.try_get() == Ok(1), !caller.handlers().is_empty()];
         assert_eq!(roles, [!is_delegate; 3]);
     }
 }

@@ -118,7 +118,7 @@ fn json_02_bad_input_names_its_field_and_changes_nothing() {
 #[test]
 fn json_03_size_and_nesting_have_limits() {
     simulate(|[service, tool]| async move {
-        let trees = Cell::<Tree>::new(&service.network, "trees");
+        let trees = Cell::<Tree>::open(&service.network, "trees").await.unwrap();
         service.serve(service.api().with("trees", trees.clone()));
         let client = tool.client();
         let nested = |open: &str, close: &str, depth| {

@@ -280,7 +280,7 @@ fn mem_33_evicted_listings_take_no_share_of_the_charge_from_a_live_one() {
 #[test]
 fn mem_33_overwrites_end_a_stalled_listing_of_an_eventual_collection() {
     limited([6, 6], |[service, tool]| async move {
-        let map = eventual::Map::<usize, String>::new(&service.network, "map");
+        let map = eventual::Map::<usize, String>::open(&service.network, "map").await.unwrap();
         service.serve(service.api().with("map", map.clone()));
         while map.insert(map.len(), "a".repeat(10_000)).await.is_ok() {}
         let listing = tool.client().request("map", "list", "").await.unwrap();

@@ -70,7 +70,7 @@ fn store_72_a_collection_that_the_backup_lacks_repeats_no_offset() {
 
     // The restored host is replaced.
     let maps = [new, other].map(|host| Map::<u32, u32>::new(&cluster.start(host), "map"));
-    cluster.wait_until(|| maps[1].contains_key(&1));
+    cluster.wait_until(|| maps[1].try_contains_key(&1) == Ok(true));
     cluster.stop(new);
     cluster.pass(Duration::from_secs(5));
     check(&mut cluster, other, "c", lost[2]);

@@ -106,7 +106,7 @@ fn store_73_each_wrong_step_is_refused() {
     let restored = open(&mut cluster, a, "orders");
     cluster.wait(restored.when().online());
     let joined = open(&mut cluster, b, "orders");
-    cluster.wait_until(|| joined.contains_key(&1));
+    cluster.wait_until(|| joined.try_contains_key(&1) == Ok(true));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn store_73_a_corrupt_copy_is_replaced_on_request() {
     assert!(matches!(cluster.restore(host, &file, only("orders")), Err(Error::Store { .. })));
     cluster.restore(host, &file, only("orders").with_replace(true)).unwrap();
     let orders = Numbers::new(&cluster.start(host), "orders");
-    cluster.wait_until(|| orders.contains_key(&1));
+    cluster.wait_until(|| orders.try_contains_key(&1) == Ok(true));
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn store_73_an_eventual_collection_is_replaced_on_request() {
     let node = cluster.start(host);
     let (notes, other) =
         (eventual::Map::<u32, u32>::new(&node, "notes"), Numbers::new(&node, "other"));
-    cluster.wait_until(|| notes.get(&1) == Some(1) && other.get(&2) == Some(2));
+    cluster.wait_until(|| notes.try_get(&1) == Ok(Some(1)) && other.try_get(&2) == Ok(Some(2)));
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Host {
     }
 
     pub(super) async fn reaches(&self, keys: &[u32]) {
-        eventually(|| self.map.keys().eq(keys.iter().copied())).await;
+        eventually(|| self.map.try_keys().flatten().eq(keys.iter().copied())).await;
     }
 
     /// The index in the `Restored` notice, if one was raised.

@@ -60,7 +60,7 @@ fn grp_166_a_readers_copy_delays_no_group_whether_it_is_open_closed_or_away() {
         let (writer, stock) = add(&mut site, Role::Client);
         site.cluster.wait(stock.insert(1, 100)).expect("committed");
         let copy = Numbers::reader(&site.node(0), "stock");
-        site.cluster.wait_until(|| copy.get(&1) == Some(100));
+        site.cluster.wait_until(|| copy.try_get(&1) == Ok(Some(100)));
         site.cluster.pass(SETTLE);
         site.cluster.stop(writer);
         site.restart(0);

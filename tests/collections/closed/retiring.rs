@@ -97,7 +97,7 @@ fn grp_120_a_member_without_storage_does_not_take_over_an_eventual_collection() 
     let client = site.cluster.start_node(|builder| builder).network;
     let in_memory = eventual::Set::<u32>::new(&client, "seen");
     site.cluster.wait(seen.insert(7)).expect("stored");
-    site.cluster.wait_until(|| in_memory.contains(&7));
+    site.cluster.wait_until(|| in_memory.try_contains(&7) == Ok(true));
     site.expect(0, Command::Retire, 1, &["seen#", "on its disk"]);
     let _durable = eventual::Set::<u32>::new(&site.node(1), "seen");
     site.expect(0, Command::Retire, 0, &[]);
@@ -115,7 +115,7 @@ fn grp_120_stale_copies_do_not_make_a_closed_eventual_collection_redundant() {
         let seen = open(&site, 0);
         let copies = [open(&site, 1), open(&site, 2)];
         site.cluster.wait(seen.insert(1)).expect("stored");
-        site.cluster.wait_until(|| copies.iter().all(|copy| copy.contains(&1)));
+        site.cluster.wait_until(|| copies.iter().all(|copy| copy.try_contains(&1) == Ok(true)));
         site.close(copies);
         site.cluster.wait(seen.insert(2)).expect("stored");
         if crashes {
@@ -129,7 +129,7 @@ fn grp_120_stale_copies_do_not_make_a_closed_eventual_collection_redundant() {
 
         let seen = open(&site, 0);
         let copy = open(&site, 1);
-        site.cluster.wait_until(|| copy.contains(&2));
+        site.cluster.wait_until(|| copy.try_contains(&2) == Ok(true));
         site.close(copy);
         site.restart(0);
         site.close(seen);

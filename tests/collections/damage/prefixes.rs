@@ -55,7 +55,7 @@ fn store_86_a_running_node_waits_until_it_is_told_to_recover() {
     server.network = server.cluster.start(server.host);
     let orders = server.orders();
     server.cluster.assert_pending(Duration::from_secs(90), orders.when().online());
-    assert!(orders.is_empty());
+    assert!(orders.try_len().is_err());
 
     let output = server.recover_command().expect("recovered");
     assert!(output.contains("at least 1 log entry"), "{output}");

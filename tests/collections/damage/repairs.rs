@@ -176,7 +176,7 @@ fn store_80_a_member_without_a_quorum_repairs_its_files() {
     server.pass(CHECK);
     server.restart();
     let orders = server.orders();
-    server.cluster.wait_until(|| orders.len() == 30);
+    server.cluster.wait_until(|| orders.try_len() == Ok(30));
     assert!(server.files(".damaged").is_empty());
 }
 

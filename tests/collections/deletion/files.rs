@@ -65,7 +65,7 @@ async fn grp_118_a_store_that_is_never_opened_again_is_removed_on_the_word_of_it
     let (of_a, of_b, kept) = maps;
     let copies = [(&b, "of a"), (&late, "of a"), (&late, "of b"), (&late, "kept")];
     let copies = copies.map(|(node, name)| Numbers::reader(node, name));
-    eventually(|| copies.iter().all(|copy| copy.len() == 1)).await;
+    eventually(|| copies.iter().all(|copy| copy.try_len() == Ok(1))).await;
     soon(late.shutdown()).await;
     soon(of_a.delete()).await?;
     soon(of_b.delete()).await?;

@@ -87,7 +87,7 @@ fn grp_130_later_writes_survive_a_reader_that_saw_the_deletion_and_recover_conti
         for map in &maps {
             assert_eq!(hosts.keys(map), [1, 2, 3]);
         }
-        hosts.wait_until(|| reader.keys().eq([1, 2, 3]));
+        hosts.wait_until(|| reader.try_keys().flatten().eq([1, 2, 3]));
     }
 }
 

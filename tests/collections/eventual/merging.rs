@@ -155,6 +155,6 @@ fn a_raft_collection_of_the_same_name_is_another_collection() -> anyhow::Result<
     sim.wait(discover_all([&a, &b]));
     sim.assert_pending(Duration::from_secs(2), eventual.when().synced());
     assert!(sim.wait(a.why("twin")).reasons().any(|it| *it == proto::why::Reason::OtherMachine));
-    assert!(raft.is_empty() && raft.group_id() != eventual.group_id());
+    assert!(raft.try_len().unwrap_or(0) == 0 && raft.group_id() != eventual.group_id());
     Ok(())
 }

@@ -33,7 +33,7 @@ async fn assert_refused(node: &Network) {
         matches!(&write, Err(Error::Unavailable(_, why)) if why.contains("incompatible")),
         "{write:?}"
     );
-    assert!(map.is_empty() && !is_ready(map.when().online()));
+    assert!(map.try_len().is_err() && !is_ready(map.when().online()));
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn compatible_versions_share_a_collection_and_report_what_they_cannot_deco
     let mut changes = old.changes().with_errors();
     let dot = soon(new.extend([(1_u8, appended::Plan::Paid), (2, appended::Plan::Trial)])).await?;
     soon(old.when().reaches(dot)).await;
-    assert!(old.iter().eq([(1, v1::Plan::Paid)]) && old.len() == 2 && old.get(&2).is_none());
+    assert!(old.try_iter().flatten().eq([(1, v1::Plan::Paid)]) && old.len() == 2);
     assert!(matches!(old.try_get(&2), Err(ReadError::Undecodable(it)) if it.key() == Some(2_u8)));
     assert_eq!(old.try_iter().filter(Result::is_err).count(), 1);
     assert!(soon(changes.next()).await.is_some_and(|change| change.is_ok()));

@@ -88,8 +88,12 @@ impl Member {
         self.store.admin().status().blocked == Some(Blocked::MemoryFull)
     }
 
-    fn fits(&self) -> bool {
-        (self.map.len() * VALUE * self.copies) as u64 <= self.limit.load(Relaxed)
+    /// A member that is behind may never have loaded, so this asks its report.
+    fn fits(&self, nodes: &mut Cluster) -> bool {
+        let report = nodes.wait(self.node.inspect()).expect("it runs");
+        let mut collections = report.topics.iter().flat_map(|topic| &topic.collections);
+        let entries = collections.find_map(|it| it.entries).expect("the map is open");
+        entries * (VALUE * self.copies) as u64 <= self.limit.load(Relaxed)
     }
 
     #[track_caller]
@@ -145,7 +149,7 @@ fn mem_20_a_small_worker_falls_behind_alone_until_entries_are_removed() {
         let _job = nodes.wait(taker.next()).expect("a job");
         server.insert(&mut nodes, KEYS);
         pass(&mut nodes, 1);
-        assert!(worker.is_behind() && worker.fits() && !worker.map.is_empty());
+        assert!(worker.is_behind() && worker.fits(&mut nodes) && !worker.map.is_empty());
         for member in [&server, &other, &worker] {
             assert_eq!(member.store.admin().behind_for_memory(), [worker.id()]);
         }
@@ -228,7 +232,7 @@ fn mem_20_voters_that_are_behind_commit_the_removal_that_frees_them() {
             voter.restart(&mut nodes, limit);
         }
         pass(&mut nodes, 20);
-        assert_eq!(voters.iter().filter(|it| it.is_behind() && it.fits()).count(), 2);
+        assert_eq!(voters.iter().filter(|it| it.is_behind() && it.fits(&mut nodes)).count(), 2);
         assert!(
             first_limit == SMALL || writer.store.admin().status().leader == Some(voters[0].id())
         );
@@ -315,7 +319,7 @@ fn mem_20_a_needed_voter_without_storage_keeps_room_for_a_removal() {
     let (mut nodes, [server, other, small]) = with_halted_voter(Role::Client);
     nodes.crash(other.host);
     pass(&mut nodes, 15);
-    assert!(small.is_behind() && small.fits());
+    assert!(small.is_behind() && small.fits(&mut nodes));
     assert!((0..30).any(|key| is_refused(nodes.wait(server.map.insert(key, value(VALUE))))));
     nodes.wait(server.map.clear()).expect("cleared");
     small.await_content_of(&mut nodes, &server);
@@ -381,7 +385,11 @@ fn mem_22_the_leader_refuses_what_unconnected_writers_have_queued() {
     assert!(removals.iter().all(Result::is_ok));
     pass(&mut nodes, 3);
     for voter in &voters {
-        assert!(voter.fits() && voter.map.len() == accepted, "{} of {accepted}", voter.map.len());
+        assert!(
+            voter.fits(&mut nodes) && voter.map.len() == accepted,
+            "{} of {accepted}",
+            voter.map.len()
+        );
     }
 }
 
@@ -421,7 +429,7 @@ fn members_with_any_limits_and_roles_stay_within_them_and_converge() {
             if let Some(member) = down.map(|down| &mut members[down]) {
                 member.reopen(&mut nodes, member.limit.load(Relaxed));
             }
-            assert!(members.iter().all(Member::fits), "seed {seed}");
+            assert!(members.iter().all(|it| it.fits(&mut nodes)), "seed {seed}");
         }
         nodes.wait(writer.map.clear()).expect("cleared");
         for member in &members {

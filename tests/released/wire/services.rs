@@ -53,6 +53,7 @@ impl Services {
         own.when().online().await;
         own.insert_for(round, *number, Duration::from_secs(3600)).await?;
         for (other, map) in others {
+            map.when().loaded().await;
             until(|| (0..=round).all(|round| map.get(&round) == Some(*other))).await;
             let caller = network.functions().caller::<u64, u64, String>();
             let double = caller.with_function_id(id(*other)).build();
