@@ -40,7 +40,7 @@ fn an_added_node_joins_through_the_seeds_of_the_cluster() -> Result<(), Failure>
     let map = Map::<u8, u8>::new_with_config(&cluster.start(host), "map", config);
     assert_eq!(cluster.within(secs(5), map.when().online()), None);
     cluster.world().inject(heal);
-    cluster.wait_until(|| map.contains_key(&1));
+    cluster.wait_until(|| map.try_contains_key(&1) == Ok(true));
     Ok(())
 }
 

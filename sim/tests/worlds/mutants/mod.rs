@@ -54,6 +54,11 @@ impl Runtime for Mutated {
         self.inner.timer()
     }
 
+    // Otherwise the node would measure the real memory, which its core learns of.
+    fn has_virtual_time(&self) -> bool {
+        self.inner.has_virtual_time()
+    }
+
     fn current_task(&self) -> Option<u64> {
         self.inner.current_task()
     }

@@ -382,7 +382,7 @@ async fn replicate(host: Host, network: Network, board: Board) {
             let entries = [0, 1].map(|key| (key, (number, data.clone())));
             let is_written = map.extend(entries).await.is_ok();
             board.notes().writes += u64::from(is_written);
-        } else if let Some((number, data)) = map.get(&0) {
+        } else if let Ok(Some((number, data))) = map.try_get(&0) {
             assert!(data == vec![number as u8; data.len()], "value {number}");
         }
     }

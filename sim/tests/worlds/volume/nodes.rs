@@ -79,7 +79,9 @@ impl Servers {
 
     /// Runs until every server has exactly the keys below `count`.
     fn await_keys(&mut self, count: u32) {
-        self.cluster.wait_until(|| HOSTS.iter().all(|host| self.tables[host].keys().eq(0..count)));
+        self.cluster.wait_until(|| {
+            HOSTS.iter().all(|host| self.tables[host].try_keys().flatten().eq(0..count))
+        });
     }
 }
 
