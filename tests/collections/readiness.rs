@@ -67,11 +67,8 @@ fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
         nodes.wait(served.insert(0, 0)).expect("committed");
         let host = nodes.add_node(Role::Server, |builder| builder);
         let stored = Map::<u32, u32>::new(&nodes.start(host), "config");
-        // With a third voter, the others keep a quorum without this host.
-        let third = nodes.start_node(|it| it);
-        let _voter = Map::<u32, u32>::new(&third.network, "config");
-        nodes.wait(served.admin().redundant());
-        nodes.wait_until(|| stored.try_contains_key(&0) == Ok(true));
+        // The host stops before it is loaded, and so before it votes.
+        nodes.wait_until(|| stored.version() >= served.version());
         nodes.stop(host);
         nodes.wait(served.insert(1, 1)).expect("committed");
 
