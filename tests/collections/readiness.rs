@@ -80,6 +80,6 @@ fn a_stored_group_counts_until_it_is_online_or_turns_out_to_be_unused() {
         let start = nodes.now();
         nodes.wait_until(|| node.readiness().is_ok());
         assert_eq!(nodes.now().since(start) < limits::OPEN_GRACE / 4, opens);
-        assert!(map.is_none_or(|map| map.is_online() && map.get(&1) == Some(1)));
+        assert!(map.is_none_or(|map| map.get(&1) == Some(1)));
     }
 }

@@ -160,6 +160,8 @@ fn check_groups(registry: &Registry) -> Vec<String> {
 
 fn read_group(published: &Published) -> Group {
     let state = published.current(read_state);
+    // COL-54: a program may read once its node is ready.
+    published.confirm_loaded();
     published.view.read(|view| Group {
         state,
         was_online: view.is_online(),
