@@ -182,7 +182,7 @@ impl When {
         }))
     }
 
-    /// COL-54: waits until the program can read, before it is told of a change.
+    /// COL-54: waits until the program can read, before it is notified of a change.
     pub(crate) async fn readable(&self) {
         if !self.0.confirm_loaded() {
             self.0.loaded().await;

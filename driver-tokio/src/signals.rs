@@ -10,7 +10,7 @@ use std::{
 /// Ctrl-Break, the closing of the console or the shutdown of the system.
 ///
 /// The signals are caught from this call on, not from the first poll. Call it first in `main`, and
-/// a signal that arrives during the start is not lost. From then on they no longer end the process,
+/// a signal that arrives during the start is not lost. After the call they do not end the process,
 /// on Unix even after the future is dropped. After a closing or shutdown, Windows ends it within seconds.
 ///
 /// The future is `Unpin` and cancel safe, so a loop can pass `&mut stop` to `select!`.

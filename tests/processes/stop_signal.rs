@@ -2,7 +2,7 @@
 
 use crate::support::child_role::{self, answer, say};
 
-/// The entry point of a child process whose start lasts until it is told to go on.
+/// The entry point of a child process whose start lasts until the test lets it continue.
 #[test]
 fn role() {
     child_role::run(|runtime, _, told| {

@@ -22,8 +22,8 @@ const FLAG: i128 = 1 << 65;
 
 /// A number that is encoded as an `i64` is, unless its flag is set.
 ///
-/// The flag of a command makes the counter *strict*, so that it refuses an overflow from then on and
-/// no longer saturates. That of the state says that it is strict, and that of a response that it has refused.
+/// The flag of a command makes the counter *strict*, so that it refuses an overflow from then on
+/// instead of saturating. That of the state says that it is strict, and that of a response that it has refused.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(into = "i128", try_from = "i128")]
 pub(crate) struct Flagged {

@@ -115,7 +115,7 @@ impl When {
         self.published.is_loaded()
     }
 
-    /// Like [`is_loaded`](Self::is_loaded), before the program is told something from which it may
+    /// Like [`is_loaded`](Self::is_loaded), before the program gets a result from which it may
     /// conclude that it can read (COL-54).
     #[doc(hidden)]
     pub fn confirm_loaded(&self) -> bool {
